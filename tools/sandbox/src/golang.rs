@@ -131,11 +131,12 @@ fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Res
     }
     let mut build = Command::new("go");
     build
-        .args(["build", "-trimpath", "-tags", program.tags, "-ldflags", program.linker_flags, "-o"])
+        .args(start::GO_BUILD)
+        .args(["-tags", program.tags, "-ldflags", program.linker_flags, "-o"])
         .arg(dir.join(program.name))
         .arg(program.package)
         .current_dir(&source)
-        .env("CGO_ENABLED", "0");
+        .envs(start::GO_ENVIRONMENT);
     run_shown(&mut build, BUILD, step)?;
     fs::remove_dir_all(&source)?;
     Ok(())

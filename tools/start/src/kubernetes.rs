@@ -69,15 +69,15 @@ fn compile(module: &Path, count: &AtomicUsize) -> Option<()> {
         // The Rust compiler has priority. It compiles its last crates one by one, which leaves a
         // processor free.
         let mut command = Command::new("nice");
-        command.args(["-n", "19", "go"]).args(arguments).current_dir(module).env("CGO_ENABLED", "0");
+        command.args(["-n", "19", "go"]).args(arguments).current_dir(module).envs(start::GO_ENVIRONMENT);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         command
     };
     // The sandbox program links the program itself later.
     let imports = go(&["list", "-f", "{{join .Imports \" \"}}", "."]).output().ok()?;
     let imports = String::from_utf8(imports.stdout).ok()?;
-    let mut build = go(&["build", "-trimpath", "-v"]);
-    let mut child = build.args(imports.split_whitespace()).stderr(Stdio::piped()).spawn().ok()?;
+    let mut build = go(&start::GO_BUILD);
+    let mut child = build.arg("-v").args(imports.split_whitespace()).stderr(Stdio::piped()).spawn().ok()?;
     for line in BufReader::new(child.stderr.take()?).lines().map_while(Result::ok) {
         if !line.starts_with("go: ") {
             count.fetch_add(1, Ordering::Relaxed);

@@ -43,6 +43,13 @@ pub fn cargo_for(optimised: bool) -> Command {
     command
 }
 
+/// Arguments of every Go build. Builds share compiled packages only if these are equal. Debug
+/// information is left out, since the linker drops it.
+pub const GO_BUILD: [&str; 3] = ["build", "-trimpath", "-gcflags=all=-dwarf=false"];
+/// Environment of every Go build: static programs, and a compiler that collects garbage only when
+/// it needs much memory.
+pub const GO_ENVIRONMENT: [(&str, &str); 3] = [("CGO_ENABLED", "0"), ("GOGC", "400"), ("GOMEMLIMIT", "3GiB")];
+
 /// Returns the directory for build results: `$SANDBOX_CACHE`, or `valkey-sandbox` in
 /// `$XDG_CACHE_HOME` or `~/.cache`. `None` if none of the three variables is set.
 pub fn cache() -> Option<PathBuf> {
