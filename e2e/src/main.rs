@@ -93,6 +93,9 @@ enum Action {
         /// Use TLS in every cluster of every story.
         #[arg(long)]
         tls: bool,
+        /// Run this many stories at a time, each on a sandbox of its own: NAME, NAME-2, …
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
+        jobs: u8,
         #[command(flatten)]
         cluster: Options,
     },
@@ -190,13 +193,13 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             let target = target(&arguments.name, cluster)?;
             runtime()?.block_on(scenarios::demo(&target, &progress))?;
         }
-        Action::Test { stories, suite, tls, cluster } => {
-            return judge(runtime()?.block_on(ci::stories(
-                &target(&arguments.name, cluster)?,
-                &stories,
-                (suite, tls),
-                &progress,
-            )));
+        Action::Test { stories, suite, tls, jobs, cluster } => {
+            let targets = match target(&arguments.name, cluster)? {
+                Target::Sandbox(name) => ci::sandboxes(&name, jobs).map(Target::Sandbox).collect(),
+                Target::Stranger(_) if jobs > 1 => bail!("stories cannot share a cluster: leave out --jobs"),
+                other @ Target::Stranger(_) => vec![other],
+            };
+            return judge(runtime()?.block_on(ci::stories(&targets, &stories, suite, tls, &progress)));
         }
         Action::Chaos { seed, minutes, round } => {
             let play = scenarios::Play { seed: seed.unwrap_or_else(rand::random), minutes, round };

@@ -4,6 +4,8 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use anyhow::Result;
+use sandbox::Sandbox;
+use tokio::task::block_in_place;
 
 use super::context::Stage;
 use super::phases::Phases;
@@ -17,44 +19,54 @@ use sandbox::progress::Progress;
 
 pub use super::checks::{CRD, crd};
 
-/// Runs the stories of these names, or all of the suite, with TLS or without, on a cluster or on a sandbox that is brought up if there is
-/// none; it stays up.
+/// Number of sandboxes of `cargo ci`. Stories mostly wait, and this many keep two cores busy.
+const SANDBOXES: u8 = 3;
+
+/// Returns the names of this many sandboxes, the first of which has this name.
+pub fn sandboxes(name: &str, count: u8) -> impl Iterator<Item = String> {
+    (1..=count).map(move |number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") })
+}
+
+/// Runs the stories of these names, or all of the suite, side by side on all targets. Sandboxes are
+/// started if necessary, and keep running.
 ///
 /// # Errors
-/// If the ground cannot be laid.
+/// If a name is unknown, or Kubernetes or the operator does not start.
 pub async fn stories(
-    target: &Target,
+    targets: &[Target],
     names: &[String],
-    (suite, tls): (Suite, bool),
+    suite: Suite,
+    tls: bool,
     progress: &Progress,
 ) -> Result<Count> {
     scenarios::known(names)?;
     let mut phases = Phases::new(progress);
-    let stage = ground(target, (suite, tls), progress).await?;
-    run_stories(&stage, names, &mut phases, progress).await?;
+    run_stories(&stages(targets, suite, tls, progress).await?, names, &mut phases);
     Ok(phases.end())
 }
 
-/// A Kubernetes with the operator on it, without what a run that was killed has left there.
-async fn ground(target: &Target, (suite, tls): (Suite, bool), progress: &Progress) -> Result<Stage> {
-    let mut times = Vec::new();
-    let ground = setup::ground(target, progress, &mut times).await?;
-    for (phase, took) in &times {
-        progress.line(format_args!("{phase}: {:.1} s", took.as_secs_f64()));
+/// Installs the operator on each target, and removes what a killed run has left there.
+async fn stages(targets: &[Target], suite: Suite, tls: bool, progress: &Progress) -> Result<Vec<Stage>> {
+    let mut stages = Vec::new();
+    for target in targets {
+        let mut times = Vec::new();
+        let ground = setup::ground(target, progress, &mut times).await?;
+        for (phase, took) in &times {
+            progress.line(format_args!("{phase}: {:.1} s", took.as_secs_f64()));
+        }
+        let stage = Stage::new(ground.reach, ground.client, suite, progress.clone()).encrypted(tls);
+        stage.sweep().await?;
+        stages.push(stage);
     }
-    let stage = Stage::new(ground.reach, ground.client, suite, progress.clone()).encrypted(tls);
-    stage.sweep().await?;
-    Ok(stage)
+    Ok(stages)
 }
 
-/// Runs the stories one after the other; each is a phase of its own.
-async fn run_stories(
-    stage: &Stage,
-    names: &[String],
-    phases: &mut Phases,
-    progress: &Progress,
-) -> Result<()> {
-    for Account { story, outcome, took, cleaned } in scenarios::run(names, stage, progress).await? {
+/// Runs the stories. Each is a phase, and so are all together.
+fn run_stories(stages: &[Stage], names: &[String], phases: &mut Phases) {
+    let began = Instant::now();
+    let accounts = block_in_place(|| scenarios::run(names, stages));
+    phases.add("all stories", began.elapsed(), Count::default());
+    for Account { story, outcome, took, cleaned } in accounts {
         let count = match outcome {
             Outcome::Passed => Count::passed(),
             Outcome::Skipped(why) => Count::skipped(format!("{story}: {why}")),
@@ -63,13 +75,12 @@ async fn run_stories(
         phases.add(&format!("story {story}"), took, count);
         phases.add("removal of what stories made", cleaned, Count::default());
     }
-    for why in stage.take_left_out() {
+    for why in stages.iter().flat_map(Stage::take_left_out) {
         phases.count(Count::skipped(why));
     }
-    Ok(())
 }
 
-/// Starts the checks that need only processor time, of which stories leave half: they mostly wait.
+/// Starts the checks that need only processor time. They get what the stories leave.
 fn beside_the_stories(progress: &Progress) -> JoinHandle<Count> {
     let progress = progress.clone();
     std::thread::spawn(move || {
@@ -84,28 +95,37 @@ fn beside_the_stories(progress: &Progress) -> JoinHandle<Count> {
     })
 }
 
-/// All checks, all tests, all stories; goes on after a failure, and takes the sandbox down at the end.
+/// Removes sandboxes, whatever state they are in.
+fn remove(names: impl Iterator<Item = String>, progress: &Progress) -> Result<Count> {
+    for name in names {
+        block_in_place(|| Sandbox::down(&name, progress))?;
+    }
+    Ok(Count::default())
+}
+
+/// Runs all checks, tests and stories, also after a failure. Its sandboxes are new, since a killed
+/// run leaves its faults in them, and are removed at the end.
 pub async fn ci(name: &str, progress: &Progress) -> Count {
     let mut phases = Phases::new(progress);
+    let names = || sandboxes(name, SANDBOXES);
+    phases.run("sandbox", || remove(names(), progress));
     phases.run("formatting", || checks::formatting(progress));
     phases.run("tests", || checks::tests(progress));
     let beside = beside_the_stories(progress);
     phases.run("the CRD on every Kubernetes", || crd(&crate::root().join(CRD), progress));
     phases.run("Helm", || charts::build(progress));
     let began = Instant::now();
-    let stage = ground(&Target::Sandbox(name.to_owned()), (Suite::Ci, false), progress).await;
+    let targets: Vec<Target> = names().map(Target::Sandbox).collect();
+    let stages = stages(&targets, Suite::Ci, false, progress).await;
     phases.add("sandbox", began.elapsed(), Count::default());
-    let result = match &stage {
-        Ok(stage) => run_stories(stage, &[], &mut phases, progress).await,
-        Err(error) => Err(anyhow::anyhow!("{error:#}")),
-    };
-    if let Err(error) = result {
-        phases.count(Count::failed(format!("stories: {error:#}")));
+    match stages {
+        Ok(stages) => run_stories(&stages, &[], &mut phases),
+        Err(error) => phases.count(Count::failed(format!("stories: {error:#}"))),
     }
+    phases.run("the end of the sandbox", || remove(names().skip(1), progress));
+    phases.run("the end of the sandbox", || Ok(block_in_place(|| leftovers::all(name, progress))));
     phases.run("checks that the stories have outrun", || {
-        tokio::task::block_in_place(|| beside.join()).map_err(|_| anyhow::anyhow!("they have panicked"))
+        block_in_place(|| beside.join()).map_err(|_| anyhow::anyhow!("they have panicked"))
     });
-    phases
-        .run("the end of the sandbox", || Ok(tokio::task::block_in_place(|| leftovers::all(name, progress))));
     phases.judged()
 }

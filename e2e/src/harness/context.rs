@@ -1,7 +1,7 @@
 //! What every story has at hand: a Kubernetes, a client, and a namespace of its own that is removed afterwards.
 
-use std::collections::BTreeSet;
-use std::sync::Mutex;
+use std::path::PathBuf;
+use std::sync::{Mutex, OnceLock};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use sandbox::Sandbox;
 use sandbox::progress::Progress;
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::util::mutex::lock;
 
 use super::denied_commands;
 use super::environment::Way;
@@ -28,6 +29,9 @@ pub(crate) const TICK: Duration = Duration::from_millis(50);
 /// The same in a long wait.
 const SLOWEST_TICK: Duration = Duration::from_millis(500);
 
+/// Number of namespaces so far. Files are named after them, so it counts those of all stages.
+static NAMESPACES: AtomicUsize = AtomicUsize::new(0);
+
 /// The stage on which stories run.
 pub struct Stage {
     reach: Way,
@@ -41,9 +45,11 @@ pub struct Stage {
     pub progress: Progress,
     namespaces: Mutex<Vec<String>>,
     clusters: Mutex<Vec<Cluster>>,
-    counter: AtomicUsize,
     left_out: Mutex<Vec<String>>,
-    finished: Mutex<BTreeSet<&'static str>>,
+    /// Name of the story that is running.
+    story: Mutex<&'static str>,
+    /// The audit logs of all sandboxes, once the whole suite has run on them.
+    pub(crate) suite_audit_logs: OnceLock<Vec<PathBuf>>,
 }
 
 /// Why a story cannot run on this stage. It is no failure.
@@ -62,9 +68,9 @@ impl Stage {
             progress,
             namespaces: Mutex::default(),
             clusters: Mutex::default(),
-            counter: AtomicUsize::new(0),
             left_out: Mutex::default(),
-            finished: Mutex::default(),
+            story: Mutex::default(),
+            suite_audit_logs: OnceLock::new(),
         }
     }
 
@@ -121,18 +127,9 @@ impl Stage {
         self.left_out.lock().map(|mut left_out| std::mem::take(&mut *left_out)).unwrap_or_default()
     }
 
-    /// Notes that a story is over.
-    pub(crate) fn finish(&self, story: &'static str) {
-        if let Ok(mut finished) = self.finished.lock() {
-            finished.insert(story);
-        }
-    }
-
-    /// Whether all other stories of the suite have run on this stage. Called by the last story.
-    pub(crate) fn others_finished(&self) -> bool {
-        self.finished
-            .lock()
-            .is_ok_and(|finished| finished.len() + 1 >= crate::scenarios::of_suite(self.suite))
+    /// Sets the name that precedes the lines of [`Stage::say`].
+    pub(crate) fn begin(&self, name: &'static str) {
+        *lock(&self.story) = name;
     }
 
     /// Runs kubectl and returns what it prints.
@@ -151,7 +148,7 @@ impl Stage {
 
     /// Prints the figures of a story, in one line.
     pub fn say(&self, text: impl std::fmt::Display) {
-        self.progress.line(format_args!("  {text}"));
+        self.progress.line(format_args!("  {}: {text}", lock(&self.story)));
     }
 
     /// The bound of a time: the figure itself where medians are judged, ten times as much on a machine that may be busy.
@@ -200,7 +197,7 @@ impl Stage {
     /// If it cannot be created.
     pub async fn namespace(&self) -> Result<String> {
         let stamp = k8s_openapi::jiff::Timestamp::now().as_second();
-        let name = format!("{PREFIX}{stamp}-{}", self.counter.fetch_add(1, Ordering::Relaxed));
+        let name = format!("{PREFIX}{stamp}-{}", NAMESPACES.fetch_add(1, Ordering::Relaxed));
         let object: Namespace = serde_json::from_value(json!({ "metadata": { "name": name,
             "labels": { "pod-security.kubernetes.io/enforce": "restricted" } } }))?;
         Api::<Namespace>::all(self.client.clone()).create(&PostParams::default(), &object).await?;

@@ -10,12 +10,13 @@ use sandbox::progress::Progress;
 
 /// Seconds that a phase may take on two cores of which each takes [`REFERENCE`] for the measured work. A phase that takes half as much
 /// again fails the run: whatever is added has to save its time elsewhere. Stories and phases that are not listed have [`OTHERS`].
-const BUDGETS: [(&str, u64); 14] = [
+const BUDGETS: [(&str, u64); 15] = [
     ("formatting", 10),
     ("tests", 900),
     ("the CRD on every Kubernetes", 600),
     ("Helm", 200),
     ("sandbox", 200),
+    ("all stories", 1200),
     ("removal of what stories made", 120),
     ("checks that the stories have outrun", 600),
     ("the end of the sandbox", 150),

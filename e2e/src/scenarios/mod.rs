@@ -11,6 +11,7 @@ pub(crate) mod rollout;
 pub(crate) mod scaling;
 pub(crate) mod tls;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -24,7 +25,7 @@ pub use crate::harness::setup::Target;
 pub use crate::scenarios::failures::chaos::{Play, command as chaos};
 pub use crate::scenarios::lifecycle::demo::demo;
 
-use sandbox::progress::Progress;
+use sandbox::Sandbox;
 
 /// How much of everything: the `ci` suite runs each story once, the `full` suite as often as the figures need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -44,9 +45,10 @@ pub struct Story {
     run: fn(&Stage) -> LocalBoxFuture<'_, Result<()>>,
 }
 
-/// All stories in the order in which they run.
+/// All stories in the order in which they begin.
 pub fn all() -> Vec<Story> {
     vec![
+        failures::worker_failure::STORY,
         lifecycle::formation::STORY,
         lifecycle::create::STORY,
         lifecycle::isolation::STORY,
@@ -55,10 +57,10 @@ pub fn all() -> Vec<Story> {
         failures::lost_member::STORY,
         failures::process_crash::STORY,
         failures::degraded_servers::STORY,
-        failures::worker_failure::STORY,
         failures::control_plane_outage::STORY,
         failures::busy_api_server::STORY,
         lifecycle::many_clusters::STORY,
+        lifecycle::many_at_once::STORY,
         failures::chaos::STORY,
         scaling::scale_replicas::STORY,
         rollout::eviction::STORY,
@@ -108,9 +110,9 @@ pub fn all() -> Vec<Story> {
 
 /// Stories that only the full suite runs, unless they are named. An autoscaler decides in minutes what
 /// `scale` does at once, two builds of an image take minutes, random lives and scripts on real
-/// processes cover what `chaos`, `rescale` and `kill_scaling` look for, and `clients` needs three more
-/// languages.
-const FULL_ONLY: [&str; 6] = ["hpa", "image", "chaos", "rescale", "kill_scaling", "clients"];
+/// processes cover what `chaos`, `rescale` and `kill_scaling` look for, `clients` needs three more
+/// languages, and `at_once` needs the whole machine.
+const FULL_ONLY: [&str; 7] = ["at_once", "hpa", "image", "chaos", "rescale", "kill_scaling", "clients"];
 
 /// Whether a story runs: those that are named, or those of the suite.
 fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
@@ -119,11 +121,6 @@ fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
     } else {
         names.iter().any(|n| n == name)
     }
-}
-
-/// How many stories run if no names are given.
-pub(crate) fn of_suite(suite: Suite) -> usize {
-    all().iter().filter(|story| is_selected(story.name, &[], suite)).count()
 }
 
 /// Whether these are names of stories.
@@ -184,21 +181,43 @@ const fn limit(suite: Suite) -> Duration {
     }
 }
 
-/// Runs the stories of these names (all, when none is given) and says what became of each.
+/// Runs the stories of these names, or all of the suite, and returns what became of each.
 ///
-/// # Errors
-/// If a name is not that of a story, or the stage cannot be set.
-pub async fn run(names: &[String], stage: &Stage, progress: &Progress) -> Result<Vec<Account>> {
-    known(names)?;
-    let mut results = Vec::new();
-    for story in all().iter().filter(|story| is_selected(story.name, names, stage.suite)) {
-        results.push(run_story(story, stage, progress).await);
+/// Each stage runs one story at a time, and then takes the next one that has not begun. Stories
+/// drain workers and stop the operator, so they cannot share a Kubernetes. This blocks the thread.
+pub fn run(names: &[String], stages: &[Stage]) -> Vec<Account> {
+    let Some(first) = stages.first() else { return Vec::new() };
+    let selected = all().into_iter().filter(|story| is_selected(story.name, names, first.suite));
+    let (last, others): (Vec<_>, Vec<_>) =
+        selected.partition(|story| story.name == operator::permissions::STORY.name);
+    let mut accounts = side_by_side(&others, stages);
+    if names.is_empty() {
+        let sandboxes = stages.iter().filter_map(|stage| stage.reach().sandbox());
+        first.suite_audit_logs.get_or_init(|| sandboxes.map(Sandbox::audit_log_path).collect());
     }
-    Ok(results)
+    accounts.extend(side_by_side(&last, std::slice::from_ref(first)));
+    accounts
+}
+
+/// Runs each story on the first stage that is free. A stage has a thread of its own, since stories
+/// block theirs while they run other programs.
+fn side_by_side(stories: &[Story], stages: &[Stage]) -> Vec<Account> {
+    let (runtime, begun) = (tokio::runtime::Handle::current(), AtomicUsize::new(0));
+    let work = |stage: &Stage| -> Vec<Account> {
+        let taken = std::iter::from_fn(|| stories.get(begun.fetch_add(1, Ordering::Relaxed)));
+        taken.map(|story| runtime.block_on(run_story(story, stage))).collect()
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = stages.iter().map(|stage| scope.spawn(|| work(stage))).collect();
+        let joined = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
+        joined.flat_map(|accounts| accounts.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
 }
 
 /// Runs one story and removes what it has made.
-async fn run_story(story: &Story, stage: &Stage, progress: &Progress) -> Account {
+async fn run_story(story: &Story, stage: &Stage) -> Account {
+    let progress = &stage.progress;
+    stage.begin(story.name);
     progress.line(format_args!("story {}: {}", story.name, story.about));
     let began = Instant::now();
     let run = std::panic::AssertUnwindSafe((story.run)(stage)).catch_unwind();
@@ -223,6 +242,5 @@ async fn run_story(story: &Story, stage: &Stage, progress: &Progress) -> Account
         (Outcome::Passed, Err(error)) => Outcome::Failed(error),
         (outcome, _) => outcome,
     };
-    stage.finish(story.name);
     Account { story: story.name, outcome, took, cleaned: began.elapsed().saturating_sub(took) }
 }

@@ -11,6 +11,10 @@ use crate::address::Worker;
 use crate::instance::{CGROUP, Instance};
 
 const ROOT: &str = "/sys/fs/cgroup";
+/// The share of processor time for all Pods together, with cgroup v2 and v1: 16 times the default.
+/// With the default, all Valkey nodes together count as much as one machine that starts containers,
+/// and miss their node timeout. On real workers they have processors of their own.
+const WEIGHTS: [(&str, &str); 2] = [("cpu.weight", "1600"), ("cpu.shares", "16384")];
 
 /// Creates the cgroup of a worker: in every hierarchy with cgroup v1, or once with all controllers
 /// enabled with v2.
@@ -29,6 +33,12 @@ pub(super) fn ensure(instance: &Instance, worker: Worker) -> Result<()> {
                 inherit_cpuset(&dir)?;
             }
             hand_down(&dir)?;
+        }
+        for (name, weight) in WEIGHTS {
+            let file = hierarchy.join(CGROUP).join(name);
+            if file.exists() {
+                fs::write(&file, weight).with_context(|| format!("cannot write {}", file.display()))?;
+            }
         }
     }
     Ok(())

@@ -94,6 +94,8 @@ pub(super) fn detached(command: &mut Command, instance: &Instance, part: &str, l
     let mut child = command
         .env(MARK, instance.mark(part))
         .env("PATH", search_path())
+        // Kubernetes collects garbage less often: processor time is scarcer than memory.
+        .env("GOGC", "300")
         .current_dir("/")
         .stdin(Stdio::null())
         .stdout(out.try_clone()?)

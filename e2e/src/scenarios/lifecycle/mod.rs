@@ -6,4 +6,5 @@ pub(crate) mod demo;
 pub(crate) mod formation;
 pub(crate) mod idle_cluster;
 pub(crate) mod isolation;
+pub(crate) mod many_at_once;
 pub(crate) mod many_clusters;

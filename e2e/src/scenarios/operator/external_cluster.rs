@@ -35,6 +35,7 @@ async fn run(stage: &Stage) -> Result<()> {
             .await?;
     let guest =
         Stage::new(Arc::new(stranger.clone()), stranger.client(), stage.suite, stage.progress.clone());
+    guest.begin(STORY.name);
     let result = check(&guest, &lost).await;
     let cleaned = guest.clean().await;
     result.and(cleaned)

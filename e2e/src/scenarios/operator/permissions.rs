@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -62,7 +63,11 @@ async fn run(stage: &Stage) -> Result<()> {
         Ok(())
     })
     .await?;
-    let seen = seen(sandbox, 0)?;
+    let whole_suite = stage.suite_audit_logs.get();
+    let mut seen = Seen::default();
+    for log in whole_suite.unwrap_or(&vec![sandbox.audit_log_path()]) {
+        seen.read(log, 0)?;
+    }
     let granted = granted();
     seen.within(&granted)?;
     let unseen: BTreeSet<String> = UNSEEN.map(str::to_owned).into();
@@ -81,7 +86,7 @@ async fn run(stage: &Stage) -> Result<()> {
         granted.len(),
         seen.requests
     ));
-    if stage.others_finished() {
+    if whole_suite.is_some() {
         ensure!(unused.is_empty(), "no story needs these rights, take them away: {}", list(&unused));
     } else if !unused.is_empty() {
         stage.say(format_args!("not used by the stories run so far: {}", list(&unused)));
@@ -134,6 +139,22 @@ impl Seen {
         Ok(())
     }
 
+    /// Adds the requests of an audit log from this offset on.
+    fn read(&mut self, log: &Path, since: u64) -> Result<()> {
+        let mut log = std::fs::File::open(log)?;
+        log.seek(SeekFrom::Start(since))?;
+        for line in BufReader::new(log).lines() {
+            let line = line?;
+            // The last line may be incomplete.
+            if line.contains(ACCOUNT)
+                && let Ok(event) = serde_json::from_str(&line)
+            {
+                self.take(&event);
+            }
+        }
+        Ok(())
+    }
+
     fn take(&mut self, event: &Value) {
         let field = |path: &str| event.pointer(path).and_then(Value::as_str).unwrap_or_default();
         if field("/user/username") != ACCOUNT || event.get("objectRef").is_none() {
@@ -176,17 +197,7 @@ pub(crate) fn now(sandbox: &Sandbox) -> Result<u64> {
 /// If it cannot be read.
 pub(crate) fn seen(sandbox: &Sandbox, since: u64) -> Result<Seen> {
     let mut seen = Seen::default();
-    let mut log = std::fs::File::open(sandbox.audit_log_path())?;
-    log.seek(SeekFrom::Start(since))?;
-    for line in BufReader::new(log).lines() {
-        let line = line?;
-        // The last line may be incomplete.
-        if line.contains(ACCOUNT)
-            && let Ok(event) = serde_json::from_str(&line)
-        {
-            seen.take(&event);
-        }
-    }
+    seen.read(&sandbox.audit_log_path(), since)?;
     Ok(seen)
 }
 

@@ -92,6 +92,7 @@ impl fmt::Display for Play {
 pub async fn command(name: &str, play: Play, progress: &Progress) -> Result<Count> {
     let ground = setup::ground(&Target::Sandbox(name.to_owned()), progress, &mut Vec::new()).await?;
     let stage = Stage::new(ground.reach, ground.client, Suite::Full, progress.clone());
+    stage.begin(STORY.name);
     stage.sweep().await?;
     let result = run_rounds(&stage, play).await;
     if result.is_err() {

@@ -1,0 +1,99 @@
+//! Measures ten clusters that are applied together, against as many Valkey Pods without an
+//! operator.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::future::try_join_all;
+use futures::{FutureExt, TryStreamExt as _};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::PostParams;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use kube::{Api, Resource, ResourceExt as _};
+use serde_json::json;
+use valkey_cluster_operator::api::{DEFAULT_IMAGE, ValkeyCluster};
+
+use crate::harness::context::Stage;
+use crate::harness::outage_report::{LIMIT, median};
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::Story;
+
+pub(crate) const STORY: Story = Story {
+    name: "at_once",
+    about: "ten clusters that are applied together take little longer than their Pods alone",
+    run: |stage| run(stage).boxed_local(),
+};
+
+const CLUSTERS: usize = 10;
+/// Pods of three shards with one replica each.
+const MEMBERS: usize = 6;
+/// Limit for the median time until all clusters are formed, on two cores.
+const FORMED: Duration = Duration::from_secs(14);
+/// Time for the workers to remove the containers of a round, which would slow down the next one.
+const REST: Duration = Duration::from_secs(15);
+
+async fn run(stage: &Stage) -> Result<()> {
+    let mut times = Vec::new();
+    for _ in 0..stage.times(1, 3) {
+        let bare = bare_pods(stage).await?;
+        rest(stage).await?;
+        let (formed, ready) = clusters(stage).await?;
+        rest(stage).await?;
+        stage.say(format_args!("bare Pods run after {bare:.1?}; formed after {formed:.1?}, Ready after {ready:.1?}"));
+        times.push(formed);
+    }
+    let formed = median(times);
+    ensure!(formed <= stage.bound(FORMED), "formed after {formed:.1?} in the median");
+    Ok(())
+}
+
+async fn rest(stage: &Stage) -> Result<()> {
+    stage.clean().await?;
+    tokio::time::sleep(REST).await;
+    Ok(())
+}
+
+/// Returns the time until all Pods are running.
+async fn bare_pods(stage: &Stage) -> Result<Duration> {
+    let pods: Api<Pod> = Api::namespaced(stage.client.clone(), &stage.namespace().await?);
+    let restricted = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] },
+        "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } });
+    let server = json!({ "name": "server", "image": DEFAULT_IMAGE, "args": ["--save", ""], "securityContext": restricted });
+    let pod: Pod = serde_json::from_value(json!({ "metadata": { "generateName": "bare-" },
+        "spec": { "containers": [server], "automountServiceAccountToken": false } }))?;
+    let (began, params) = (Instant::now(), PostParams::default());
+    try_join_all((0..CLUSTERS * MEMBERS).map(|_| pods.create(&params, &pod))).await?;
+    let runs = |pod: &Pod| pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Running"));
+    watch_until(pods, CLUSTERS * MEMBERS, runs).await?;
+    Ok(began.elapsed())
+}
+
+/// Returns the times until all clusters are formed, and until all are Ready.
+async fn clusters(stage: &Stage) -> Result<(Duration, Duration)> {
+    let namespace = stage.namespace().await?;
+    let names: Vec<String> = (0..CLUSTERS).map(|number| format!("c{number}")).collect();
+    let began = Instant::now();
+    let spec = json!({ "shards": 3, "replicas": 1 });
+    let all = try_join_all(names.iter().map(|name| Cluster::apply(stage, &namespace, name, spec.clone()))).await?;
+    let is_formed = |cluster: &ValkeyCluster| cluster.status.as_ref().is_some_and(|status| status.formed);
+    watch_until(Api::namespaced(stage.client.clone(), &namespace), CLUSTERS, is_formed).await?;
+    let formed = began.elapsed();
+    for cluster in &all {
+        cluster.ready(began, LIMIT).await?;
+    }
+    Ok((formed, began.elapsed()))
+}
+
+/// Waits until this many objects have met a condition. Polling would slow down what is measured.
+async fn watch_until<K>(api: Api<K>, count: usize, condition: impl Fn(&K) -> bool) -> Result<()>
+where
+    K: Resource + Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + 'static,
+{
+    let mut changes = std::pin::pin!(watcher(api, watcher::Config::default()).applied_objects());
+    let mut met = std::collections::BTreeSet::new();
+    while met.len() < count {
+        let changed = tokio::time::timeout(LIMIT, changes.try_next()).await??;
+        met.extend(changed.filter(&condition).map(|object| object.name_any()));
+    }
+    Ok(())
+}
