@@ -86,7 +86,7 @@ pub fn may_fail_alone(step: &Step) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{PodName, PodUid, Reason, Shard, step::DeletionPrecondition};
+    use crate::model::{PodName, PodRef, PodUid, Reason, Shard, step::DeletionPrecondition};
 
     fn of(steps: Vec<Step>) -> Vec<Proposal> {
         steps.into_iter().map(|s| Proposal::new(s, Reason::Form, "")).collect()
@@ -94,7 +94,10 @@ mod tests {
 
     fn delete(shard: u16) -> Step {
         let (name, uid) = (PodName::new(format!("p{shard}")), PodUid::new("u"));
-        Step::DeletePod { name, uid, shard: Shard(shard), only_if: DeletionPrecondition::NotRunning }
+        Step::DeletePod {
+            pod: PodRef { name, uid, shard: Shard(shard) },
+            only_if: DeletionPrecondition::NotRunning,
+        }
     }
 
     #[tokio::test]

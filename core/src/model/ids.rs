@@ -172,6 +172,17 @@ pub(crate) fn short(id: &NodeId) -> &str {
     id.as_str().get(..8).unwrap_or(id.as_str())
 }
 
+/// The Pod that a step changes. Steps are sorted by these fields, in this order.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct PodRef {
+    /// Its name.
+    pub name: PodName,
+    /// Its UID, so that a later Pod of the same name is not changed.
+    pub uid: PodUid,
+    /// Its shard.
+    pub shard: Shard,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

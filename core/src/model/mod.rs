@@ -37,7 +37,8 @@ pub use functions::Functions;
 pub use hand_over_request::HandOverRequest;
 pub use history::{ObservationHistory, SyncRecord};
 pub use ids::{
-    ClusterKey, Fingerprint, Moment, NodeId, PodName, PodUid, Revision, Shard, Version, WorkerName, Zone,
+    ClusterKey, Fingerprint, Moment, NodeId, PodName, PodRef, PodUid, Revision, Shard, Version, WorkerName,
+    Zone,
 };
 pub use node::{NodeReport, Observed, ProbeFailure, ReplicationLink, Role};
 pub use peers::{Peer, Peers};

@@ -114,6 +114,13 @@ pub struct Blocked {
     pub failure: Option<StepFailure>,
 }
 
+impl Blocked {
+    /// Creates one whose cause is not a failed step.
+    pub fn new(code: BlockReason, shard: Option<Shard>, message: String) -> Self {
+        Self { code, shard, message, failure: None }
+    }
+}
+
 /// The failure of a step.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct StepFailure {
@@ -183,6 +190,16 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Adds a condition to wait for.
+    pub fn wait(&mut self, shard: Option<Shard>, stage: Stage, message: String) {
+        self.waiting.push(Waiting { shard, stage, message });
+    }
+
+    /// Adds a blocked action.
+    pub fn block(&mut self, code: BlockReason, shard: Option<Shard>, message: String) {
+        self.blocked.push(Blocked::new(code, shard, message));
+    }
+
     /// Whether there is nothing to do and nothing to wait for. Blocked actions do not count,
     /// because waiting does not resolve them.
     pub fn quiet(&self) -> bool {

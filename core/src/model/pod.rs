@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::model::ids::{Fingerprint, Moment, PodName, PodUid, Revision, Shard, WorkerName, Zone};
+use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
 
 /// A Pod as the API server reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,6 +75,11 @@ pub struct Pod {
 }
 
 impl Pod {
+    /// Returns how a step refers to this Pod.
+    pub fn reference(&self) -> PodRef {
+        PodRef { name: self.name.clone(), uid: self.uid.clone(), shard: self.shard }
+    }
+
     /// Creates a Pod without any state or placement requests. For simulations without Kubernetes.
     pub fn new(name: PodName, uid: PodUid, (shard, index): (Shard, u16), revision: Revision) -> Self {
         Self {

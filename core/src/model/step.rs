@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::certificates::PublishedCertificates;
 use super::data_layout::DataLayout;
 use super::functions::Digest;
-use super::ids::{Fingerprint, NodeId, PodName, PodUid, Shard, WorkerName};
+use super::ids::{Fingerprint, NodeId, PodName, PodRef, PodUid, Shard, WorkerName};
 use super::placement::PlacementConstraints;
 use super::slots::Slots;
 use super::tls_mode::TlsMode;
@@ -42,35 +42,23 @@ pub enum Step {
     },
     /// Deletes a Pod with this UID.
     DeletePod {
-        /// Its name.
-        name: PodName,
-        /// Its UID.
-        uid: PodUid,
-        /// Its shard.
-        shard: Shard,
+        /// The Pod.
+        pod: PodRef,
         /// Condition of its node that must still hold.
         only_if: DeletionPrecondition,
     },
     /// Sets the readiness gate of a Pod.
     SetGate {
-        /// Its name.
-        name: PodName,
-        /// Its UID.
-        uid: PodUid,
-        /// Its shard.
-        shard: Shard,
+        /// The Pod.
+        pod: PodRef,
         /// The new value.
         ready: bool,
     },
     /// Records on a Pod the value of a setting before `spec.config` first changed it on the running
     /// node, or removes the record.
     SaveOriginalSetting {
-        /// Its name.
-        name: PodName,
-        /// Its UID.
-        uid: PodUid,
-        /// Its shard.
-        shard: Shard,
+        /// The Pod.
+        pod: PodRef,
         /// The setting.
         key: String,
         /// The earlier value; `None` removes the record. An existing record is not changed.
@@ -79,46 +67,30 @@ pub enum Step {
     /// Changes an annotation of a Pod, so that its kubelet updates the mounted certificates
     /// immediately. After a change of the Secret alone, that takes a minute or more.
     NotifyKubelet {
-        /// Its name.
-        name: PodName,
-        /// Its UID.
-        uid: PodUid,
-        /// Its shard.
-        shard: Shard,
+        /// The Pod.
+        pod: PodRef,
         /// The new certificates.
         of: Fingerprint,
     },
     /// Sets or removes the label that marks a Pod as the primary of its shard.
     SetRole {
-        /// Its name.
-        name: PodName,
-        /// Its UID.
-        uid: PodUid,
-        /// Its shard.
-        shard: Shard,
+        /// The Pod.
+        pod: PodRef,
         /// Whether it is the primary.
         leads: bool,
     },
     /// Sets or removes the label that includes a Pod in the anti-affinity of its shard.
     SetAntiAffinityLabel {
-        /// Its name.
-        name: PodName,
-        /// Its UID.
-        uid: PodUid,
-        /// Its shard.
-        shard: Shard,
+        /// The Pod.
+        pod: PodRef,
         /// Whether it is included.
         counts: bool,
     },
     /// Sets the spec's labels and annotations on a Pod, and removes those that are no longer in the
     /// spec.
     SetMetadata {
-        /// Its name.
-        name: PodName,
-        /// Its UID.
-        uid: PodUid,
-        /// Its shard.
-        shard: Shard,
+        /// The Pod.
+        pod: PodRef,
         /// Record of the labels and annotations that are set.
         given: String,
     },
@@ -362,14 +334,14 @@ impl Step {
             Step::MarkFormed | Step::Apply(_) | Step::PublishCertificates(_) => ExecutionLane::First,
             Step::ForceFailover { .. } => ExecutionLane::Urgent,
             Step::Forget { id, .. } | Step::ForgetLostPrimary { id, .. } => ExecutionLane::Gone(id.clone()),
-            Step::CreatePod { shard, .. }
-            | Step::DeletePod { shard, .. }
-            | Step::SetGate { shard, .. }
-            | Step::SaveOriginalSetting { shard, .. }
-            | Step::NotifyKubelet { shard, .. }
-            | Step::SetRole { shard, .. }
-            | Step::SetMetadata { shard, .. }
-            | Step::SetAntiAffinityLabel { shard, .. } => ExecutionLane::Shard(*shard),
+            Step::CreatePod { shard, .. } => ExecutionLane::Shard(*shard),
+            Step::DeletePod { pod, .. }
+            | Step::SetGate { pod, .. }
+            | Step::SaveOriginalSetting { pod, .. }
+            | Step::NotifyKubelet { pod, .. }
+            | Step::SetRole { pod, .. }
+            | Step::SetMetadata { pod, .. }
+            | Step::SetAntiAffinityLabel { pod, .. } => ExecutionLane::Shard(pod.shard),
             Step::Configure { on, .. }
             | Step::SetUser { on, .. }
             | Step::RemoveUser { on, .. }
@@ -422,8 +394,8 @@ impl Step {
                 let list: Vec<String> = settings.iter().map(|(k, v)| format!("{k}={v}")).collect();
                 format!("configure {} {}", on.uid, list.join(" "))
             }
-            Step::SaveOriginalSetting { uid, key, .. } => format!("note {uid} {key}"),
-            Step::NotifyKubelet { uid, .. } => format!("nudge {uid}"),
+            Step::SaveOriginalSetting { pod: PodRef { uid, .. }, key, .. } => format!("note {uid} {key}"),
+            Step::NotifyKubelet { pod: PodRef { uid, .. }, .. } => format!("nudge {uid}"),
             Step::SetUser { on, user, rules } => format!("user {} {user} {}", on.uid, rules.join(" ")),
             Step::Library { on, name, .. } => format!("library {name} on {}", on.uid),
             Step::Meet { on, .. } => format!("meet {}", on.uid),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::ids::Fingerprint;
+use super::ids::{Fingerprint, PodRef};
 use super::step::{Step, Target};
 
 impl Step {
@@ -79,20 +79,20 @@ impl fmt::Display for Step {
                 }
                 write!(f, "{demands}")
             }
-            Step::DeletePod { name, only_if, .. } => write!(f, "delete {name} ({only_if:?})"),
-            Step::SetGate { name, ready, .. } => write!(f, "gate {name} {ready}"),
-            Step::SaveOriginalSetting { name, key, before, .. } => match before {
+            Step::DeletePod { pod: PodRef { name, .. }, only_if } => write!(f, "delete {name} ({only_if:?})"),
+            Step::SetGate { pod: PodRef { name, .. }, ready } => write!(f, "gate {name} {ready}"),
+            Step::SaveOriginalSetting { pod: PodRef { name, .. }, key, before } => match before {
                 Some(value) => write!(f, "note {name} {key} was {value:?}"),
                 None => write!(f, "note {name} {key} is as it was"),
             },
-            Step::NotifyKubelet { name, of, .. } => write!(f, "nudge {name} {of}"),
-            Step::SetRole { name, leads, .. } => {
+            Step::NotifyKubelet { pod: PodRef { name, .. }, of } => write!(f, "nudge {name} {of}"),
+            Step::SetRole { pod: PodRef { name, .. }, leads } => {
                 write!(f, "role {name} {}", if *leads { "primary" } else { "none" })
             }
-            Step::SetAntiAffinityLabel { name, counts, .. } => {
+            Step::SetAntiAffinityLabel { pod: PodRef { name, .. }, counts } => {
                 write!(f, "{} {name} apart", if *counts { "count" } else { "no longer count" })
             }
-            Step::SetMetadata { name, given, .. } => write!(f, "dress {name} {given}"),
+            Step::SetMetadata { pod: PodRef { name, .. }, given } => write!(f, "dress {name} {given}"),
             Step::MigrateSlots { on, to, slots } => write!(f, "migrate {} to {} {slots}", on.pod, to.pod),
             Step::MigrateSlotsByKey { on, to, slots } => write!(f, "carry {} to {} {slots}", on.pod, to.pod),
             Step::ClaimImportedSlots { on, from, slots, .. } => {

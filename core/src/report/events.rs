@@ -10,7 +10,9 @@ use crate::api::ValkeyClusterStatus;
 use crate::api::status::{GoneState, HandOverState};
 use crate::model::event::EventNote;
 use crate::model::step::{DeletionPrecondition, FailoverBasis};
-use crate::model::{Object, Outcome, PodName, Proposal, Reason, Snapshot, Step, StepResult, Target, TlsMode};
+use crate::model::{
+    Object, Outcome, PodName, PodRef, Proposal, Reason, Snapshot, Step, StepResult, Target, TlsMode,
+};
 
 /// Reason for users that cannot be set. The problem has the same name.
 const USER_REFUSED: &str = "UserRefused";
@@ -172,10 +174,12 @@ fn event_for_step(p: &Proposal, new: bool) -> Option<(usize, &'static str, &'sta
             let what = format!("{} in shard {} ({})", on.pod, on.shard, p.note);
             (0, "FailoverForced", "Forced failover:", what)
         }
-        Step::DeletePod { name, only_if: DeletionPrecondition::Retired { .. }, .. } => {
+        Step::DeletePod { pod: PodRef { name, .. }, only_if: DeletionPrecondition::Retired { .. } } => {
             (7, "PodRetired", "Deleted retired replicas:", name.to_string())
         }
-        Step::DeletePod { name, .. } => (8, "PodDeleted", "Deleted", format!("{name} ({})", p.note)),
+        Step::DeletePod { pod: PodRef { name, .. }, .. } => {
+            (8, "PodDeleted", "Deleted", format!("{name} ({})", p.note))
+        }
         Step::MarkFormed
         | Step::PurgeKeys { .. }
         | Step::ReassignLostSlots { .. }
@@ -224,9 +228,9 @@ fn applied(object: Object, new: bool) -> Option<&'static str> {
 /// Returns the only Pod that the step changes.
 fn pod_of(step: &Step) -> Option<&PodName> {
     match step {
-        Step::CreatePod { name, .. } | Step::DeletePod { name, .. } | Step::SetMetadata { name, .. } => {
-            Some(name)
-        }
+        Step::CreatePod { name, .. }
+        | Step::DeletePod { pod: PodRef { name, .. }, .. }
+        | Step::SetMetadata { pod: PodRef { name, .. }, .. } => Some(name),
         Step::Meet { on: Target { pod, .. }, .. }
         | Step::AssignSlots { on: Target { pod, .. }, .. }
         | Step::Replicate { on: Target { pod, .. }, .. }

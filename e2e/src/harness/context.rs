@@ -1,8 +1,8 @@
 //! What every story has at hand: a Kubernetes, a client, and a namespace of its own that is removed afterwards.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, OnceLock};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};

@@ -210,7 +210,9 @@ fn side_by_side(stories: &[Story], stages: &[Stage]) -> Vec<Account> {
     std::thread::scope(|scope| {
         let threads: Vec<_> = stages.iter().map(|stage| scope.spawn(|| work(stage))).collect();
         let joined = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
-        joined.flat_map(|accounts| accounts.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+        joined
+            .flat_map(|accounts| accounts.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     })
 }
 

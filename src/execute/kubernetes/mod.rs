@@ -21,7 +21,7 @@ use super::valkey::guard;
 use crate::api::ValkeyCluster;
 use crate::kubernetes::watch::triggers::owner;
 use crate::model::step::DeletionPrecondition;
-use crate::model::{Object, Outcome, PodName, PodUid, PublishedCertificates, Step, WorkerName};
+use crate::model::{Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates, Step, WorkerName};
 use crate::observe::kubernetes as read;
 use crate::observe::pod_identity::altered;
 use crate::resources::{self, PodPlan, labels, metadata};
@@ -48,19 +48,19 @@ impl Executor<'_> {
             }
             Step::RotatePasswords => self.renew().await,
             Step::CreatePod { .. } => self.create(step).await,
-            Step::DeletePod { name, uid, only_if, .. } => self.delete(name, uid, *only_if).await,
-            Step::SetGate { name, uid, ready, .. } => self.gate(name, uid, *ready).await,
-            Step::SetRole { name, uid, leads, .. } => {
+            Step::DeletePod { pod, only_if } => self.delete(&pod.name, &pod.uid, *only_if).await,
+            Step::SetGate { pod, ready } => self.gate(&pod.name, &pod.uid, *ready).await,
+            Step::SetRole { pod: PodRef { name, uid, .. }, leads } => {
                 self.label(name, uid, labels::ROLE, leads.then_some(labels::PRIMARY)).await
             }
-            Step::SetAntiAffinityLabel { name, uid, counts, .. } => {
+            Step::SetAntiAffinityLabel { pod: PodRef { name, uid, .. }, counts } => {
                 self.label(name, uid, labels::APART, counts.then_some("true")).await
             }
-            Step::SetMetadata { name, uid, .. } => self.apply_spec_metadata(name, uid).await,
-            Step::NotifyKubelet { name, uid, of, .. } => {
+            Step::SetMetadata { pod, .. } => self.apply_spec_metadata(&pod.name, &pod.uid).await,
+            Step::NotifyKubelet { pod: PodRef { name, uid, .. }, of } => {
                 self.annotate(name, uid, labels::CERTIFICATES, of.as_str()).await
             }
-            Step::SaveOriginalSetting { name, uid, key, before, .. } => {
+            Step::SaveOriginalSetting { pod: PodRef { name, uid, .. }, key, before } => {
                 self.note(name, uid, key, before.as_deref()).await
             }
             Step::PurgeKeys { on, shape } => self.purge(on, shape).await,

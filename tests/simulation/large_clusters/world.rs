@@ -295,14 +295,14 @@ impl Large {
                 self.s.pods.insert(name.clone(), pod);
                 self.later(STARTS, Due::Starts(name.clone()));
             }
-            Step::DeletePod { name, uid, only_if, .. } => self.delete_pod(name, uid, *only_if),
+            Step::DeletePod { pod, only_if } => self.delete_pod(&pod.name, &pod.uid, *only_if),
             Step::AllowTermination { on, .. } => {
                 self.node(on).config.insert(NODENAME.to_owned(), format!("{RELEASED}{}", on.uid));
                 self.assert_removable(&on.uid, &on.pod);
                 self.later(ENDS, Due::Gone(on.pod.clone()));
             }
-            Step::SetGate { name, ready, .. } => self.s.pods.get_mut(name).unwrap().gate = Some(*ready),
-            Step::SetRole { name, leads, .. } => self.s.pods.get_mut(name).unwrap().labelled_primary = *leads,
+            Step::SetGate { pod, ready } => self.s.pods.get_mut(&pod.name).unwrap().gate = Some(*ready),
+            Step::SetRole { pod, leads } => self.s.pods.get_mut(&pod.name).unwrap().labelled_primary = *leads,
             Step::Configure { on, settings, .. } => self.node(on).config.extend(settings.clone()),
             Step::EnableReplication { on } => self.node(on).replication_enabled = true,
             Step::Meet { on, with } => {

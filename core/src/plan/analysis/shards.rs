@@ -81,16 +81,11 @@ pub(crate) fn would_not_fit(v: &ClusterView<'_>) -> Option<Blocked> {
     }
     let free: u64 = rooms.iter().map(|m| m.limit.saturating_sub(m.used)).sum();
     let needed = free_memory_for(moves);
-    (free < needed).then(|| Blocked {
-        code: BlockReason::WouldNotFit,
-        shard: None,
-        message: format!(
+    (free < needed).then(|| Blocked::new(BlockReason::WouldNotFit, None, format!(
             "spec.shards {}: {moves} bytes would move and need {needed} bytes of free memory, and the remaining shards \
              have {free} bytes free under maxmemory; raise the memory limits, delete keys, or set spec.shards back to {served}",
             v.snapshot.desired.shards
-        ),
-        failure: None,
-    })
+        )))
 }
 
 /// Returns the slots that no node owns and for which none lists an owner.

@@ -92,14 +92,7 @@ pub fn of_spec(spec: &User, digests: &[Digest]) -> Vec<String> {
 /// Returns a message for each user whose passwords cannot be found.
 pub(crate) fn missing(v: &ClusterView<'_>) -> Vec<Blocked> {
     let errors = v.snapshot.passwords.values().filter_map(|p| p.as_ref().err());
-    errors
-        .map(|message| Blocked {
-            code: BlockReason::UserRefused,
-            shard: None,
-            message: message.clone(),
-            failure: None,
-        })
-        .collect()
+    errors.map(|message| Blocked::new(BlockReason::UserRefused, None, message.clone())).collect()
 }
 
 /// The state of the users of the spec, for the status.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::announcement::{BY_ADDRESS, BY_NAME, ENDPOINT_TYPE, HOST_NAME, ZONE};
-use crate::model::{NodeReport, Phase, Plan, Proposal, Reason, Stage, Step, Waiting};
+use crate::model::{NodeReport, Phase, Plan, Proposal, Reason, Stage, Step};
 use crate::plan::analysis::settings::host_names;
 use crate::resources::labels;
 use crate::view::{ClusterView, Member};
@@ -84,7 +84,7 @@ fn switch(v: &ClusterView<'_>, names: &Names, plan: &mut Plan) {
         }
     }
     let message = format!("Referring clients to {noun}: {left} nodes left");
-    plan.waiting.push(Waiting { shard: None, stage: Stage::SwitchingEndpoints, message });
+    plan.wait(None, Stage::SwitchingEndpoints, message);
 }
 
 /// Returns the step that changes those of these settings that differ. A setting that the node does

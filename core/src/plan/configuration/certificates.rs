@@ -54,12 +54,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
 }
 
 fn refused(why: &str, until: &str) -> Blocked {
-    Blocked {
-        code: BlockReason::CertificateRefused,
-        shard: None,
-        message: format!("{why}{until}"),
-        failure: None,
-    }
+    Blocked::new(BlockReason::CertificateRefused, None, format!("{why}{until}"))
 }
 
 fn certify(given: PublishedCertificates, why: &str) -> Proposal {

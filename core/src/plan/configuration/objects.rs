@@ -1,7 +1,7 @@
 //! Objects other than Pods: applies Secret, `ConfigMap`, Service and others as the spec asks,
 //! before any Pod needs them.
 
-use crate::model::{BlockReason, Blocked, Object, Plan, Proposal, Reason, Step};
+use crate::model::{BlockReason, Object, Plan, Proposal, Reason, Step};
 use crate::resources::labels::secret_name;
 use crate::view::ClusterView;
 
@@ -10,16 +10,15 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     for object in &v.snapshot.outdated_objects {
         let note = match object {
             Object::Secret if lost(v) => {
-                plan.blocked.push(Blocked {
-                    code: BlockReason::CredentialsLost,
-                    shard: None,
-                    message: format!(
+                plan.block(
+                    BlockReason::CredentialsLost,
+                    None,
+                    format!(
                         "Secret {} is missing, but running Pods use its passwords: restore it, \
                          or delete the Pods to form the cluster again",
                         secret_name(&v.snapshot.desired.key.name)
                     ),
-                    failure: None,
-                });
+                );
                 continue;
             }
             Object::Secret => "the system users need passwords before a node starts",

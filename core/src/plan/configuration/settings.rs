@@ -47,7 +47,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     if !refused.is_empty() {
         let all = refused.into_iter().collect::<Vec<_>>().join("; ");
         let message = format!("spec.config: {all}");
-        plan.blocked.push(Blocked { code: BlockReason::SettingRefused, shard: None, message, failure: None });
+        plan.block(BlockReason::SettingRefused, None, message);
     }
     plan
 }
@@ -187,11 +187,8 @@ fn removed(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, plan: &m
 }
 
 fn note(member: &Member<'_>, key: &str, before: Option<&String>, why: &str) -> Proposal {
-    let (name, uid) = (member.pod.name.clone(), member.pod.uid.clone());
     let step = Step::SaveOriginalSetting {
-        name,
-        uid,
-        shard: member.pod.shard,
+        pod: member.pod.reference(),
         key: key.to_owned(),
         before: before.cloned(),
     };
@@ -213,8 +210,7 @@ pub(crate) fn load(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, 
         why = "new certificates were published";
         let of = secret::mark(&given.now);
         if member.pod.notified_certificates.as_ref() != Some(&of) {
-            let (name, uid) = (member.pod.name.clone(), member.pod.uid.clone());
-            let step = Step::NotifyKubelet { name, uid, shard: member.pod.shard, of };
+            let step = Step::NotifyKubelet { pod: member.pod.reference(), of };
             plan.steps.push(Proposal::new(step, Reason::Settings, "the kubelet updates the files sooner"));
         }
     } else if auth.is_none_or(|auth| valkey_config::holds(node, AUTH_CLIENTS, auth, &v.snapshot.applied)) {
@@ -252,7 +248,7 @@ fn login_by_certificate(
              another spec.image, or remove certificateUser",
             node.version
         );
-        return Some(Blocked { code: BlockReason::SettingRefused, shard: None, message, failure: None });
+        return Some(Blocked::new(BlockReason::SettingRefused, None, message));
     }
     plan.steps.push(Proposal::new(
         Step::Configure {

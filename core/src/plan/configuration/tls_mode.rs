@@ -45,7 +45,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         plan.steps.push(Proposal::new(Step::SwitchTlsMode { on, to: goal }, Reason::Settings, note));
         format!("Switching {} nodes to {goal}", members.len())
     };
-    plan.waiting.push(Waiting { shard: None, stage: Stage::SwitchingTls, message });
+    plan.wait(None, Stage::SwitchingTls, message);
     plan
 }
 

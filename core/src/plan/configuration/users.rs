@@ -12,9 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::acl::{AclList, AclRules, Digest, SystemUserHashes, described, holds, is_on, passwords};
 use crate::model::valkey_config::JOBS_SINCE;
-use crate::model::{
-    BlockReason, Blocked, NodeReport, Observed, Phase, Plan, Proposal, Reason, Stage, Step, Waiting,
-};
+use crate::model::{BlockReason, NodeReport, Observed, Phase, Plan, Proposal, Reason, Stage, Step};
 use crate::plan::analysis::users::{DEFAULT_USER, UserChange, UserRules, missing};
 use crate::resources::system_users::{
     EXPORTER_USER, IMPORT_RIGHTS, OPERATOR_USER, REPLICATION_USER, SYSTEM_USERS, rights,
@@ -78,12 +76,7 @@ fn users_of_spec(
             UserChange::Holds => {}
             UserChange::Set(rules) => set(member, user, rules, "as specified in spec.users", plan),
             UserChange::Refused(message) => {
-                plan.blocked.push(Blocked {
-                    code: BlockReason::UserRefused,
-                    shard: None,
-                    message,
-                    failure: None,
-                });
+                plan.block(BlockReason::UserRefused, None, message);
             }
         }
     }
@@ -232,7 +225,7 @@ fn rotation(v: &ClusterView<'_>, accounts: &SystemUserHashes, plan: &mut Plan) {
             .collect();
         if let Some(first) = unreachable.first() {
             let message = format!("Password rotation waits for {first}, which is not responding");
-            plan.waiting.push(Waiting { shard: None, stage: Stage::Agreeing, message });
+            plan.wait(None, Stage::Agreeing, message);
         }
     }
 }

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{BlockReason, Blocked, Plan, Reason, Shard, SpreadMode, Stage, Waiting};
+use crate::model::{BlockReason, Blocked, Plan, Reason, Shard, SpreadMode, Stage};
 use crate::plan::algorithms::even_spread::{Location, even};
 use crate::plan::analysis::failover_candidates::{failover_candidates, hand_over, stands_still};
 use crate::plan::analysis::{requested_hand_over, shards};
@@ -27,13 +27,11 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         plan.steps.extend(hand_over(from, to, Reason::Balance, note));
     } else if let Some((from, to)) = later(v) {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
-        plan.waiting.push(Waiting {
-            shard: Some(shard),
-            stage: Stage::HandingOver,
-            message: format!(
-                "Failover of shard {shard} from {from} to {to} waits until replication to {to} resumes"
-            ),
-        });
+        plan.wait(
+            Some(shard),
+            Stage::HandingOver,
+            format!("Failover of shard {shard} from {from} to {to} waits until replication to {to} resumes"),
+        );
     } else {
         plan.blocked.extend(cannot_be_kept(v));
     }
@@ -97,16 +95,11 @@ fn cannot_be_kept(v: &ClusterView<'_>) -> Option<Blocked> {
     let uneven = |(what, field, loads): (&str, &str, BTreeMap<&str, usize>)| {
         let (most, many) = loads.iter().max_by_key(|(_, n)| **n)?;
         let (least, few) = loads.iter().min_by_key(|(_, n)| **n)?;
-        (many - few > 1).then(|| Blocked {
-            code: BlockReason::PrimariesUneven,
-            shard: None,
-            message: format!(
+        (many - few > 1).then(|| Blocked::new(BlockReason::PrimariesUneven, None, format!(
                 "Primaries are not balanced: {what} {most} has {many} and {what} {least} has {few}, spec.scheduling.{field}.spread.primaries is \
                  Required, and no replica is where it could take over; raise spec.replicas, spread the copies with \
                  {field}.spread.shard, or set spread.primaries to Preferred"
-            ),
-            failure: None,
-        })
+            )))
     };
     workers.into_iter().chain(zones).find_map(uneven)
 }

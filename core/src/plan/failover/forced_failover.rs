@@ -53,8 +53,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     let longest_ago = ready.map(|(_, primary)| primary.id).min_by_key(|id| v.snapshot.history.forced_for(id));
     let next = longest_ago.filter(|_| !v.snapshot.history.forced(v.snapshot.now)).cloned();
     for (decision, primary) in decisions {
-        let blocked =
-            |message| Blocked { code: BlockReason::Unproven, shard: primary.shard(), message, failure: None };
+        let blocked = |message| Blocked::new(BlockReason::Unproven, primary.shard(), message);
         match decision {
             Decision::Promote { on, by, offset } => {
                 if votes_refused_repeatedly(v, &primary) {

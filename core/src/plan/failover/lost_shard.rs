@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use crate::model::ids::short;
 use crate::model::{
     BlockReason, Blocked, NodeId, NodeReport, Observed, Phase, Plan, Proposal, Reason, Shard, Slots, Stage,
-    Step, Target, Waiting, WorkerName,
+    Step, Target, WorkerName,
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
@@ -83,7 +83,7 @@ fn restore(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], plan: &mut P
     if orphaned.is_empty() || moving || missing.iter().any(|primary| primary.shard().is_none()) {
         return;
     }
-    let mut wait = |stage, message: String| plan.waiting.push(Waiting { shard: None, stage, message });
+    let mut wait = |stage, message: String| plan.wait(None, stage, message);
     // New nodes list others before they have learned of their slots. Only the list of a slot owner
     // proves that the others own none of these.
     if answering_owners(v).next().is_none()
@@ -116,11 +116,11 @@ fn restore(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], plan: &mut P
                 let note = format!("all copies of shard {shard} were lost; starting it empty");
                 plan.steps.push(Proposal::new(Step::ReassignLostSlots { on, slots }, Reason::Repair, note));
             }
-            None => plan.waiting.push(Waiting {
-                shard: Some(shard),
-                stage: Stage::AssigningSlots,
-                message: format!("Slots {slots} wait for a new member of shard {shard}"),
-            }),
+            None => plan.wait(
+                Some(shard),
+                Stage::AssigningSlots,
+                format!("Slots {slots} wait for a new member of shard {shard}"),
+            ),
         }
     }
     if ownerless.is_empty() && missing.is_empty() {
@@ -182,14 +182,9 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 fn unconfirmed(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
     let long = v.snapshot.history.silent_for(&m.pod.uid, v.snapshot.now)
         > crate::plan::analysis::formation::PATIENCE_MS;
-    long.then(|| Blocked {
-        code: BlockReason::Unproven,
-        shard: Some(m.pod.shard),
-        message: format!(
+    long.then(|| Blocked::new(BlockReason::Unproven, Some(m.pod.shard), format!(
             "Slots {slots} have no owner, and {} does not respond but may still be running; if its worker is permanently down, run: {}",
             m.pod.name,
             declared_dead::taint(m.pod.worker.as_ref().map_or("<worker>", WorkerName::as_str))
-        ),
-        failure: None,
-    })
+        )))
 }

@@ -10,7 +10,7 @@
 //! the formation.
 
 use crate::model::ids::short;
-use crate::model::{NodeReport, Plan, PodName, PodUid, Proposal, Reason, Stage, Step, Target, Waiting};
+use crate::model::{NodeReport, Plan, PodName, PodUid, Proposal, Reason, Stage, Step, Target};
 use crate::plan::analysis::failover_candidates::electable_replicas;
 use crate::plan::analysis::missing_primaries::{MissingPrimary, Reachability, missing_primaries};
 use crate::view::member::in_sync_with;
@@ -28,15 +28,11 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         };
         match hand_over(v, primary, node) {
             Some(proposal) => plan.steps.push(proposal),
-            None => plan.waiting.push(Waiting {
-                shard: primary.shard(),
-                stage: Stage::HandingOver,
-                message: format!(
+            None => plan.wait(primary.shard(), Stage::HandingOver, format!(
                     "Primary {} (slots {}) has no Pod any more and keeps serving until a replica can take over",
                     short(primary.id),
                     primary.slots
-                ),
-            }),
+                )),
         }
     }
     plan

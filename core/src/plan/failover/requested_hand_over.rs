@@ -4,7 +4,7 @@
 //! shows when the request is fulfilled, whatever caused the change, and prevents that it is done
 //! twice. While the annotation exists, the balance of primaries does not change that shard.
 
-use crate::model::{Plan, Stage, Waiting};
+use crate::model::{Plan, Stage};
 use crate::plan::analysis::requested_hand_over::{HandOverProgress, judge, shard};
 use crate::view::ClusterView;
 
@@ -16,7 +16,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         HandOverProgress::New { .. } => "Recording the requested failover".to_owned(),
         HandOverProgress::Refused(_) | HandOverProgress::Done(_) => return plan,
     };
-    plan.waiting.push(Waiting { shard: shard(v), stage: Stage::HandingOver, message });
+    plan.wait(shard(v), Stage::HandingOver, message);
     plan.steps.extend(step);
     plan
 }

@@ -194,14 +194,14 @@ fn settings_without_backup(
 ) -> BTreeSet<(PodUid, String)> {
     let held = steps.iter().filter(|p| attempts.held_back(&p.step, v.snapshot.now).is_some());
     let notes = held.filter_map(|p| match &p.step {
-        Step::SaveOriginalSetting { uid, key, .. } => Some((uid.clone(), key.clone())),
+        Step::SaveOriginalSetting { pod, key, .. } => Some((pod.uid.clone(), key.clone())),
         _ => None,
     });
     notes.collect()
 }
 
 fn refusal(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff) -> Option<Blocked> {
-    let blocked = |code, message| Some(Blocked { code, shard: None, message, failure: None });
+    let blocked = |code, message| Some(Blocked::new(code, None, message));
     if let Some(sentence) = &v.snapshot.conflicting_manager {
         return blocked(BlockReason::ForeignOperator, sentence.clone());
     }
@@ -299,12 +299,11 @@ impl DisruptionLimits {
                 names(&before),
                 self.most
             );
-            return Err(Rejection::Blocked(Blocked {
-                code: BlockReason::DisruptionBudget,
-                shard: Some(shard),
+            return Err(Rejection::Blocked(Blocked::new(
+                BlockReason::DisruptionBudget,
+                Some(shard),
                 message,
-                failure: None,
-            }));
+            )));
         }
         self.disrupted.insert(shard);
         Ok(())

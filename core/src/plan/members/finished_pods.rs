@@ -4,8 +4,7 @@
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{
-    BlockReason, Blocked, NodeId, NodeReport, Observed, Phase, Plan, Proposal, Reason, Shard, Stage, Step,
-    Waiting,
+    BlockReason, NodeId, NodeReport, Observed, Phase, Plan, Proposal, Reason, Shard, Stage, Step,
 };
 use crate::plan::analysis::members::{expected_members, must_be_recreated};
 use crate::plan::analysis::missing_primaries;
@@ -43,11 +42,11 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
             Phase::Running
                 if !v.snapshot.formation_complete && earlier && !matches!(m.seen, Observed::Reported(_)) =>
             {
-                plan.waiting.push(Waiting {
-                    shard: Some(m.pod.shard),
-                    stage: Stage::AddingPods,
-                    message: format!("{} has an outdated spec and is not responding yet", m.pod.name),
-                });
+                plan.wait(
+                    Some(m.pod.shard),
+                    Stage::AddingPods,
+                    format!("{} has an outdated spec and is not responding yet", m.pod.name),
+                );
             }
             Phase::Pending | Phase::Running => {}
         }
@@ -108,35 +107,26 @@ fn ended(v: &ClusterView<'_>, m: &Member<'_>, is_proof: bool, plan: &mut Plan) {
     }
     let failures = replacement_backoff::in_a_row(v, m);
     if failures > 1 && replacement_backoff::is_last(v, m) {
-        plan.blocked.push(Blocked {
-            code: BlockReason::CrashLoop,
-            shard: Some(m.pod.shard),
-            message: format!(
-                "{} {}, {failures} times in a row{words}",
-                m.pod.name,
-                replacement_backoff::how(m)
-            ),
-            failure: None,
-        });
+        plan.block(
+            BlockReason::CrashLoop,
+            Some(m.pod.shard),
+            format!("{} {}, {failures} times in a row{words}", m.pod.name, replacement_backoff::how(m)),
+        );
     }
     let is_replaced = complete && replacement_backoff::next(v, m).is_some();
     if replacement_backoff::is_waited_for(v, m) && !is_replaced {
-        plan.waiting.push(Waiting {
-            shard: Some(m.pod.shard),
-            stage: Stage::AddingPods,
-            message: format!(
+        plan.wait(
+            Some(m.pod.shard),
+            Stage::AddingPods,
+            format!(
                 "{} will be replaced {} s after its end",
                 m.pod.name,
                 replacement_backoff::pause_ms(v, m) / 1000
             ),
-        });
+        );
     }
 }
 
 fn delete(m: &Member<'_>, only_if: DeletionPrecondition, note: &str) -> Proposal {
-    Proposal::new(
-        Step::DeletePod { name: m.pod.name.clone(), uid: m.pod.uid.clone(), shard: m.pod.shard, only_if },
-        Reason::Repair,
-        note,
-    )
+    Proposal::new(Step::DeletePod { pod: m.pod.reference(), only_if }, Reason::Repair, note)
 }

@@ -30,7 +30,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     let missing = plan.steps.len();
     if missing > 0 {
         let message = format!("Missing Pods: {missing}");
-        plan.waiting.push(Waiting { shard: None, stage: Stage::AddingPods, message });
+        plan.wait(None, Stage::AddingPods, message);
     }
     if v.snapshot.formation_complete {
         plan.waiting.extend(v.all().filter_map(pending_member));

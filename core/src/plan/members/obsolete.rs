@@ -28,9 +28,8 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
             } else {
                 continue;
             };
-            let (name, uid) = (m.pod.name.clone(), m.pod.uid.clone());
             plan.steps.push(Proposal::new(
-                Step::DeletePod { name, uid, shard, only_if },
+                Step::DeletePod { pod: m.pod.reference(), only_if },
                 Reason::Repair,
                 note,
             ));

@@ -21,10 +21,9 @@ pub(crate) fn anti_affinity(v: &ClusterView<'_>) -> Plan {
         let counts = m.is_staying() && v.replacement_reason(m).is_none();
         let known = m.pod.worker.is_some() || !counts;
         if m.pod.place.has_anti_affinity_label != counts && known {
-            let (name, uid, shard) = (m.pod.name.clone(), m.pod.uid.clone(), m.pod.shard);
             let note = if counts { "keep other copies away" } else { "its replacement may share its worker" };
             plan.steps.push(Proposal::new(
-                Step::SetAntiAffinityLabel { name, uid, shard, counts },
+                Step::SetAntiAffinityLabel { pod: m.pod.reference(), counts },
                 Reason::Report,
                 note,
             ));
@@ -52,8 +51,7 @@ pub(crate) fn role(v: &ClusterView<'_>) -> Plan {
         let leads = |m: &Member<'_>| Some(&m.pod.uid) == leader;
         let wrong = members.iter().filter(|m| m.is_staying() && m.pod.labelled_primary != leads(m));
         plan.steps.extend(wrong.map(|m| {
-            let (name, uid) = (m.pod.name.clone(), m.pod.uid.clone());
-            let step = Step::SetRole { name, uid, shard, leads: leads(m) };
+            let step = Step::SetRole { pod: m.pod.reference(), leads: leads(m) };
             Proposal::new(
                 step,
                 Reason::Report,
@@ -70,8 +68,7 @@ pub(crate) fn spec_metadata(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let wanted = note(&v.snapshot.desired.template.metadata);
     for m in v.all().filter(|m| m.is_staying() && (m.pod.applied_metadata != wanted || m.pod.mislabelled)) {
-        let (name, uid, shard) = (m.pod.name.clone(), m.pod.uid.clone(), m.pod.shard);
-        let step = Step::SetMetadata { name, uid, shard, given: wanted.clone() };
+        let step = Step::SetMetadata { pod: m.pod.reference(), given: wanted.clone() };
         let note = if m.pod.mislabelled {
             "its identifying labels were changed"
         } else {

@@ -35,9 +35,8 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
             continue;
         }
         let pod = member.pod;
-        let (name, uid, shard) = (pod.name.clone(), pod.uid.clone(), pod.shard);
         let note = verdict.err().unwrap_or("joined, in sync and known to all primaries");
-        plan.steps.push(Proposal::new(Step::SetGate { name, uid, shard, ready }, Reason::Report, note));
+        plan.steps.push(Proposal::new(Step::SetGate { pod: pod.reference(), ready }, Reason::Report, note));
     }
     plan
 }

@@ -10,7 +10,7 @@
 //! - earlier, if all copies would share a worker otherwise;
 //! - at once, if its worker is draining.
 
-use crate::model::{BlockReason, Blocked, PlacementConstraints, Plan, Reason, Shard, Stage, Waiting};
+use crate::model::{BlockReason, Blocked, PlacementConstraints, Plan, Reason, Shard, Stage};
 use crate::plan::analysis::failover_candidates::hand_over;
 use crate::plan::analysis::slot_ownership::{self, is_too_new};
 use crate::plan::analysis::{members, shards};
@@ -26,12 +26,14 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     // Report a memory limit that is refused. The members are otherwise as they should be.
-    plan.blocked.extend(v.snapshot.desired.template.limit_refused.clone().map(|message| Blocked {
-        code: BlockReason::WouldNotFit,
-        shard: None,
-        message,
-        failure: None,
-    }));
+    plan.blocked.extend(
+        v.snapshot
+            .desired
+            .template
+            .limit_refused
+            .clone()
+            .map(|message| Blocked::new(BlockReason::WouldNotFit, None, message)),
+    );
     let mut todo: Vec<(Reason, Shard)> = v
         .shards()
         .filter(|(shard, _)| v.snapshot.desired.wants(*shard) || is_too_new(v, *shard))
@@ -65,14 +67,11 @@ fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, tried_elsewh
     let Some((primary, _)) = v.primary(shard) else { return };
     if let Some(candidate) = successor(v, shard, primary) {
         let note = reason(why, &format!("{} is the primary of shard {shard}", primary.pod.name));
-        plan.waiting.push(Waiting {
-            shard: Some(shard),
-            stage: Stage::HandingOver,
-            message: format!(
-                "Planned failover of shard {shard} from {} to {}",
-                primary.pod.name, candidate.pod.name
-            ),
-        });
+        plan.wait(
+            Some(shard),
+            Stage::HandingOver,
+            format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, candidate.pod.name),
+        );
         plan.steps.extend(hand_over(primary, candidate, why, note));
         return;
     }
@@ -81,11 +80,11 @@ fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, tried_elsewh
     let remaining = || members::expected_members(v, shard).filter(|m| !goes(m));
     let (have, wanted) = (remaining().count(), copies(v, shard));
     let unfit = remaining().filter(|m| v.replacement_reason(m).is_some()).count();
-    plan.waiting.push(Waiting {
-        shard: Some(shard),
-        stage: if have > wanted { Stage::Syncing } else { Stage::AddingPods },
-        message: reason(why, &format!("Replacing {unfit} of {have} members of shard {shard}")),
-    });
+    plan.wait(
+        Some(shard),
+        if have > wanted { Stage::Syncing } else { Stage::AddingPods },
+        reason(why, &format!("Replacing {unfit} of {have} members of shard {shard}")),
+    );
     // A shard that lacks a copy gets that first. After a failed replacement the next one is
     // delayed.
     let waits =

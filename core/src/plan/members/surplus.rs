@@ -7,7 +7,7 @@
 
 use super::removal_order::{Removal, is_replacing, never_started, next_removal};
 use crate::model::step::DeletionPrecondition;
-use crate::model::{BlockReason, Blocked, NodeReport, Plan, Proposal, Reason, Shard, Stage, Step, Waiting};
+use crate::model::{BlockReason, NodeReport, Plan, Proposal, Reason, Shard, Stage, Step};
 use crate::plan::analysis::members::{self, has_migrating_slots};
 use crate::plan::analysis::shards::has_slots;
 use crate::view::{ClusterView, Member};
@@ -39,7 +39,7 @@ fn unwanted(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
     let left = v.staying(shard).count();
     if left > 0 {
         let message = format!("Removing {left} Pods of empty shard {shard}");
-        plan.waiting.push(Waiting { shard: Some(shard), stage: Stage::RemovingPods, message });
+        plan.wait(Some(shard), Stage::RemovingPods, message);
     }
     let covered = v.owned().is_all();
     let idle = |m: &Member<'_>| {
@@ -107,11 +107,7 @@ fn cancel_retirement(
 
 fn surplus(v: &ClusterView<'_>, shard: Shard, too_many: usize, plan: &mut Plan) {
     let members = if too_many == 1 { "member" } else { "members" };
-    plan.waiting.push(Waiting {
-        shard: Some(shard),
-        stage: Stage::RemovingPods,
-        message: format!("Shard {shard} has {too_many} surplus {members}"),
-    });
+    plan.wait(Some(shard), Stage::RemovingPods, format!("Shard {shard} has {too_many} surplus {members}"));
     if is_replacing(v, shard) {
         // The spec or the worker has changed back: other members leave now.
         plan.steps.extend(cancel_retirement(v, shard, |m| v.replacement_reason(m).is_none()));
@@ -125,7 +121,7 @@ fn surplus(v: &ClusterView<'_>, shard: Shard, too_many: usize, plan: &mut Plan) 
 fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, plan: &mut Plan) {
     let replicas = v.snapshot.desired.replicas;
     let mut wait = |message| {
-        plan.waiting.push(Waiting { shard: Some(shard), stage: Stage::Syncing, message });
+        plan.wait(Some(shard), Stage::Syncing, message);
     };
     match removal {
         Removal::DeleteNeverJoined(m) => plan.steps.extend(delete(m, 0, "surplus member that never joined")),
@@ -134,15 +130,14 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
         Removal::WaitForReplacement(replica) => {
             wait(format!("{} stays until its replacement is in sync", replica.pod.name));
         }
-        Removal::WouldLoseCopy { replica, others_in_sync: left } => plan.blocked.push(Blocked {
-            code: BlockReason::WouldLoseCopy,
-            shard: Some(shard),
-            message: format!(
+        Removal::WouldLoseCopy { replica, others_in_sync: left } => plan.block(
+            BlockReason::WouldLoseCopy,
+            Some(shard),
+            format!(
                 "{} stays: without it, shard {shard} has only {left} of {replicas} replicas in sync",
                 replica.pod.name
             ),
-            failure: None,
-        }),
+        ),
         Removal::WaitForSpread { replica, pending } => wait(format!(
             "{} stays until {pending} is in sync; otherwise all copies would be on one worker",
             replica.pod.name
@@ -184,6 +179,5 @@ fn delete(m: &Member<'_>, others: u16, note: &str) -> Option<Proposal> {
 }
 
 fn remove(m: &Member<'_>, only_if: DeletionPrecondition, note: &str) -> Proposal {
-    let (name, uid) = (m.pod.name.clone(), m.pod.uid.clone());
-    Proposal::new(Step::DeletePod { name, uid, shard: m.pod.shard, only_if }, Reason::Surplus, note)
+    Proposal::new(Step::DeletePod { pod: m.pod.reference(), only_if }, Reason::Surplus, note)
 }

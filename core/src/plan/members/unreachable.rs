@@ -50,8 +50,7 @@ fn delete(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal> {
         }
         Phase::Running | Phase::Pending | Phase::Finished { .. } => return None,
     };
-    let (name, uid, shard) = (m.pod.name.clone(), m.pod.uid.clone(), m.pod.shard);
-    Some(Proposal::new(Step::DeletePod { name, uid, shard, only_if }, Reason::Repair, note))
+    Some(Proposal::new(Step::DeletePod { pod: m.pod.reference(), only_if }, Reason::Repair, note))
 }
 
 fn is_whole_without(v: &ClusterView<'_>, m: &Member<'_>) -> bool {

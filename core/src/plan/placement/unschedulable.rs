@@ -48,7 +48,7 @@ pub(crate) fn no_worker(v: &ClusterView<'_>, shard: Shard, demands: &PlacementCo
             )
         }
     };
-    Blocked { code: BlockReason::NoWorker, shard: Some(shard), message, failure: None }
+    Blocked::new(BlockReason::NoWorker, Some(shard), message)
 }
 
 /// Returns the message for a shard that no worker may take although there are open workers.
@@ -182,5 +182,5 @@ fn explain(v: &ClusterView<'_>, rule: &Rule, shards: &BTreeSet<Shard>) -> Blocke
              worker, or set {field} to Preferred (the members keep serving where they are)"
         ),
     };
-    Blocked { code: BlockReason::NoWorker, shard: None, message, failure: None }
+    Blocked::new(BlockReason::NoWorker, None, message)
 }

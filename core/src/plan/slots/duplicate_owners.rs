@@ -24,14 +24,11 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     for (shard, _) in v.shards() {
         let Some((leader, there)) = v.primary(shard) else { continue };
         for (member, node) in others(v, shard) {
-            plan.waiting.push(Waiting {
-                shard: Some(shard),
-                stage: Stage::MovingSlots,
-                message: format!(
-                    "{} and {} both own slots of shard {shard}",
-                    leader.pod.name, member.pod.name
-                ),
-            });
+            plan.wait(
+                Some(shard),
+                Stage::MovingSlots,
+                format!("{} and {} both own slots of shard {shard}", leader.pod.name, member.pod.name),
+            );
             let idle = !node.is_moving_slots() && !there.is_moving_slots();
             // During a change of roles both nodes report that they lead, because one has not
             // learned of the other yet. A node that claims the slots of others may be wrong: it

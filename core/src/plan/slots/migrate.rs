@@ -176,10 +176,7 @@ fn failed(node: &NodeReport, on: &Target, to: &Target) -> Option<(Blocked, i64)>
     let left = (PAUSE_MS << shift).min(LONGEST_PAUSE_MS) - last.age_ms;
     let words = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
     let message = format!("Slot migration from {} to {} failed: {words}", on.pod, to.pod);
-    Some((
-        Blocked { code: BlockReason::MigrationFailed, shard: Some(on.shard), message, failure: None },
-        left,
-    ))
+    Some((Blocked::new(BlockReason::MigrationFailed, Some(on.shard), message), left))
 }
 
 /// Finishes partly migrated slots towards their target, whatever is wanted now: nothing else
@@ -253,7 +250,7 @@ pub(crate) fn waiting(v: &ClusterView<'_>, wanted: &[SlotMove], plan: &mut Plan)
     let left = left(v, wanted);
     if left > 0 {
         let message = format!("Migrating slots: {left} left");
-        plan.waiting.push(Waiting { shard: None, stage: Stage::MovingSlots, message });
+        plan.wait(None, Stage::MovingSlots, message);
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::model::ids::short;
-use crate::model::{BlockReason, Blocked, NodeId, NodeReport, Plan, Proposal, Reason, Step};
+use crate::model::{BlockReason, NodeId, NodeReport, Plan, Proposal, Reason, Step};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
@@ -22,16 +22,15 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     let listed = listed(v);
     for (member, node) in new {
         if let Some(other) = former_owner(&listed, member, node) {
-            plan.blocked.push(Blocked {
-                code: BlockReason::AddressInUse,
-                shard: Some(member.pod.shard),
-                message: format!(
+            plan.block(
+                BlockReason::AddressInUse,
+                Some(member.pod.shard),
+                format!(
                     "{} waits: other nodes still list its IP address for the removed node {}",
                     member.pod.name,
                     short(other)
                 ),
-                failure: None,
-            });
+            );
         } else if let Some(on) = member.target() {
             let why = if v.snapshot.formation_complete { Reason::Capacity } else { Reason::Form };
             plan.steps.push(Proposal::new(

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use crate::model::ids::short;
 use crate::model::{
-    NodeId, NodeReport, Plan, ProbeFailure, Proposal, Reason, Role, Slots, Stage, Step, Target, Waiting,
+    NodeId, NodeReport, Plan, ProbeFailure, Proposal, Reason, Role, Slots, Stage, Step, Target,
 };
 use crate::plan::analysis::missing_primaries::about;
 use crate::view::{ClusterView, Member};
@@ -39,11 +39,9 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
                 Reason::Repair,
                 "its Pod no longer exists",
             )),
-            Some(what) => plan.waiting.push(Waiting {
-                shard: None,
-                stage: Stage::Agreeing,
-                message: format!("Waiting to forget node {}: {what}", short(id)),
-            }),
+            Some(what) => {
+                plan.wait(None, Stage::Agreeing, format!("Waiting to forget node {}: {what}", short(id)))
+            }
         }
     }
     plan

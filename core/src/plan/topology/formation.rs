@@ -17,7 +17,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         // Gossip reports a change of roles to the last node up to a second later.
         if !complete(v) {
             let message = "Waiting until all nodes agree on the topology".to_owned();
-            plan.waiting.push(Waiting { shard: None, stage: Stage::Agreeing, message });
+            plan.wait(None, Stage::Agreeing, message);
         }
         return plan;
     }
@@ -25,7 +25,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         let there = candidates(v).count();
         let wanted = v.snapshot.desired.members();
         let message = format!("{there} of {wanted} nodes are responding");
-        plan.waiting.push(Waiting { shard: None, stage: Stage::AddingPods, message });
+        plan.wait(None, Stage::AddingPods, message);
         plan.blocked.extend(v.all().filter_map(|m| unreachable(v, m)));
         return plan;
     }
@@ -53,27 +53,23 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
 fn unreachable(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blocked> {
     let Observed::Unreachable(failure) = m.seen else { return None };
     let long = v.snapshot.now.since(m.pod.created) > PATIENCE_MS;
-    (m.pod.phase == Phase::Running && long).then(|| Blocked {
-        code: BlockReason::Unseen,
-        shard: Some(m.pod.shard),
-        message: format!(
+    (m.pod.phase == Phase::Running && long).then(|| Blocked::new(BlockReason::Unseen, Some(m.pod.shard), format!(
             "{} is running but does not respond ({failure}): see its log, or delete the Pod to replace it",
             m.pod.name
-        ),
-        failure: None,
-    })
+        )))
 }
 
 /// Returns the problem of a member that holds keys. Slots are assigned only while there is none.
 fn holder_of_keys(v: &ClusterView<'_>) -> Option<Blocked> {
-    v.responding().find(|(_, n)| n.keys > 0).map(|(m, n)| Blocked {
-        code: BlockReason::NotEmpty,
-        shard: Some(m.pod.shard),
-        message: format!(
-            "{} already has {} keys, so no slots are assigned. Delete the Pod if the data can be dropped",
-            m.pod.name, n.keys
-        ),
-        failure: None,
+    v.responding().find(|(_, n)| n.keys > 0).map(|(m, n)| {
+        Blocked::new(
+            BlockReason::NotEmpty,
+            Some(m.pod.shard),
+            format!(
+                "{} already has {} keys, so no slots are assigned. Delete the Pod if the data can be dropped",
+                m.pod.name, n.keys
+            ),
+        )
     })
 }
 

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::model::{
-    BlockReason, Blocked, NodeId, NodeReport, Plan, PodName, Proposal, Reason, Stage, Step, Target, Waiting,
+    BlockReason, Blocked, NodeId, NodeReport, Plan, PodName, Proposal, Reason, Stage, Step, Target,
 };
 use crate::plan::analysis::{formation, tls};
 use crate::view::{ClusterView, Member};
@@ -58,7 +58,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     }));
     if pending > 0 {
         let message = format!("Introducing nodes to each other: {pending} pairs left");
-        plan.waiting.push(Waiting { shard: None, stage: Stage::JoiningNodes, message });
+        plan.wait(None, Stage::JoiningNodes, message);
     }
     plan
 }
@@ -177,15 +177,10 @@ fn contested(a: &NodeReport, b: &NodeReport) -> bool {
 fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeReport) -> Option<Blocked> {
     let others = || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !holds_nothing(v, other));
     let grown = v.snapshot.formation_complete && n.is_isolated() && !m.is_unused() && others();
-    grown.then(|| Blocked {
-        code: BlockReason::NotEmpty,
-        shard: Some(m.pod.shard),
-        message: format!(
+    grown.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
             "{} is isolated but has {} slots and {} keys, so it does not join the cluster; delete the Pod to replace it",
             m.pod.name,
             n.slots().len(),
             n.keys
-        ),
-        failure: None,
-    })
+        )))
 }

@@ -20,11 +20,9 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
                 plan.steps.extend(members.iter().filter_map(|m| point(v, m, primary, by_name)));
                 plan.waiting.extend(syncing(v, shard, primary));
             }
-            None if v.snapshot.formation_complete && served => plan.waiting.push(Waiting {
-                shard: Some(shard),
-                stage: Stage::Electing,
-                message: format!("Shard {shard} has no available primary"),
-            }),
+            None if v.snapshot.formation_complete && served => {
+                plan.wait(Some(shard), Stage::Electing, format!("Shard {shard} has no available primary"))
+            }
             None => {}
         }
     }

@@ -21,8 +21,8 @@ use valkey_cluster_operator::execute::lanes;
 use valkey_cluster_operator::execute::valkey::{AppliedValues, ExecutorOptions, ValkeyExecutor};
 use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::model::{
-    Desired, FailureBackoff, Moment, Object, ObservationHistory, Outcome, Phase, Plan, Pod, PodName, PodUid,
-    Shard, Snapshot, Step, Worker, WorkerName, valkey_config,
+    Desired, FailureBackoff, Moment, Object, ObservationHistory, Outcome, Phase, Plan, Pod, PodName, PodRef,
+    PodUid, Shard, Snapshot, Step, Worker, WorkerName, valkey_config,
 };
 use valkey_cluster_operator::observe::valkey::{Probe, ProbeLimits, observe_nodes, observe_podless_nodes};
 use valkey_cluster_operator::plan::plan;
@@ -266,14 +266,14 @@ impl World {
             Step::MarkFormed => self.formed = true,
             Step::Apply(object) => drop(self.drifted.remove(object)),
             Step::CreatePod { name, shard, index, .. } => self.create(name, *shard, *index)?,
-            Step::DeletePod { name, .. } => self.delete(name)?,
-            Step::SetGate { name, ready, .. } => {
+            Step::DeletePod { pod, .. } => self.delete(&pod.name)?,
+            Step::SetGate { pod: PodRef { name, .. }, ready } => {
                 self.pods.entry(name.clone()).and_modify(|pod| pod.gate = Some(*ready));
             }
-            Step::SetRole { name, leads, .. } => {
+            Step::SetRole { pod: PodRef { name, .. }, leads } => {
                 self.pods.entry(name.clone()).and_modify(|pod| pod.labelled_primary = *leads);
             }
-            Step::SaveOriginalSetting { name, key, before, .. } => {
+            Step::SaveOriginalSetting { pod: PodRef { name, .. }, key, before } => {
                 self.pods.entry(name.clone()).and_modify(|pod| match before {
                     Some(value) => drop(pod.original_config.insert(key.clone(), value.clone())),
                     None => drop(pod.original_config.remove(key)),

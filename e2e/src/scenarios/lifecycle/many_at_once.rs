@@ -39,7 +39,9 @@ async fn run(stage: &Stage) -> Result<()> {
         rest(stage).await?;
         let (formed, ready) = clusters(stage).await?;
         rest(stage).await?;
-        stage.say(format_args!("bare Pods run after {bare:.1?}; formed after {formed:.1?}, Ready after {ready:.1?}"));
+        stage.say(format_args!(
+            "bare Pods run after {bare:.1?}; formed after {formed:.1?}, Ready after {ready:.1?}"
+        ));
         times.push(formed);
     }
     let formed = median(times);
@@ -74,7 +76,8 @@ async fn clusters(stage: &Stage) -> Result<(Duration, Duration)> {
     let names: Vec<String> = (0..CLUSTERS).map(|number| format!("c{number}")).collect();
     let began = Instant::now();
     let spec = json!({ "shards": 3, "replicas": 1 });
-    let all = try_join_all(names.iter().map(|name| Cluster::apply(stage, &namespace, name, spec.clone()))).await?;
+    let all =
+        try_join_all(names.iter().map(|name| Cluster::apply(stage, &namespace, name, spec.clone()))).await?;
     let is_formed = |cluster: &ValkeyCluster| cluster.status.as_ref().is_some_and(|status| status.formed);
     watch_until(Api::namespaced(stage.client.clone(), &namespace), CLUSTERS, is_formed).await?;
     let formed = began.elapsed();

@@ -9,7 +9,8 @@ use valkey_cluster_operator::model::acl::refused;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::step::{DeletionPrecondition, FailoverBasis};
 use valkey_cluster_operator::model::{
-    DataLayout, Desired, NodeId, Outcome, PodName, PodUid, Shard, Slots, Snapshot, SpreadMode, Step, Target,
+    DataLayout, Desired, NodeId, Outcome, PodName, PodRef, PodUid, Shard, Slots, Snapshot, SpreadMode, Step,
+    Target,
 };
 use valkey_cluster_operator::resources;
 
@@ -60,13 +61,13 @@ impl World {
             Step::Apply(object) => {
                 self.kube.drifted.remove(object);
             }
-            Step::NotifyKubelet { name, of, .. } => self.nudge(name, of),
+            Step::NotifyKubelet { pod, of } => self.nudge(&pod.name, of),
             Step::PublishCertificates(given) => {
                 self.all_seen(facts)?;
                 self.certify(given);
             }
             Step::CreatePod { .. } => self.create(step, desired)?,
-            Step::DeletePod { name, uid, shard, only_if } => {
+            Step::DeletePod { pod: PodRef { name, uid, shard }, only_if } => {
                 self.may_delete(name, uid, *only_if).map_err(stale)?;
                 self.before_delete(name, uid, (*shard, *only_if), desired);
                 if matches!(only_if, DeletionPrecondition::Retired { .. }) {
@@ -80,11 +81,11 @@ impl World {
                     self.kube.delete(name, self.now, &mut self.rng);
                 }
             }
-            Step::SetGate { name, uid, ready, .. } => {
+            Step::SetGate { pod: PodRef { name, uid, .. }, ready } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
                 object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.gate = Some(*ready);
             }
-            Step::SaveOriginalSetting { name, uid, key, before, .. } => {
+            Step::SaveOriginalSetting { pod: PodRef { name, uid, .. }, key, before } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
                 let notes = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.original_config;
                 match before {
@@ -92,16 +93,16 @@ impl World {
                     None => drop(notes.remove(key)),
                 }
             }
-            Step::SetRole { name, uid, leads, .. } => {
+            Step::SetRole { pod: PodRef { name, uid, .. }, leads } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
                 object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.labelled_primary = *leads;
             }
-            Step::SetMetadata { name, uid, given, .. } => {
+            Step::SetMetadata { pod: PodRef { name, uid, .. }, given } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
                 let pod = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod;
                 (pod.applied_metadata, pod.mislabelled) = (given.clone(), false);
             }
-            Step::SetAntiAffinityLabel { name, uid, counts, .. } => {
+            Step::SetAntiAffinityLabel { pod: PodRef { name, uid, .. }, counts } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
                 object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.place.has_anti_affinity_label =
                     *counts;
