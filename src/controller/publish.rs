@@ -84,7 +84,7 @@ pub async fn publish(
         return Ok(());
     }
     if previous.as_ref() == Some(&report.status) || status(ctx, cr, &report.status).await? {
-        lock(memory).status = Some(report.status);
+        lock(memory).published.status = Some(report.status);
     }
     Ok(())
 }
@@ -232,7 +232,7 @@ pub fn keep_links(ctx: &Ctx, s: &Snapshot, memory: &Mutex<ClusterMemory>) {
 
 /// Counts what has moved since the previous observation.
 pub fn count_moves(ctx: &Ctx, s: &Snapshot, memory: &Mutex<ClusterMemory>) {
-    let moved = lock(memory).traffic.see(s);
+    let moved = lock(memory).history.traffic.see(s);
     if publishes_metrics(ctx) {
         ctx.metrics.moved(&s.desired.key.namespace, &s.desired.key.name, &moved);
     }
@@ -244,10 +244,10 @@ pub fn count_moves(ctx: &Ctx, s: &Snapshot, memory: &Mutex<ClusterMemory>) {
 pub fn log(plan: &Plan, memory: &Mutex<ClusterMemory>) -> u32 {
     let text = plan.to_string();
     let mut h = lock(memory);
-    if h.plan == text {
-        h.repeats = h.repeats.saturating_add(1);
+    if h.published.plan == text {
+        h.published.repeats = h.published.repeats.saturating_add(1);
     } else {
-        h.repeats = 0;
+        h.published.repeats = 0;
         for line in text.lines() {
             if line.starts_with("waiting ") {
                 tracing::debug!(entry = line, "plan changed");
@@ -255,7 +255,7 @@ pub fn log(plan: &Plan, memory: &Mutex<ClusterMemory>) -> u32 {
                 tracing::info!(entry = line, "plan changed");
             }
         }
-        h.plan = text;
+        h.published.plan = text;
     }
-    h.repeats
+    h.published.repeats
 }

@@ -28,7 +28,7 @@ use crate::util::mutex::lock;
 pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> {
     let uid = cr.uid().ok_or(Error::Incomplete("metadata.uid"))?;
     ctx.metrics.see_cluster(&cr.namespace().unwrap_or_default(), &cr.name_any());
-    let memory = ctx.hints.of(&uid);
+    let memory = ctx.memory.of(&uid);
     if let Some(rest) = standby_pause(&cr, &ctx, &memory) {
         return Ok(Action::requeue(rest));
     }
@@ -44,10 +44,11 @@ pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> 
     publish::keep_links(&ctx, &snapshot, &memory);
     publish::count_moves(&ctx, &snapshot, &memory);
     let observed = Instant::now();
-    let mut plan = plan(&snapshot, &lock(&memory).attempts);
+    let mut plan = plan(&snapshot, &lock(&memory).history.failures);
     let standing = ctx.leadership.standing();
-    let held = standby::restrict(&mut plan, standing, &lock(&memory).past, snapshot.now);
-    let warned = warn_first(&mut plan, &snapshot, lock(&memory).status.as_ref().or(cr.status.as_ref()));
+    let held = standby::restrict(&mut plan, standing, &lock(&memory).history.observations, snapshot.now);
+    let warned =
+        warn_first(&mut plan, &snapshot, lock(&memory).published.status.as_ref().or(cr.status.as_ref()));
     let repeats = publish::log(&plan, &memory);
     let planned = Instant::now();
     let done = execute(&ctx, &snapshot, &plan, &memory).await;
@@ -55,7 +56,7 @@ pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> 
     ctx.metrics.part_took(Part::Plan, planned - observed);
     ctx.metrics.part_took(Part::Execute, planned.elapsed());
 
-    let previous = lock(&memory).status.clone().or_else(|| cr.status.clone());
+    let previous = lock(&memory).published.status.clone().or_else(|| cr.status.clone());
     let report = report(&snapshot, &plan, &done, previous.as_ref());
     publish::publish(&ctx, &cr, &plan, &done, report, previous, &memory).await?;
     let again = requeue_delay(&plan, &done, repeats);
@@ -77,11 +78,12 @@ fn warn_first(plan: &mut Plan, snapshot: &Snapshot, status: Option<&ValkeyCluste
 fn standby_pause(cr: &ValkeyCluster, ctx: &Ctx, memory: &Mutex<ClusterMemory>) -> Option<Duration> {
     let (began, losses) = (Instant::now(), key_of(cr).map_or(0, |key| ctx.links.losses(&key)));
     let mut h = lock(memory);
-    let missing =
-        h.past.primary_missing_since.is_some() || h.looked.is_some_and(|(_, before)| before != losses);
-    let rest = standby::rest(ctx.leadership.standing(), h.looked.map(|(at, _)| began - at), missing);
+    let missing = h.history.observations.primary_missing_since.is_some()
+        || h.history.last_pass.is_some_and(|(_, before)| before != losses);
+    let rest =
+        standby::rest(ctx.leadership.standing(), h.history.last_pass.map(|(at, _)| began - at), missing);
     if rest.is_none() {
-        h.looked = Some((began, losses));
+        h.history.last_pass = Some((began, losses));
     }
     rest
 }

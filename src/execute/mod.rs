@@ -25,12 +25,12 @@ pub async fn execute(
     ctx: &Ctx,
     s: &Snapshot,
     plan: &Plan,
-    hints: &Arc<std::sync::Mutex<ClusterMemory>>,
+    memory: &Arc<std::sync::Mutex<ClusterMemory>>,
 ) -> Vec<StepResult> {
     let (access, replication, applied, lanes) = {
         let h = lock(hints);
-        let replication = h.credentials.as_ref().map(|c| c.replication.clone());
-        (h.access(), replication, Arc::clone(&h.applied), h.lanes.clone())
+        let replication = h.credentials.system_users.as_ref().map(|c| c.replication.clone());
+        (h.access(), replication, Arc::clone(&h.applied), h.connections.migration.clone())
     };
     if !plan.steps.iter().any(|p| matches!(p.step, Step::MigrateSlotsByKey { .. })) {
         lanes.only(&BTreeSet::new());
@@ -46,16 +46,16 @@ pub async fn execute(
             interrupt: ctx.links.lost_since(&s.desired.key),
         })
     });
-    let executor = Executor { ctx, s, hints, nodes, owner: OnceCell::new() };
+    let executor = Executor { ctx, s, memory, nodes, owner: OnceCell::new() };
     let done = lanes::run(&plan.steps, |step| executor.effect(step)).await;
-    remember(hints, s, plan, &done);
+    remember(memory, s, plan, &done);
     done
 }
 
 struct Executor<'a> {
     ctx: &'a Ctx,
     s: &'a Snapshot,
-    hints: &'a Arc<std::sync::Mutex<ClusterMemory>>,
+    memory: &'a Arc<std::sync::Mutex<ClusterMemory>>,
     nodes: Option<ValkeyExecutor>,
     /// Whether the `ValkeyCluster` exists. Read once per pass, and only if the pass creates an
     /// object.
@@ -80,19 +80,19 @@ impl Executor<'_> {
 }
 
 /// Records the outcomes in the cluster memory. Failures delay the next attempt.
-fn remember(hints: &std::sync::Mutex<ClusterMemory>, s: &Snapshot, plan: &Plan, done: &[StepResult]) {
+fn remember(memory: &std::sync::Mutex<ClusterMemory>, s: &Snapshot, plan: &Plan, done: &[StepResult]) {
     let mut h = lock(hints);
     let shards = ShardMembership::new(s.pods.values(), s.desired.copies());
-    h.looks.request_full_reports(done.iter().map(|d| &d.proposal.step), &plan.waiting, &shards);
+    h.history.sampler.request_full_reports(done.iter().map(|d| &d.proposal.step), &plan.waiting, &shards);
     for d in done {
-        h.past.tried(&d.proposal.step, &d.outcome, s.now);
+        h.history.observations.tried(&d.proposal.step, &d.outcome, s.now);
         match &d.outcome {
             Outcome::Done => {
-                h.attempts.done(&d.proposal.step);
-                h.traffic.done(&d.proposal.step, s.now);
+                h.history.failures.done(&d.proposal.step);
+                h.history.traffic.done(&d.proposal.step, s.now);
             }
             Outcome::Stale(_) => {}
-            Outcome::Failed(error) => h.attempts.failed(&d.proposal.step, s.now, error),
+            Outcome::Failed(error) => h.history.failures.failed(&d.proposal.step, s.now, error),
         }
     }
 }

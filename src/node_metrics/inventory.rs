@@ -63,10 +63,10 @@ impl Inventory for OperatorInventory {
     fn cluster(&self, (namespace, name): &Name) -> Option<Cluster> {
         let cluster = self.ctx.stores.clusters.get(&ObjectRef::new(name).within(namespace))?;
         let key = key_of(&cluster)?;
-        let memory = self.ctx.hints.known(&key.uid)?;
+        let memory = self.ctx.memory.known(&key.uid)?;
         let (access, kept) = {
             let memory = lock(&memory);
-            (memory.access()?, memory.kept.clone())
+            (memory.access()?, memory.connections.observation.clone())
         };
         let nodes = self.ctx.pods_of(&key.uid).iter().map(|pod| self.node(&key, pod)).collect();
         Some(Cluster { nodes, access, kept })

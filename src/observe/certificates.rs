@@ -36,7 +36,9 @@ pub fn without_unusable_tls(
     memory: &Mutex<ClusterMemory>,
 ) -> Desired {
     let mut desired = desired;
-    if no_pod_has_certificates(pods) && lock(memory).secured.source.as_ref().is_none_or(|s| s.held.is_err()) {
+    if no_pod_has_certificates(pods)
+        && lock(memory).credentials.certificates.source.as_ref().is_none_or(|s| s.held.is_err())
+    {
         desired.template.tls = None;
     }
     desired
@@ -78,7 +80,7 @@ pub fn record_transport(
     nodes: &BTreeMap<PodUid, Observed<NodeReport>>,
     memory: &Mutex<ClusterMemory>,
 ) {
-    let aside = &mut lock(memory).secured.aside;
+    let aside = &mut lock(memory).credentials.certificates.aside;
     aside.retain(|uid, _| nodes.contains_key(uid));
     for pod in pods.values().filter(|p| p.has_certificates) {
         if let Some(node) = nodes.get(&pod.uid).and_then(Observed::now) {
@@ -96,16 +98,16 @@ pub async fn prepare(
     memory: &Mutex<ClusterMemory>,
 ) -> Result<()> {
     if !involves_tls(desired, pods) {
-        let secured = &mut lock(memory).secured;
+        let secured = &mut lock(memory).credentials.certificates;
         (secured.wire, secured.ways) = (NodeTransport::Plain, TransportExceptions::default());
         return Ok(());
     }
-    if !matches!(lock(memory).secured.wire, NodeTransport::Tls(_)) {
+    if !matches!(lock(memory).credentials.certificates.wire, NodeTransport::Tls(_)) {
         read_given(ctx, desired, memory).await?;
         read_source(ctx, desired, now, memory).await?;
-        lock(memory).secured.connect(pods);
+        lock(memory).credentials.certificates.connect(pods);
     }
-    let secured = &mut lock(memory).secured;
+    let secured = &mut lock(memory).credentials.certificates;
     secured.ways = ways(desired, pods, &secured.aside);
     Ok(())
 }
@@ -123,13 +125,13 @@ pub async fn refresh(
     }
     let name = labels::certificates_name(&desired.key.name);
     let shown = ctx.secret_meta(&desired.key.namespace, &name).and_then(|s| s.resource_version());
-    let known = lock(memory).secured.version().map(str::to_owned);
+    let known = lock(memory).credentials.certificates.version().map(str::to_owned);
     let given = if shown == known { Ok(()) } else { read_given(ctx, desired, memory).await };
     let source = read_source(ctx, desired, now, memory).await;
     for error in [given, source].into_iter().filter_map(std::result::Result::err) {
         tracing::warn!(cluster = desired.key.name, %error, "failed to read the certificates again");
     }
-    lock(memory).secured.connect(pods);
+    lock(memory).credentials.certificates.connect(pods);
 }
 
 /// Returns the facts for the planner; `None` for a cluster without TLS.
@@ -139,7 +141,7 @@ pub fn certificates(
     memory: &Mutex<ClusterMemory>,
 ) -> Option<Certificates> {
     let host_domain = labels::host_domain(desired);
-    involves_tls(desired, pods).then(|| lock(memory).secured.shown(host_domain.as_deref()))
+    involves_tls(desired, pods).then(|| lock(memory).credentials.certificates.shown(host_domain.as_deref()))
 }
 
 async fn read_given(ctx: &Ctx, desired: &Desired, memory: &Mutex<ClusterMemory>) -> Result<()> {
@@ -147,10 +149,10 @@ async fn read_given(ctx: &Ctx, desired: &Desired, memory: &Mutex<ClusterMemory>)
     let live = api.get_opt(&labels::certificates_name(&desired.key.name)).await?;
     let mut h = lock(memory);
     match live {
-        Some(secret) => h.secured.see(&secret, &desired.key),
+        Some(secret) => h.credentials.certificates.see(&secret, &desired.key),
         // The nodes still have the certificates that it contained.
         None => {
-            if let Some(read) = &mut h.secured.given {
+            if let Some(read) = &mut h.credentials.certificates.given {
                 read.version = None;
             }
         }
@@ -160,7 +162,7 @@ async fn read_given(ctx: &Ctx, desired: &Desired, memory: &Mutex<ClusterMemory>)
 
 async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &Mutex<ClusterMemory>) -> Result<()> {
     let Some(name) = desired.template.tls.as_ref().and_then(|t| t.secret.clone()) else {
-        lock(memory).secured.source = None;
+        lock(memory).credentials.certificates.source = None;
         return Ok(());
     };
     // The watch shows the version of a Secret without its contents. ConfigMaps are read again after
@@ -173,13 +175,14 @@ async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &Mutex<C
         let same = s.name == name && s.version == shown(&name) && s.clients == clients;
         same && s.host_domain == host_domain && now.since(s.at) < AGAIN_MS
     };
-    if lock(memory).secured.source.as_ref().is_some_and(fresh) {
+    if lock(memory).credentials.certificates.source.as_ref().is_some_and(fresh) {
         return Ok(());
     }
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
     let live = api.get_opt(&name).await?;
     let version = live.as_ref().and_then(ResourceExt::resource_version);
-    let names = host_domain.as_deref().filter(|domain| lock(memory).secured.requires_names(domain));
+    let names =
+        host_domain.as_deref().filter(|domain| lock(memory).credentials.certificates.requires_names(domain));
     let mut held = match live {
         Some(secret) => certificates::wanted(&secret, names, now),
         None => Err(format!(
@@ -198,7 +201,7 @@ async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &Mutex<C
             Err(why) => held = Err(why),
         }
     }
-    lock(memory).secured.source =
+    lock(memory).credentials.certificates.source =
         Some(Source { at: now, name, version, host_domain, held, clients, only_clients });
     Ok(())
 }
@@ -293,7 +296,7 @@ mod tests {
             without_unusable_tls(asks_for(true), &BTreeMap::new(), &memory).template.tls.is_some(),
             "a new one waits"
         );
-        let secured = &mut lock(&memory).secured;
+        let secured = &mut lock(&memory).credentials.certificates;
         secured.connect(&pods);
         assert!(matches!(secured.wire, NodeTransport::Plain), "its nodes are spoken to all the same");
         let encrypted = BTreeMap::from([pod("a", "10.0.0.1", true)]);

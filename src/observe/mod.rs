@@ -68,7 +68,7 @@ pub async fn observe(
     let mut pods = ours(ctx, &key.uid, &here)?;
     certificates::prepare(ctx, &desired, &pods, now, memory).await?;
     lock(memory).take_over(cr.status.as_ref(), now);
-    let past = ObservationHistory { slow: ctx.links.slow(&key), ..lock(memory).past.clone() };
+    let past = ObservationHistory { slow: ctx.links.slow(&key), ..lock(memory).history.observations.clone() };
     let access = lock(memory).access();
     let last = last_status(cr, memory);
     let nodes = probe_nodes(ctx, &desired, now, &pods, &last, memory, access.as_ref()).await;
@@ -123,7 +123,7 @@ pub async fn observe(
     }
     snapshot.functions = functions(ctx, &snapshot, access.as_ref(), memory).await;
     // The next pass starts from what is known now.
-    history::record_snapshot(&mut lock(memory).past, &snapshot);
+    history::record_snapshot(&mut lock(memory).history.observations, &snapshot);
     Ok(snapshot)
 }
 
@@ -169,7 +169,7 @@ struct LastStatus {
 /// Returns the last status. The watch may not show yet what this process has written.
 fn last_status(cr: &ValkeyCluster, memory: &std::sync::Mutex<ClusterMemory>) -> LastStatus {
     let shown = cr.status.clone().unwrap_or_default();
-    let written = lock(memory).status.clone();
+    let written = lock(memory).published.status.clone();
     let status = written.unwrap_or_else(|| shown.clone());
     let formation_complete = !status.topology.is_empty() || !shown.topology.is_empty();
     LastStatus { status, formation_complete }
@@ -192,9 +192,12 @@ fn recorded(
     let shown_as_formed = cr.status.as_ref().is_some_and(|status| status.formed);
     let h = lock(memory);
     RecordedState {
-        formation_started: h.formed || shown_as_formed || last.status.formed || formed_mark(ctx, desired),
+        formation_started: h.published.formed
+            || shown_as_formed
+            || last.status.formed
+            || formed_mark(ctx, desired),
         applied: lock(&h.applied).clone(),
-        taken: h.taken.clone(),
+        taken: h.history.taken_names.clone(),
     }
 }
 
@@ -203,10 +206,10 @@ fn recorded(
 fn low_timeout_budget(ctx: &Ctx, desired: &Desired, formation_complete: bool) -> usize {
     let uid = &desired.key.uid;
     if formation_complete {
-        ctx.hints.release_low_timeout(uid);
+        ctx.memory.release_low_timeout(uid);
         return 0;
     }
-    ctx.hints.reserve_low_timeout(uid, desired.members())
+    ctx.memory.reserve_low_timeout(uid, desired.members())
 }
 
 fn workers(ctx: &Ctx, desired: &Desired) -> BTreeMap<WorkerName, Worker> {
@@ -359,7 +362,11 @@ async fn probe_nodes(
     // Taken out for this time: an aborted pass loses it.
     let (past, mut looks, kept) = {
         let mut h = lock(memory);
-        (h.past.clone(), std::mem::take(&mut h.looks), h.kept.clone())
+        (
+            h.history.observations.clone(),
+            std::mem::take(&mut h.history.sampler),
+            h.connections.observation.clone(),
+        )
     };
     let port = ctx.ports.client;
     let probe = |(ip, p): (&IpAddr, &&Pod)| Probe {
@@ -388,7 +395,7 @@ async fn probe_nodes(
         long_silent: &long.cloned().collect(),
     };
     let mut seen = sampled::observe(&probes, &mut looks, &around, &asking).await;
-    lock(memory).looks = looks;
+    lock(memory).history.sampler = looks;
     for pod in at.values() {
         if let Some(seen) = seen.get_mut(&pod.uid) {
             seen.discard_if_other_pod(&pod.name);
@@ -421,7 +428,7 @@ async fn functions(
     let Some(access) = access else { return s.functions.clone() };
     let answers = s.pods.values().filter_map(|p| Some((p.ip?, s.nodes.get(&p.uid)?.now()?)));
     let owners: Vec<_> = answers.filter(|(_, n)| !n.slots().is_empty()).collect();
-    let kept = lock(memory).kept.clone();
+    let kept = lock(memory).connections.observation.clone();
     let connector = kept.connector(ctx.connector.as_ref());
     let asking = functions::Asking { access, connector: &connector, port: ctx.ports.client };
     // Taken out for this time: an aborted pass loses it.

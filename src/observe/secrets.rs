@@ -42,7 +42,7 @@ pub(super) async fn credentials(
     desired: &Desired,
     memory: &Mutex<ClusterMemory>,
 ) -> Result<Option<Credentials>> {
-    if let Some(known) = lock(memory).credentials.clone() {
+    if let Some(known) = lock(memory).credentials.system_users.clone() {
         return Ok(Some(known));
     }
     let Some(secret) = read(ctx, desired).await? else { return Ok(None) };
@@ -64,14 +64,19 @@ pub(super) async fn look(ctx: &Ctx, desired: &Desired, memory: &Mutex<ClusterMem
         refresh(ctx, desired, memory).await;
     }
     let passwords = user_passwords(ctx, desired, memory, urgent).await;
-    Found { accounts: accounts(desired, memory), passwords, odd: odd(desired, &lock(memory).secrets) }
+    Found {
+        accounts: accounts(desired, memory),
+        passwords,
+        odd: odd(desired, &lock(memory).credentials.user_secrets),
+    }
 }
 
 /// Reads the Secret again if a watch has shown another version. After a failed read, the known
 /// passwords stay in use.
 async fn refresh(ctx: &Ctx, desired: &Desired, memory: &Mutex<ClusterMemory>) {
     let meta = ctx.secret_meta(&desired.key.namespace, &labels::secret_name(&desired.key.name));
-    let known = lock(memory).secret.as_ref().and_then(|s| s.metadata.resource_version.clone());
+    let known =
+        lock(memory).credentials.system_secret.as_ref().and_then(|s| s.metadata.resource_version.clone());
     let Some(meta) = meta.filter(|m| m.metadata.resource_version != known) else { return };
     if meta.annotations().get(labels::CLUSTER_UID) != Some(&desired.key.uid) {
         return;
@@ -90,7 +95,7 @@ async fn refresh(ctx: &Ctx, desired: &Desired, memory: &Mutex<ClusterMemory>) {
 /// again.
 fn accounts(desired: &Desired, memory: &Mutex<ClusterMemory>) -> Option<SystemUserHashes> {
     let h = lock(memory);
-    let (known, secret) = (h.credentials.as_ref()?, h.secret.as_ref()?);
+    let (known, secret) = (h.credentials.system_users.as_ref()?, h.credentials.system_secret.as_ref()?);
     let note = |key: &str| secret.annotations().get(key);
     let asked = desired.rotation.as_ref().is_some_and(|r| note(labels::ROTATED) != Some(r));
     // Keys that a user has added to the Secret do not matter.
@@ -142,7 +147,7 @@ async fn user_passwords(
             troubles.insert(name.to_owned(), why);
         }
     }
-    let known = lock(memory).secrets.clone();
+    let known = lock(memory).credentials.user_secrets.clone();
     let mut all = BTreeMap::new();
     for (user, wish) in &desired.users {
         let Passwords::In { secret, keys } = &wish.passwords else { continue };
@@ -167,10 +172,15 @@ async fn read_named(
 ) -> Result<(), String> {
     let namespace = &desired.key.namespace;
     let Some(meta) = ctx.secret_meta(namespace, name) else {
-        lock(memory).secrets.remove(name);
+        lock(memory).credentials.user_secrets.remove(name);
         return Err(format!("there is no Secret {name} in the namespace {namespace}; create it"));
     };
-    if lock(memory).secrets.get(name).is_some_and(|k| k.version == meta.metadata.resource_version) {
+    if lock(memory)
+        .credentials
+        .user_secrets
+        .get(name)
+        .is_some_and(|k| k.version == meta.metadata.resource_version)
+    {
         return Ok(());
     }
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), namespace);
@@ -178,13 +188,13 @@ async fn read_named(
         Ok(Some(secret)) => secret,
         Ok(None) => return Err(format!("the Secret {name} was deleted; create it")),
         // Use the known version, if there is one.
-        Err(_) if lock(memory).secrets.contains_key(name) => return Ok(()),
+        Err(_) if lock(memory).credentials.user_secrets.contains_key(name) => return Ok(()),
         Err(error) => return Err(format!("the Secret {name} cannot be read: {error}")),
     };
     let passwords =
         secret.data.iter().flatten().map(|(key, bytes)| (key.clone(), password_hash(&bytes.0))).collect();
     let version = secret.metadata.resource_version;
-    lock(memory).secrets.insert(name.to_owned(), UserSecret { version, passwords });
+    lock(memory).credentials.user_secrets.insert(name.to_owned(), UserSecret { version, passwords });
     Ok(())
 }
 

@@ -50,7 +50,7 @@ pub struct Ctx {
     /// once.
     pub links: HealthMonitors<ClusterKey, PodUid>,
     /// Memory of each cluster.
-    pub hints: OperatorMemory,
+    pub memory: OperatorMemory,
     /// Ports of the Valkey nodes.
     pub ports: Ports,
     /// Cluster size from which observations are sampled.
@@ -85,7 +85,7 @@ impl Ctx {
             backoff: Backoff::default(),
             connector,
             links,
-            hints: OperatorMemory::default(),
+            memory: OperatorMemory::default(),
             ports: Ports::default(),
             sampling: Sampling::default(),
             clock: Clock::default(),
@@ -176,7 +176,7 @@ impl Ctx {
     pub fn forget(&self, key: &ClusterKey) {
         self.backoff.clear(key);
         self.links.forget(key);
-        self.hints.drop(&key.uid);
+        self.memory.drop(&key.uid);
         // Series are identified by name, not by UID: keep those of another cluster with this name.
         if self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace)).is_none() {
             self.metrics.forget_cluster(&key.namespace, &key.name);

@@ -36,85 +36,116 @@ pub type Applied = Arc<Mutex<acl::AppliedValues>>;
 /// Memory of one cluster.
 #[derive(Debug, Default)]
 pub struct ClusterMemory {
-    /// Recent failures.
-    pub attempts: FailureBackoff,
-    /// Results of earlier observations.
-    pub past: ObservationHistory,
-    /// Selects the nodes of a large cluster that give a full report in the next observation.
-    pub looks: ReportSampler,
-    /// Connections for observations of the nodes.
-    pub kept: ConnectionPool,
-    /// Further connections, for key-by-key migrations.
-    pub lanes: ConnectionPool,
-    /// Observed moves of slots, for the metrics.
-    pub traffic: SlotTraffic,
+    /// Open connections to the nodes.
+    pub connections: Connections,
+    /// Passwords and certificates, as last read or written.
+    pub credentials: KnownCredentials,
+    /// What this process has last written to the status and to the log.
+    pub published: LastPublished,
+    /// What earlier passes have observed and tried.
+    pub history: PassHistory,
     /// Function libraries of the slot owners.
     pub functions: Watched,
     /// See [`Applied`].
     pub applied: Applied,
+    /// Whether the namespace is being deleted. The API server also reports this when it refuses to
+    /// create an object.
+    pub ending: bool,
+}
+
+/// Open connections to the nodes.
+#[derive(Debug, Default)]
+pub struct Connections {
+    /// Connections for observations of the nodes.
+    pub observation: ConnectionPool,
+    /// Further connections, for key-by-key migrations.
+    pub migration: ConnectionPool,
+}
+
+/// Passwords and certificates, as last read or written.
+#[derive(Debug, Default)]
+pub struct KnownCredentials {
     /// Passwords of the system users.
-    pub credentials: Option<Credentials>,
+    pub system_users: Option<Credentials>,
     /// Certificates, and the transport to the nodes.
-    pub secured: CertificateState,
+    pub certificates: CertificateState,
     /// Secret of the system users, as last read or written.
-    pub secret: Option<Secret>,
+    pub system_secret: Option<Secret>,
     /// Secrets that users of the spec name, by name.
-    pub secrets: BTreeMap<String, UserSecret>,
+    pub user_secrets: BTreeMap<String, UserSecret>,
+}
+
+/// What this process has last written to the status and to the log.
+#[derive(Debug, Default)]
+pub struct LastPublished {
     /// Whether this process has written `status.formed`. The watch may not show it yet.
     pub formed: bool,
-    /// Pod names that turned out to be in use.
-    pub taken: BTreeSet<PodName>,
     /// Last written status. The watch may not show it yet.
     pub status: Option<ValkeyClusterStatus>,
-    /// Generation of the spec to which `attempts` belongs.
-    pub generation: i64,
     /// Last logged plan, so that only a changed plan is logged.
     pub plan: String,
     /// Number of passes in a row that have repeated this plan.
     pub repeats: u32,
+}
+
+/// What earlier passes have observed and tried.
+#[derive(Debug, Default)]
+pub struct PassHistory {
+    /// Recent failures.
+    pub failures: FailureBackoff,
+    /// Results of earlier observations.
+    pub observations: ObservationHistory,
+    /// Selects the nodes of a large cluster that give a full report in the next observation.
+    pub sampler: ReportSampler,
+    /// Observed moves of slots, for the metrics.
+    pub traffic: SlotTraffic,
+    /// Pod names that turned out to be in use.
+    pub taken_names: BTreeSet<PodName>,
+    /// Generation of the spec to which `failures` belong.
+    pub generation: i64,
     /// Start of the last pass, and the number of connections that had been lost by then.
-    pub looked: Option<(Instant, u64)>,
-    /// Whether the namespace is being deleted. The API server also reports this when it refuses to
-    /// create an object.
-    pub ending: bool,
+    pub last_pass: Option<(Instant, u64)>,
 }
 
 impl ClusterMemory {
     /// Returns the operator's access to the nodes; `None` while passwords or certificates are not
     /// known.
     pub fn access(&self) -> Option<ConnectOptions> {
-        let tls = match &self.secured.wire {
+        let tls = match &self.credentials.certificates.wire {
             NodeTransport::Unknown => return None,
             NodeTransport::Plain => None,
             NodeTransport::Tls(tls) => Some(tls.clone()),
         };
-        let ways = self.secured.ways.clone();
-        self.credentials.as_ref().map(|credentials| ConnectOptions { ways, ..access(credentials, tls) })
+        let ways = self.credentials.certificates.ways.clone();
+        self.credentials
+            .system_users
+            .as_ref()
+            .map(|credentials| ConnectOptions { ways, ..access(credentials, tls) })
     }
 
     /// Stores the Secret of the system users and the passwords in it.
     pub fn secret_is(&mut self, secret: Secret, credentials: Credentials) {
-        self.secret = Some(secret);
-        self.credentials = Some(credentials);
+        self.credentials.system_secret = Some(secret);
+        self.credentials.system_users = Some(credentials);
     }
 
     /// Takes over the names of the last Pods from the status that an earlier process has written.
     pub fn take_over(&mut self, status: Option<&ValkeyClusterStatus>, now: Moment) {
-        if self.status.is_some() || !self.past.pod_names.is_empty() {
+        if self.published.status.is_some() || !self.history.observations.pod_names.is_empty() {
             return;
         }
         let shards = status.iter().flat_map(|status| &status.topology);
         let pods = shards.flat_map(|shard| {
             shard.primary.iter().map(|m| &m.pod).chain(shard.replicas.iter().map(|r| &r.pod))
         });
-        self.past.pod_names = pods.map(|pod| (PodName::new(pod), now)).collect();
+        self.history.observations.pod_names = pods.map(|pod| (PodName::new(pod), now)).collect();
     }
 
     /// Clears the failures if the spec has changed, so that a corrected value is tried at once.
     pub fn see_generation(&mut self, generation: i64) {
-        if self.generation != generation {
-            self.generation = generation;
-            self.attempts.clear();
+        if self.history.generation != generation {
+            self.history.generation = generation;
+            self.history.failures.clear();
         }
     }
 }

@@ -137,8 +137,8 @@ impl Executor<'_> {
     /// Writes the Secret with the certificates, bound to the version from which the plan was made.
     async fn publish_certificates(&self, given: &PublishedCertificates) -> kube::Result<Outcome> {
         let (stock, version) = {
-            let h = lock(self.hints);
-            (h.secured.stock(), h.secured.version().map(str::to_owned))
+            let h = lock(self.memory);
+            (h.credentials.certificates.stock(), h.credentials.certificates.version().map(str::to_owned))
         };
         let Some(mut wanted) = resources::tls::secret::secret(&self.s.desired, &stock, given) else {
             return Ok(Outcome::Stale("the certificates have changed meanwhile".to_owned()));
@@ -150,7 +150,7 @@ impl Executor<'_> {
         let written = self.api::<Secret>().patch(&wanted.name_any(), &params, &Patch::Apply(&wanted)).await;
         match written {
             Ok(secret) => {
-                lock(self.hints).secured.see(&secret, &self.s.desired.key);
+                lock(self.memory).credentials.certificates.see(&secret, &self.s.desired.key);
                 Ok(Outcome::Done)
             }
             Err(kube::Error::Api(s)) if s.is_conflict() => {
@@ -180,7 +180,7 @@ impl Executor<'_> {
         let body = json!({ "metadata": { "resourceVersion": live.resource_version() }, "status": { "formed": true } });
         match cluster.patch_status(&key.name, &merge, &Patch::Merge(&body)).await {
             Ok(_) => {
-                lock(self.hints).formed = true;
+                lock(self.memory).published.formed = true;
                 Ok(Outcome::Done)
             }
             Err(kube::Error::Api(s)) if s.is_conflict() => {
@@ -211,7 +211,7 @@ impl Executor<'_> {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_already_exists() => self.handle_existing_pod(name).await,
             Err(kube::Error::Api(s)) if is_namespace_terminating(&s) => {
-                lock(self.hints).ending = true;
+                lock(self.memory).ending = true;
                 Ok(Outcome::Stale("the namespace is being deleted".to_owned()))
             }
             Err(error) => Err(error),
@@ -234,7 +234,7 @@ impl Executor<'_> {
             }
             return Ok(Outcome::Stale(format!("{name} exists already")));
         }
-        lock(self.hints).taken.insert(name.clone());
+        lock(self.memory).history.taken_names.insert(name.clone());
         Ok(Outcome::Stale(format!("the name {name} is taken")))
     }
 

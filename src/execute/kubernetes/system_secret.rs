@@ -16,7 +16,7 @@ use crate::util::mutex::lock;
 impl Executor<'_> {
     /// Creates the Secret, or takes over the one that an earlier cluster of this name has left.
     pub(crate) async fn secret(&self) -> kube::Result<Outcome> {
-        let known = lock(self.hints).credentials.clone();
+        let known = lock(self.memory).credentials.system_users.clone();
         let mut credentials = known.unwrap_or_else(|| Credentials::new(password(), password(), password()));
         let mut wanted = self.secret_with(&credentials);
         let api = self.secrets();
@@ -40,7 +40,7 @@ impl Executor<'_> {
             }
             Err(error) => return Err(error),
         };
-        lock(self.hints).secret_is(written, credentials);
+        lock(self.memory).secret_is(written, credentials);
         Ok(Outcome::Done)
     }
 
@@ -107,7 +107,7 @@ impl Executor<'_> {
         let params = PatchParams::apply(labels::OPERATOR).force();
         match self.secrets().patch(&wanted.name_any(), &params, &Patch::Apply(&wanted)).await {
             Ok(written) => {
-                lock(self.hints).secret_is(written, credentials);
+                lock(self.memory).secret_is(written, credentials);
                 Ok(Outcome::Done)
             }
             Err(kube::Error::Api(s)) if s.is_conflict() => {
