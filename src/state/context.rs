@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use super::OperatorMemory;
 use super::sampling::Sampling;
 use crate::api::{self, ValkeyCluster};
+use crate::install::metadata::CONTAINER;
 use crate::kubernetes::client::Clients;
 use crate::kubernetes::event_recorder::Recorder;
 use crate::kubernetes::leader_election::Leadership;
@@ -59,6 +60,8 @@ pub struct Ctx {
     pub clock: Clock,
     /// When the API server last refused a field of the status that the installed CRD lacks.
     pub crd_outdated: Mutex<Option<Moment>>,
+    /// Name of this replica, which in Kubernetes is that of its Pod.
+    pub instance: String,
 }
 
 impl Ctx {
@@ -70,7 +73,7 @@ impl Ctx {
         leadership: Leadership,
         instance: String,
     ) -> Self {
-        let recorder = Recorder::new(clients.api.clone(), instance);
+        let recorder = Recorder::new(clients.api.clone(), instance.clone());
         let connector: Arc<dyn Connector> = Arc::new(FredConnector);
         let (changes, events) = mpsc::unbounded_channel();
         let links = HealthMonitors::new(Arc::clone(&connector), LinkSettings::default(), changes);
@@ -90,7 +93,25 @@ impl Ctx {
             sampling: Sampling::default(),
             clock: Clock::default(),
             crd_outdated: Mutex::default(),
+            instance,
         }
+    }
+
+    /// Returns the image of this process. It is read from its Pod, because installers change the
+    /// image in that one place. `None` outside a Pod, or without the right to read it.
+    ///
+    /// # Errors
+    /// If the API server does not reply.
+    pub async fn own_image(&self) -> kube::Result<Option<String>> {
+        let pods = kube::Api::<Pod>::default_namespaced(self.clients.api.clone());
+        let pod = match pods.get(&self.instance).await {
+            Err(kube::Error::Api(status)) if status.is_not_found() || status.is_forbidden() => {
+                return Ok(None);
+            }
+            other => other?,
+        };
+        let mut containers = pod.spec.into_iter().flat_map(|spec| spec.containers);
+        Ok(containers.find(|c| c.name == CONTAINER).and_then(|c| c.image))
     }
 
     /// Returns the Pods whose controller is the `ValkeyCluster` with this UID, sorted by name.

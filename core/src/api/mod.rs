@@ -43,7 +43,7 @@ pub const GROUP: &str = "valkey.io";
 /// operator with another default replaces no Pod of an existing cluster.
 pub const DEFAULT_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 
-/// Default image of the metrics exporter.
+/// Default image of the metrics exporter where the operator's own cannot be used.
 pub const DEFAULT_EXPORTER_IMAGE: &str = "docker.io/oliver006/redis_exporter:v1.80.0";
 
 /// Default DNS domain of a Kubernetes cluster.

@@ -46,8 +46,9 @@ pub struct ExporterSpec {
     #[serde(default)]
     pub enabled: bool,
 
-    /// Image of the exporter. Default docker.io/oliver006/redis_exporter:v1.80.0.
-    #[serde(default = "default_image")]
+    /// Image of the exporter. Default: the image of the operator, or
+    /// docker.io/oliver006/redis_exporter:v1.80.0 if the exporter has arguments or variables.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 512))]
     pub image: String,
 
@@ -68,10 +69,6 @@ pub struct ExporterSpec {
     pub security_context: Option<serde_json::Value>,
 }
 
-fn default_image() -> String {
-    DEFAULT_EXPORTER_IMAGE.to_owned()
-}
-
 /// Returns the exporter if it is enabled.
 ///
 /// # Errors
@@ -79,7 +76,8 @@ fn default_image() -> String {
 pub(super) fn exporter(given: Option<&ExporterSpec>) -> Result<Option<Exporter>, String> {
     let Some(e) = given.filter(|e| e.enabled) else { return Ok(None) };
     Ok(Some(Exporter {
-        image: e.image.clone(),
+        image: if e.image.is_empty() { DEFAULT_EXPORTER_IMAGE } else { &e.image }.to_owned(),
+        is_default_image: e.image.is_empty(),
         args: e.args.clone(),
         resources: e.resources.clone().unwrap_or_default(),
         security_context: read("spec.exporter.securityContext", e.security_context.as_ref())?,

@@ -10,6 +10,8 @@ use crate::resources::labels::own_labels;
 
 /// Namespace of the operator.
 pub const NAMESPACE: &str = "valkey-operator-system";
+/// Name of the container in the Pods of the operator.
+pub const CONTAINER: &str = "operator";
 
 /// Port of `/metrics`, `/livez` and `/readyz`.
 pub const HTTP_PORT: i32 = 8080;

@@ -179,7 +179,7 @@ fn container(namespaces: &[String]) -> Container {
         ..Default::default()
     };
     Container {
-        name: "operator".to_owned(),
+        name: metadata::CONTAINER.to_owned(),
         image: Some(IMAGE.to_owned()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         env: Some(environment(namespaces)),

@@ -68,8 +68,10 @@ pub const EVERYWHERE: &[Right] = &[(
 pub const GLOBAL: &[Right] = &[("", &["nodes"], &["list", "watch"], "Placement of the members.")];
 
 /// Permissions in the operator's own namespace.
-pub const OWN: &[Right] =
-    &[("coordination.k8s.io", &["leases"], &["get", "create", "update"], "Leader election.")];
+pub const OWN: &[Right] = &[
+    ("coordination.k8s.io", &["leases"], &["get", "create", "update"], "Leader election."),
+    ("", &["pods"], &["get"], "Read its own image, which is also the exporter."),
+];
 
 /// What the standard role `view` may do in addition.
 pub const VIEW: &[Right] = &[

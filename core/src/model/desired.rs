@@ -125,6 +125,9 @@ pub enum ClientAuth {
 pub struct Exporter {
     /// Image of the container.
     pub image: String,
+    /// Whether the spec names no image, so that the operator's own may stand in. That one is no
+    /// part of the revision: an upgrade of the operator replaces no Pod.
+    pub is_default_image: bool,
     /// Arguments of the container.
     pub args: Vec<String>,
     /// Requests and limits of the container.

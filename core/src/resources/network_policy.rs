@@ -14,12 +14,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::labels::{CLUSTER_UID, common_name, deployment_selector, metadata, operator_selector, owned_by};
+use super::pod::sidecars::METRICS_PORT;
 use super::valkey_conf::{BUS_PORT, CLIENT_PORT};
 use crate::model::Desired;
 use crate::model::tls_mode::ASIDE_PORT;
-
-/// Port of the metrics exporter.
-pub const METRICS_PORT: i32 = 9121;
 
 /// Returns the policy of the members of a cluster.
 pub fn policy(desired: &Desired) -> NetworkPolicy {

@@ -9,6 +9,7 @@
 )]
 
 mod crd;
+mod default_exporter;
 mod pre_stop;
 mod rendered_objects;
 mod security;

@@ -24,6 +24,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates, Step, WorkerName};
 use crate::observe::kubernetes as read;
 use crate::observe::pod_identity::altered;
+use crate::resources::pod::sidecars;
 use crate::resources::{self, PodPlan, labels, metadata};
 use crate::util::mutex::lock;
 
@@ -206,7 +207,13 @@ impl Executor<'_> {
             demands: demands.clone(),
             failures: *failures,
         };
-        let pod = resources::pod(&self.s.desired, &self.s.revision, &plan);
+        let mut desired = self.s.desired.clone();
+        if sidecars::wants_own_exporter(&desired)
+            && let Some(image) = self.ctx.own_image().await?
+        {
+            desired = sidecars::with_own_exporter(desired, image);
+        }
+        let pod = resources::pod(&desired, &self.s.revision, &plan);
         match self.api::<Pod>().create(&PostParams::default(), &pod).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_already_exists() => self.handle_existing_pod(name).await,

@@ -22,6 +22,24 @@ pub const METRICS_PORT: i32 = 9121;
 /// User of the exporter, and key of its password in the Secret.
 pub const EXPORTER_USER: &str = "_exporter";
 
+/// Whether the exporter is that of the operator's own image. Arguments and variables in the spec
+/// are meant for `redis_exporter`, which knows many more.
+pub fn wants_own_exporter(desired: &Desired) -> bool {
+    let template = &desired.template;
+    let has_variables = |c: &Container| c.name == EXPORTER && (c.env.is_some() || c.env_from.is_some());
+    template.exporter.as_ref().is_some_and(|e| e.is_default_image && e.args.is_empty())
+        && !template.containers.iter().any(has_variables)
+}
+
+/// Returns the desired state with the exporter of this image of the operator.
+pub fn with_own_exporter(mut desired: Desired, image: String) -> Desired {
+    if let Some(exporter) = &mut desired.template.exporter {
+        exporter.image = image;
+        exporter.args = vec!["exporter".to_owned()];
+    }
+    desired
+}
+
 /// Returns the native sidecars of a Pod, in the order in which they start.
 pub(crate) fn sidecars(desired: &Desired) -> Vec<Container> {
     let template = &desired.template;

@@ -11,8 +11,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use k8s_openapi::api::apps::v1::Deployment;
-use kube::Api;
 use ledger::resp::Connector;
 use sandbox::images::VALKEY;
 use serde_json::{Value, json};
@@ -22,7 +20,7 @@ use valkey_cluster_operator::resources::pod::sidecars::METRICS_PORT;
 use crate::harness::context::{Stage, eventually};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::write_load::{GAP, Load};
-use crate::harness::{denied_commands, fault_guard, operator_install, operator_metrics};
+use crate::harness::{denied_commands, fault_guard, operator_metrics};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {
@@ -85,14 +83,9 @@ async fn run(stage: &Stage) -> Result<()> {
     broken(stage, &plain).await
 }
 
-/// Tests the operator's own image as exporter, by TLS.
+/// Tests the default exporter, which is the operator's own image, by TLS.
 async fn own_program(stage: &Stage, namespace: &str) -> Result<()> {
-    let operator: Api<Deployment> = Api::namespaced(stage.client.clone(), operator_install::NAMESPACE);
-    let pod = operator.get(operator_install::DEPLOYMENT).await?.spec.and_then(|spec| spec.template.spec);
-    let image =
-        pod.and_then(|pod| pod.containers.first()?.image.clone()).context("the operator has no image")?;
-    let exporter = json!({ "enabled": true, "image": image, "args": ["exporter"] });
-    let spec = json!({ "shards": 1, "replicas": 1, "exporter": exporter });
+    let spec = json!({ "shards": 1, "replicas": 1, "exporter": { "enabled": true } });
     let cluster = Cluster::apply_tls(stage, namespace, "own", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     for (pod, at) in cluster.addresses().await? {

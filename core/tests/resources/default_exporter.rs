@@ -1,0 +1,36 @@
+//! Tests which exporter a spec without an image gets.
+
+use serde_json::{Value, json};
+use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::resources::pod::sidecars::wants_own_exporter;
+use valkey_cluster_core::{api, resources};
+
+fn desired(exporter: &Value, containers: &Value) -> Desired {
+    let cluster = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
+        "metadata": { "name": "a", "namespace": "b", "uid": "c", "generation": 1 },
+        "spec": { "shards": 1, "exporter": exporter, "containers": containers } });
+    api::desired(&serde_json::from_value(cluster).unwrap()).unwrap()
+}
+
+#[test]
+fn settings_for_redis_exporter_keep_it() {
+    let (enabled, none) = (json!({ "enabled": true }), json!([]));
+    assert!(wants_own_exporter(&desired(&enabled, &none)));
+    let variables = json!([{ "name": "metrics-exporter", "env": [{ "name": "A", "value": "b" }] }]);
+    for kept in [
+        desired(&enabled, &variables),
+        desired(&json!({ "enabled": true, "args": ["--is-cluster"] }), &none),
+        desired(&json!({ "enabled": true, "image": api::DEFAULT_EXPORTER_IMAGE }), &none),
+    ] {
+        assert!(!wants_own_exporter(&kept));
+        assert_eq!(kept.template.exporter.unwrap().image, api::DEFAULT_EXPORTER_IMAGE);
+    }
+}
+
+/// The CRD of the first release writes its default into the spec, also after a rollback.
+#[test]
+fn the_stored_default_of_the_first_release_replaces_no_pod() {
+    let revision = |exporter| resources::revision(&desired(&exporter, &json!([])));
+    let stored = json!({ "enabled": true, "image": "docker.io/oliver006/redis_exporter:v1.80.0" });
+    assert_eq!(revision(json!({ "enabled": true })), revision(stored));
+}
