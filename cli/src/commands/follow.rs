@@ -53,11 +53,19 @@ pub async fn until(
             () = over => {
                 let look = screen.look();
                 screen.draw(&status(&cluster, &look));
-                note(format_args!("not reached in time: {what}"));
+                note_timeout(connection, name, what);
                 return Ok(false);
             }
         }
     }
+}
+
+/// Says what was waited for in vain, and how to find the cause.
+pub fn note_timeout(connection: &Connection, name: &str, what: &str) {
+    let namespace = &connection.namespace;
+    note(format_args!(
+        "not reached in time: {what}; to find the cause: kubectl valkey check {name} -n {namespace}"
+    ));
 }
 
 /// Returns state, reason and stage of a cluster in one line, without counters.

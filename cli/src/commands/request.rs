@@ -12,7 +12,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::annotations::{GONE, HAND_OVER, PAUSE, ROTATE};
 use valkey_cluster_core::api::status::{GoneState, HandOver, HandOverState};
 
-use super::follow::{holds, is_current, until};
+use super::follow::{holds, is_current, note_timeout, until};
 use crate::args::{Followed, Wait};
 use crate::connection::{Connection, lacks_right};
 use crate::failure::Failure;
@@ -103,7 +103,7 @@ pub async fn rotate_passwords(connection: &Connection, to: &Followed) -> Result<
         }
         sleep(EVENTS_AGAIN).await;
     }
-    note("not reached in time: all nodes use the new passwords");
+    note_timeout(connection, &to.name, "all nodes use the new passwords");
     Ok(false)
 }
 

@@ -12,7 +12,7 @@ use super::phases::Phases;
 use super::results::Count;
 use super::setup::{self, Target};
 use super::{checks, fuzz, leftovers};
-use crate::scenarios::operator::helm_chart::charts;
+use crate::scenarios::installation::helm_chart::charts;
 use crate::scenarios::{self, Account, Outcome, Suite};
 use sandbox::background::Background;
 use sandbox::progress::Progress;

@@ -12,9 +12,8 @@ use sandbox::command::{cargo, run_shown, succeeds};
 
 /// The environment variable that names an existing program to use instead.
 const PROGRAM: &str = "EARLIER";
-/// A version in which the operator's own user has fewer rights and the replication user has more,
-/// the preStop hook and the network policy are different, and the status has fewer fields.
-const REVISION: &str = "2f568cf5ae3937c030d282e5f83a82d6a4f37491";
+/// The commit of the first release. Every later one takes over its clusters.
+pub(crate) const FIRST_RELEASE: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604";
 /// The name of the package and of the program.
 const NAME: &str = "valkey-cluster-operator";
 /// Limit for a build from nothing on two slow cores.
@@ -27,7 +26,7 @@ pub(crate) fn given() -> Option<PathBuf> {
     std::env::var_os(PROGRAM).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// Returns the program that `EARLIER` names, or else the one of `REVISION`, which is built once and
+/// Returns the program that `EARLIER` names, or else the one of `FIRST_RELEASE`, which is built once and
 /// cached.
 ///
 /// # Errors
@@ -38,14 +37,14 @@ pub(crate) fn program(stage: &Stage) -> Result<PathBuf> {
         ensure!(given.is_file(), "{PROGRAM}={} is no program", given.display());
         return Ok(given);
     }
-    let mut known = git(&["cat-file", "-e", REVISION]);
+    let mut known = git(&["cat-file", "-e", FIRST_RELEASE]);
     if !succeeds(&mut known, GIT) {
         let why = format!(
-            "the history of this repository does not go back to {REVISION}: {PROGRAM} may name a program"
+            "the history of this repository does not go back to {FIRST_RELEASE}: {PROGRAM} may name a program"
         );
         return Err(Skipped(why).into());
     }
-    let built = Cache::open()?.entry("earlier", REVISION, |dir| build(stage, dir))?;
+    let built = Cache::open()?.entry("earlier", FIRST_RELEASE, |dir| build(stage, dir))?;
     Ok(built.join(NAME))
 }
 
@@ -54,11 +53,16 @@ fn build(stage: &Stage, dir: &Path) -> Result<()> {
     let step = stage.progress.step("build an earlier operator");
     let (source, target) = (dir.join("source"), dir.join("target"));
     std::fs::create_dir_all(&source)?;
-    let mut archive = git(&["archive", REVISION]).stdout(Stdio::piped()).spawn()?;
+    let mut archive = git(&["archive", FIRST_RELEASE]).stdout(Stdio::piped()).spawn()?;
     let text = archive.stdout.take().context("git has no output")?;
     let unpacked = Command::new("tar").arg("-x").current_dir(&source).stdin(text).status()?;
-    ensure!(archive.wait()?.success() && unpacked.success(), "the sources of {REVISION} cannot be unpacked");
+    ensure!(
+        archive.wait()?.success() && unpacked.success(),
+        "the sources of {FIRST_RELEASE} cannot be unpacked"
+    );
     let mut compile = cargo(["build", "--locked", "--package", NAME, "--bin", NAME]);
+    // Without optimisation, its libraries compile in half the time.
+    compile.args(["--config", "profile.dev.opt-level=0", "--config", "profile.dev.debug=false"]);
     compile.current_dir(&source).env("CARGO_TARGET_DIR", &target);
     run_shown(&mut compile, BUILD, &step)?;
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);

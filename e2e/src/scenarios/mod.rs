@@ -5,8 +5,10 @@
 
 pub(crate) mod configuration;
 pub(crate) mod failures;
+pub(crate) mod installation;
 pub(crate) mod lifecycle;
 pub(crate) mod operator;
+pub(crate) mod plugin;
 pub(crate) mod rollout;
 pub(crate) mod scaling;
 pub(crate) mod tls;
@@ -89,7 +91,9 @@ pub fn all() -> Vec<Story> {
         configuration::invalid_spec::STORY,
         configuration::valkey_io_manifests::STORY,
         operator::ownership_conflict::STORY,
-        operator::neighbours::STORY,
+        installation::neighbours::STORY,
+        installation::gitops::STORY,
+        configuration::manual::STORY,
         lifecycle::delete::STORY,
         operator::leader_failover::STORY,
         operator::operator_upgrade::STORY,
@@ -98,13 +102,13 @@ pub fn all() -> Vec<Story> {
         operator::killed_during_scaling::STORY,
         operator::killed_during_changes::STORY,
         operator::external_cluster::STORY,
-        operator::kubectl_plugin::STORY,
-        operator::broken_installations::STORY,
-        operator::reproducible_image::STORY,
-        operator::namespaced_install::STORY,
-        operator::helm_chart::STORY,
+        plugin::commands::STORY,
+        plugin::broken_installations::STORY,
+        installation::reproducible_image::STORY,
+        installation::namespaced_install::STORY,
+        installation::helm_chart::STORY,
         // After all others: it judges what they made the operator do.
-        operator::permissions::STORY,
+        installation::permissions::STORY,
     ]
 }
 
@@ -189,7 +193,7 @@ pub fn run(names: &[String], stages: &[Stage]) -> Vec<Account> {
     let Some(first) = stages.first() else { return Vec::new() };
     let selected = all().into_iter().filter(|story| is_selected(story.name, names, first.suite));
     let (last, others): (Vec<_>, Vec<_>) =
-        selected.partition(|story| story.name == operator::permissions::STORY.name);
+        selected.partition(|story| story.name == installation::permissions::STORY.name);
     let mut accounts = side_by_side(&others, stages);
     if names.is_empty() {
         let sandboxes = stages.iter().filter_map(|stage| stage.reach().sandbox());

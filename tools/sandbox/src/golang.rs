@@ -94,6 +94,20 @@ pub(super) const HELM: GoProgram = GoProgram {
     slim: None,
 };
 
+/// Validates manifests against schemas.
+pub(super) const KUBECONFORM: GoProgram = GoProgram {
+    name: "kubeconform",
+    files: &[
+        ("go.mod", include_bytes!("../addons/kubeconform/go.mod")),
+        ("go.sum", include_bytes!("../addons/kubeconform/go.sum")),
+    ],
+    package: "github.com/yannh/kubeconform/cmd/kubeconform",
+    tags: "",
+    linker_flags: "-s -w",
+    hint: "a few seconds",
+    slim: None,
+};
+
 /// Returns the path of the built program, from the cache if the same files were built before.
 ///
 /// # Errors

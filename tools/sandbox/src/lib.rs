@@ -398,6 +398,14 @@ pub fn helm_program(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     golang::build(&golang::HELM, cache, progress)
 }
 
+/// Returns the path of kubeconform, and builds it if it is not in the cache.
+///
+/// # Errors
+/// If Go is missing or the build fails.
+pub fn kubeconform_program(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+    golang::build(&golang::KUBECONFORM, cache, progress)
+}
+
 /// Runs the relay of a sandbox forever.
 ///
 /// # Errors

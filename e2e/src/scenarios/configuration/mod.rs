@@ -4,6 +4,7 @@ pub(crate) mod alerts;
 pub(crate) mod exporter;
 pub(crate) mod invalid_spec;
 pub(crate) mod live_settings;
+pub(crate) mod manual;
 pub(crate) mod network_policy;
 pub(crate) mod password_rotation;
 pub(crate) mod users;

@@ -15,7 +15,7 @@ use crate::harness::context::Stage;
 use crate::harness::operator_install;
 use crate::harness::operator_metrics::pages;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::operator::permissions::ACCOUNT;
+use crate::scenarios::installation::permissions::ACCOUNT;
 use crate::scenarios::{Story, Suite};
 use sandbox::Sandbox;
 

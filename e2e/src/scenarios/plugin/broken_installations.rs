@@ -11,7 +11,7 @@ use kube::api::{DeleteParams, PostParams};
 use sandbox::Sandbox;
 use serde_json::{Value, json};
 
-use super::kubectl_plugin::{Plugin, build};
+use super::program::Plugin;
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::isolate;
 use crate::harness::operator_install::{self, DEPLOYMENT, NAMESPACE};
@@ -32,7 +32,7 @@ const DEFINITION: &str = "crd/valkeyclusters.valkey.io";
 
 /// Changes of the installation by kubectl, and what `check` says then. They add up: the operator is
 /// installed again afterwards.
-const CHANGES: [(&[&str], &str); 6] = [
+const CHANGES: [(&[&str], &str); 5] = [
     (&["delete", "clusterrolebinding", "valkey-cluster-operator"], "the operator lacks rights"),
     (
         &[
@@ -43,7 +43,6 @@ const CHANGES: [(&[&str], &str); 6] = [
         ],
         "the CustomResourceDefinition is too old",
     ),
-    (&["scale", "-n", NAMESPACE, "deployment", DEPLOYMENT, "--replicas=0"], "no leader"),
     (&["cordon", "w1", "w2", "w3"], "members are on cordoned workers"),
     (&["delete", "-n", NAMESPACE, "deployment", DEPLOYMENT], "no operator is installed"),
     (&["label", DEFINITION, "--overwrite", "valkey.io/operator=other"], "belongs to another operator"),
@@ -51,10 +50,9 @@ const CHANGES: [(&[&str], &str); 6] = [
 
 async fn run(stage: &Stage) -> Result<()> {
     let sandbox = stage.sandbox("breaks the installation of the operator")?;
-    let program = tokio::task::block_in_place(build)?;
     let namespace = stage.namespace().await?;
     let cluster = Cluster::apply_tls(stage, &namespace, "demo", spec("32mb")).await?;
-    let plugin = Plugin::new(stage, sandbox, &program, &namespace).await?;
+    let plugin = Plugin::new(stage, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, FOUND).await?;
     let healthy = findings(&plugin)?;
     ensure!(healthy.iter().all(|f| f.level == "ok"), "a healthy installation: {healthy:?}");
@@ -141,6 +139,9 @@ async fn broken_installation(stage: &Stage, plugin: &Plugin) -> Result<()> {
     let named = names(stage, plugin, "2 operators manage the same clusters").await;
     deployments.delete("second", &DeleteParams::default()).await?;
     named?;
+    // First, or the story `rights` would find requests that were refused.
+    operator_install::scale(&stage.client, 0).await?;
+    names(stage, plugin, "no leader").await?;
     for (change, text) in CHANGES {
         stage.kubectl(change).await?;
         names(stage, plugin, text).await?;

@@ -2,6 +2,7 @@
 //! the operator, and goes back, while an application writes. An uninstall leaves the clusters alone.
 
 pub(crate) mod charts;
+mod kubeconform;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,6 +23,7 @@ use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
 use self::charts::{CLUSTER, Helm, OPERATOR};
 use crate::harness::context::{Skipped, Stage};
 use crate::harness::operator_install::{self, DEPLOYMENT, NAMESPACE};
+use crate::harness::previous_release::FIRST_RELEASE;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
@@ -34,9 +36,7 @@ pub(crate) const STORY: Story = Story {
 
 /// Name of the operator's release.
 const RELEASE: &str = "valkey-cluster-operator";
-/// A version whose CRD lacks [`LATER_FIELD`].
-const EARLIER: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604";
-/// A field of the status, as JSON pointer into the schema.
+/// A field that the CRD of the first release lacks, as JSON pointer into the schema.
 const LATER_FIELD: &str = "/properties/status/properties/functions";
 const LIMIT: Duration = Duration::from_mins(2);
 /// Limit for reading a file from the history of this repository.
@@ -46,6 +46,7 @@ async fn run(stage: &Stage) -> Result<()> {
     let sandbox = stage.sandbox("replaces the operator by one that Helm installs")?;
     let helm = tokio::task::block_in_place(|| Helm::new(sandbox.kubeconfig(), &stage.progress))?;
     charts::check(&helm)?;
+    stage.say(kubeconform::validate(sandbox, &charts::check_values(&helm)?, &stage.progress)?.trim());
     forget_release(sandbox)?;
     let folder = std::env::temp_dir().join(format!("valkey-earlier-chart-{}", std::process::id()));
     let result = releases(stage, sandbox, &helm, &folder).await;
@@ -72,11 +73,18 @@ async fn releases(stage: &Stage, sandbox: &Sandbox, helm: &Helm, folder: &Path) 
     foreign_crd(sandbox, helm)?;
     uninstall(stage, helm).await?;
     load.flowing().await.context("without an operator")?;
-    install(stage, helm, OPERATOR, &[]).await.context("the second installation")?;
+    install(stage, helm, &packaged(helm, folder)?, &[]).await.context("the second installation")?;
     ensure!(has_later_field(stage).await?, "the second installation has kept the earlier CRD");
     same_pods(&cluster, &before).await?;
     stage.say(format_args!("all releases within {:.1} s", began.elapsed().as_secs_f64()));
     load.judged(stage, "operator installed by Helm", 2, GAP).await
+}
+
+/// Packages the chart into this folder, as for a release, and returns the path of the archive.
+fn packaged(helm: &Helm, folder: &Path) -> Result<String> {
+    let folder = folder.to_string_lossy();
+    helm.run(&["package", OPERATOR, "--destination", &folder])?;
+    Ok(format!("{folder}/{RELEASE}-{}.tgz", env!("CARGO_PKG_VERSION")))
 }
 
 /// Creates a cluster with the chart for clusters.
@@ -165,10 +173,11 @@ async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Result<()> {
 /// # Errors
 /// [`Skipped`] if the history is missing, as in a shallow clone.
 fn earlier_chart(folder: &Path) -> Result<()> {
-    let file = format!("{EARLIER}:crds/{}.yaml", ValkeyCluster::crd_name());
+    let file = format!("{FIRST_RELEASE}:crds/{}.yaml", ValkeyCluster::crd_name());
     let mut show = Command::new("git");
-    let crd = run_program(show.args(["show", &file]).current_dir(crate::root()), GIT)
-        .map_err(|_| Skipped(format!("the history of this repository does not go back to {EARLIER}")))?;
+    let crd = run_program(show.args(["show", &file]).current_dir(crate::root()), GIT).map_err(|_| {
+        Skipped(format!("the history of this repository does not go back to {FIRST_RELEASE}"))
+    })?;
     let mut copy = Command::new("cp");
     run_program(copy.arg("-r").arg(crate::root().join(OPERATOR)).arg(folder), GIT)?;
     let kept = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";

@@ -1,7 +1,7 @@
 //! Runs Helm, and checks the charts themselves: Helm accepts them, they install the same
 //! objects as `install.yaml`, and a misspelled value is refused.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -69,11 +69,12 @@ impl Helm {
     }
 }
 
-/// Builds Helm before the story, which would otherwise seem to be slow.
+/// Builds Helm and kubeconform before the story, which would otherwise seem to be slow.
 ///
 /// # Errors
 /// If that fails.
 pub(crate) fn build(progress: &Progress) -> Result<Count> {
+    sandbox::kubeconform_program(&Cache::open()?, progress)?;
     Helm::new(PathBuf::new(), progress).map(|_| Count::default())
 }
 
@@ -100,6 +101,44 @@ pub(super) fn check(helm: &Helm) -> Result<()> {
     }
     ensure!(of_chart.len() == of_manifest.len(), "the chart has more objects than install.yaml");
     Ok(())
+}
+
+/// A case of `value_cases.yaml`, which explains the fields.
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Case {
+    set: String,
+    kind: String,
+    at: Option<String>,
+    #[serde(default)]
+    has: Value,
+    count: Option<usize>,
+}
+
+impl Case {
+    fn matches(&self, object: &Value) -> bool {
+        let has =
+            |found: &Value| found.as_array().map_or(*found == self.has, |items| items.contains(&self.has));
+        object.get("kind").is_some_and(|kind| *kind == self.kind)
+            && self.at.as_ref().is_none_or(|at| object.pointer(at).is_some_and(has))
+    }
+}
+
+/// Checks the effect of each value. Returns all different manifests that the charts have rendered.
+///
+/// # Errors
+/// If a value lacks its effect.
+pub(super) fn check_values(helm: &Helm) -> Result<String> {
+    let cases: Vec<Case> = serde_saphyr::from_str(include_str!("value_cases.yaml"))?;
+    let mut manifests = BTreeSet::from([helm.run(&["template", "a", CLUSTER])?]);
+    for case in cases {
+        let printed = helm.run(&["template", "a", OPERATOR, "--namespace", NAMESPACE, "--set", &case.set])?;
+        let objects: Vec<Value> = serde_saphyr::from_multiple(&printed)?;
+        let count = objects.iter().filter(|object| case.matches(object)).count();
+        ensure!(count == case.count.unwrap_or(1), "{count} objects match {case:?}");
+        manifests.extend(printed.split("\n---\n").map(str::to_owned));
+    }
+    Ok(Vec::from_iter(manifests).join("\n---\n"))
 }
 
 /// Returns the objects by kind and name, without the label that says which program installs them.

@@ -1,0 +1,100 @@
+//! Plays the tools that manage a cluster or the operator from outside, by their documented rules:
+//! Argo CD, kustomize, and the `VerticalPodAutoscaler`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::api::ListParams;
+use kube::core::{Selector, SelectorExt as _};
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+use valkey_cluster_operator::resources::labels;
+
+use crate::harness::context::{Stage, eventually};
+use crate::harness::outage_report::LIMIT;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::Story;
+
+pub(crate) const STORY: Story = Story {
+    name: "gitops",
+    about: "Argo CD prunes nothing, labels of kustomize lock nothing out, and recommended resources apply",
+    run: |stage| run(stage).boxed_local(),
+};
+
+fn spec(cpu: &str) -> Value {
+    let clients = json!([{ "podSelector": { "matchLabels": { "team": "shop" } } }]);
+    json!({ "shards": 1, "replicas": 1, "networking": { "allowedClients": clients },
+        "resources": { "requests": { "cpu": cpu } } })
+}
+
+async fn run(stage: &Stage) -> Result<()> {
+    let cluster = stage.cluster(spec("10m")).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    nothing_is_pruned(stage, &cluster).await.context("Argo CD")?;
+    relabelled_operator_is_admitted(stage, &cluster).await.context("kustomize")?;
+    recommendation_applies(&cluster).await.context("VerticalPodAutoscaler")
+}
+
+/// Argo CD prunes each object that is not in Git, has no owner, and has the name of an Application
+/// as its instance label.
+async fn nothing_is_pruned(stage: &Stage, cluster: &Cluster) -> Result<()> {
+    let kinds = "pods,services,configmaps,secrets,poddisruptionbudgets,networkpolicies";
+    let tracked = "app.kubernetes.io/instance,app.kubernetes.io/instance!=";
+    let columns = "-ocustom-columns=KIND:.kind,NAME:.metadata.name,OWNER:.metadata.ownerReferences[0].name";
+    let found = stage.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", tracked, columns]).await?;
+    ensure!(found.contains("Service") && !found.contains("<none>"), "it would prune:\n{found}");
+    Ok(())
+}
+
+/// Checks that the policy of the members selects the operator's Pods after an overlay has replaced
+/// their recommended labels.
+async fn relabelled_operator_is_admitted(stage: &Stage, cluster: &Cluster) -> Result<()> {
+    let pod_labels = labels_with_overlay(stage, &cluster.namespace).await?;
+    ensure!(pod_labels.values().any(|value| value == "platform"), "the overlay has no effect");
+    let policies: Api<NetworkPolicy> = Api::namespaced(stage.client.clone(), &cluster.namespace);
+    let policy = policies.get(&labels::common_name(&cluster.name)).await?;
+    let client_port = policy.spec.and_then(|spec| spec.ingress?.into_iter().next()?.from);
+    let peers = client_port.context("the policy admits all Pods")?.into_iter();
+    let of_all_namespaces = peers.filter(|peer| peer.namespace_selector.is_some());
+    let mut selectors = of_all_namespaces.filter_map(|peer| Selector::try_from(peer.pod_selector?).ok());
+    ensure!(selectors.any(|selector| selector.matches(&pod_labels)), "not admitted: {pod_labels:?}");
+    Ok(())
+}
+
+async fn labels_with_overlay(stage: &Stage, name: &str) -> Result<BTreeMap<String, String>> {
+    let folder = std::env::temp_dir().join(name);
+    fs::create_dir_all(&folder)?;
+    fs::copy(crate::root().join("manifests/install.yaml"), folder.join("install.yaml"))?;
+    let keys = ["name", "instance", "managed-by", "component", "part-of"];
+    let pairs = BTreeMap::from(keys.map(|key| (format!("app.kubernetes.io/{key}"), "platform")));
+    let overlay =
+        json!({ "resources": ["install.yaml"], "labels": [{ "pairs": pairs, "includeSelectors": true }] });
+    fs::write(folder.join("kustomization.yaml"), overlay.to_string())?;
+    let rendered = stage.kubectl(&["kustomize", &folder.to_string_lossy()]).await;
+    fs::remove_dir_all(&folder)?;
+    let objects: Vec<Value> = serde_saphyr::from_multiple(&rendered?)?;
+    let labels = objects.iter().find_map(|object| object.pointer("/spec/template/metadata/labels"));
+    Ok(serde_json::from_value(labels.context("there is no Deployment")?.clone())?)
+}
+
+/// With `updateMode: "Off"`, the autoscaler measures the Pods that `scale` selects, and the user
+/// copies its recommendation into the spec.
+async fn recommendation_applies(cluster: &Cluster) -> Result<()> {
+    let scale = cluster.api().get_scale(&cluster.name).await?;
+    let selector = scale.status.and_then(|status| status.selector).context("scale has no selector")?;
+    cluster.change(spec("25m")).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    eventually("the measured Pods to have the recommendation", LIMIT, async || {
+        let measured = cluster.pod_api().list(&ListParams::default().labels(&selector)).await?.items;
+        let names: BTreeSet<String> = measured.iter().map(ResourceExt::name_any).collect();
+        ensure!(names == cluster.primaries().await?.into_iter().collect(), "it measures {names:?}");
+        let cpu = json!(measured).pointer("/0/spec/containers/0/resources/requests/cpu").cloned();
+        ensure!(cpu == Some(json!("25m")), "they request {cpu:?}");
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,66 @@
+//! Validates manifests with kubeconform, against the schemas that the API server publishes.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use sandbox::Sandbox;
+use sandbox::build_cache::Cache;
+use sandbox::command::run;
+use sandbox::progress::Progress;
+use serde_json::{Map, Value, json};
+
+use crate::harness::outage_report::LIMIT;
+
+/// Kinds of the Prometheus Operator, which the sandbox does not have.
+const SKIPPED: &str = "ServiceMonitor,PrometheusRule";
+/// Must be refused, or the schemas check nothing.
+const MISSPELLED: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIp: None}\n";
+
+/// Validates manifests, and returns the summary.
+///
+/// # Errors
+/// If one has an unknown kind or field, or a wrong type.
+pub(super) fn validate(sandbox: &Sandbox, manifests: &str, progress: &Progress) -> Result<String> {
+    let program = sandbox::kubeconform_program(&Cache::open()?, progress)?;
+    let folder = sandbox.instance().path("schemas");
+    write_schemas(&sandbox.kubectl(["get", "--raw", "/openapi/v2"])?, &folder)?;
+    let check = |text: &str| {
+        let file = folder.join("manifests.yaml");
+        fs::write(&file, text)?;
+        let mut command = Command::new(&program);
+        command.args(["-strict", "-summary", "-skip", SKIPPED, "-schema-location"]);
+        run(command.arg(folder.join("{{.ResourceKind}}-{{.ResourceAPIVersion}}.json")).arg(file), LIMIT)
+    };
+    ensure!(check(MISSPELLED).is_err(), "kubeconform accepts a misspelled field");
+    check(manifests)
+}
+
+/// Writes one file with all definitions, and one for each kind that refers to it.
+fn write_schemas(openapi: &str, folder: &Path) -> Result<()> {
+    fs::create_dir_all(folder)?;
+    let mut openapi: Value = serde_json::from_str(openapi)?;
+    let definitions =
+        openapi.get_mut("definitions").and_then(Value::as_object_mut).context("no definitions")?;
+    let all = folder.join("definitions.json");
+    for (name, schema) in &mut *definitions {
+        make_strict(schema.as_object_mut().context("a schema is an object")?);
+        let field = |key| schema.pointer(&format!("/x-kubernetes-group-version-kind/0/{key}"))?.as_str();
+        if let Some((kind, version)) = field("kind").zip(field("version")) {
+            let reference = json!({ "$ref": format!("file://{}#/definitions/{name}", all.display()) });
+            fs::write(folder.join(format!("{}-{version}.json", kind.to_lowercase())), reference.to_string())?;
+        }
+    }
+    Ok(fs::write(all, json!({ "definitions": definitions }).to_string())?)
+}
+
+/// Adds what the API server means and its format cannot say.
+fn make_strict(schema: &mut Map<String, Value>) {
+    if schema.contains_key("properties") {
+        schema.insert("additionalProperties".to_owned(), json!(false));
+    }
+    if schema.get("format").is_some_and(|format| format == "int-or-string") {
+        schema.insert("type".to_owned(), json!(["integer", "string"]));
+    }
+}

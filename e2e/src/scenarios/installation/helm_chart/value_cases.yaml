@@ -1,0 +1,30 @@
+# Unit tests of the operator's chart. With the values of `set`, an object of `kind` has the value `has` at
+# the JSON pointer `at`: as that value, or as an item of a list. `count` is the number of such objects (1).
+- {set: "image.registry=r.example,image.repository=op,image.tag=v2", kind: Deployment, at: /spec/template/spec/containers/0/image, has: "r.example/op:v2"}
+- {set: "image.tag=,image.digest=sha256:0000000000000000000000000000000000000000000000000000000000000000", kind: Deployment, at: /spec/template/spec/containers/0/image, has: "localhost/valkey-cluster-operator@sha256:0000000000000000000000000000000000000000000000000000000000000000"}
+- {set: "imagePullSecrets[0].name=login", kind: Deployment, at: /spec/template/spec/imagePullSecrets, has: {name: login}}
+- {set: replicas=3, kind: Deployment, at: /spec/replicas, has: 3}
+- {set: replicas=1, kind: PodDisruptionBudget, count: 0}
+- {set: "namespaces={a,b}", kind: Role, at: /metadata/name, has: valkey-cluster-operator, count: 2}
+- {set: "namespaces={a,b}", kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_NAMESPACES, value: "a,b"}}
+- {set: resources.limits.memory=1Gi, kind: Deployment, at: /spec/template/spec/containers/0/resources/limits/memory, has: 1Gi}
+- {set: nodeSelector.pool=system, kind: Deployment, at: /spec/template/spec/nodeSelector/pool, has: system}
+- {set: "tolerations[0].operator=Exists", kind: Deployment, at: /spec/template/spec/tolerations, has: {operator: Exists}}
+- {set: "affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack", kind: Deployment, at: /spec/template/spec/affinity/podAffinity/requiredDuringSchedulingIgnoredDuringExecution, has: {topologyKey: rack}}
+- {set: priorityClassName=high, kind: Deployment, at: /spec/template/spec/priorityClassName, has: high}
+- {set: priorityClassName=high, kind: PriorityClass, count: 0}
+- {set: labels.team=a, kind: Service, at: /metadata/labels/team, has: a}
+- {set: podLabels.team=a, kind: Deployment, at: /spec/template/metadata/labels/team, has: a}
+- {set: 'podLabels.valkey\.io/operator=other', kind: Deployment, at: /spec/template/metadata/labels/valkey.io~1operator, has: valkey-cluster-operator}
+- {set: runAsUser=1000650000, kind: Deployment, at: /spec/template/spec/securityContext/runAsUser, has: 1000650000}
+- {set: logFormat=text, kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_LOG_FORMAT, value: text}}
+- {set: logLevel=debug, kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_LOG_LEVEL, value: debug}}
+- {set: concurrency=8, kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_CONCURRENCY, value: "8"}}
+- {set: "extraEnv[0].name=A,extraEnv[0].value=b", kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: A, value: b}}
+- {set: crds.install=false, kind: CustomResourceDefinition, count: 0}
+- {set: crds.keep=true, kind: CustomResourceDefinition, at: /metadata/annotations/helm.sh~1resource-policy, has: keep}
+- {set: teamRoles=true, kind: ClusterRole, at: /metadata/labels/rbac.authorization.k8s.io~1aggregate-to-view, has: "true"}
+- {set: teamRoles=false, kind: ClusterRole, count: 1}
+- {set: "monitoring.serviceMonitor=true,monitoring.labels.release=a", kind: ServiceMonitor, at: /metadata/labels/release, has: a}
+- {set: monitoring.rules=true, kind: PrometheusRule}
+- {set: monitoring.dashboards=true, kind: ConfigMap, at: /metadata/labels/grafana_dashboard, has: "1", count: 2}

@@ -1,0 +1,8 @@
+//! Stories of the installation: Helm, rights, the image, and other tools beside the operator.
+
+pub(crate) mod gitops;
+pub(crate) mod helm_chart;
+pub(crate) mod namespaced_install;
+pub(crate) mod neighbours;
+pub(crate) mod permissions;
+pub(crate) mod reproducible_image;

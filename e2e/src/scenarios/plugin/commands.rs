@@ -1,0 +1,187 @@
+//! `kubectl valkey`: each command with exactly the rights that it names, without any, with a wrong
+//! name, without an operator, and with a cluster of another operator.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use k8s_openapi::api::rbac::v1::Role;
+use kube::Api;
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use serde_json::json;
+
+use super::forecasts::costs;
+use super::program::{ACCOUNT, Plugin};
+use crate::harness::context::{Stage, eventually};
+use crate::harness::operator_install;
+use crate::harness::outage_report::LIMIT;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::Story;
+
+pub(crate) const STORY: Story = Story {
+    name: "plugin",
+    about: "kubectl valkey works with the rights that it names, and changes cost what it has said",
+    run: |stage| run_all(stage).boxed_local(),
+};
+
+/// Exit code of the plugin if a cluster cannot be read.
+const UNREADABLE: i32 = 3;
+/// Commands, their arguments after the name of the cluster, and their exit codes.
+const COMMANDS: [(&str, &[&str], i32); 14] = [
+    ("status", &[], 0),
+    ("plan", &["--set", "shards=4"], 0),
+    ("check", &[], 0),
+    ("pause", &[], 0),
+    ("resume", &[], 0),
+    ("rotate-passwords", &[], 0),
+    ("failover", &["0"], 0),
+    // Such a node does not exist.
+    ("gone", &["0123456789012345678901234567890123456789"], 1),
+    ("cli", &["--", "PING"], 0),
+    ("logs", &["--tail", "1"], 0),
+    ("top", &[], 0),
+    ("bundle", &["-o", "/dev/null"], 0),
+    ("probe", &["--for", "1s"], 0),
+    ("restart", &[], 0),
+];
+
+async fn run_all(stage: &Stage) -> Result<()> {
+    let sandbox = stage.sandbox("runs kubectl with another account")?;
+    let cluster = stage.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
+    let plugin = Plugin::new(stage, sandbox, &cluster.namespace).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let began = Instant::now();
+    for (command, more, code) in COMMANDS {
+        with_its_rights(&plugin, stage, command, more, code).await.with_context(|| command)?;
+    }
+    stage.say(format_args!("{} commands in {:.1} s", COMMANDS.len(), began.elapsed().as_secs_f64()));
+    wrong_names(&plugin)?;
+    flushed(stage, &plugin)?;
+    costs(stage, &plugin, &cluster).await?;
+    // The worker stays cordoned, so that no member is on its way back when the operator stops.
+    let worker = cluster.workers().await?.into_values().min().context("no worker")?;
+    let result = async {
+        drained(stage, &plugin, &worker)?;
+        cluster.ready(began, LIMIT).await?;
+        operator_install::scale(&stage.client, 0).await?;
+        of_another_operator(stage, &plugin).await?;
+        without_operator(&plugin)
+    };
+    let result = result.await;
+    stage.kubectl(&["uncordon", &worker]).await?;
+    operator_install::scale(&stage.client, 2).await?;
+    result
+}
+
+/// Runs a command without rights, and with exactly those that `rights` prints.
+async fn with_its_rights(
+    plugin: &Plugin,
+    stage: &Stage,
+    command: &str,
+    more: &[&str],
+    code: i32,
+) -> Result<()> {
+    let words = [&[command, "demo"], more].concat();
+    let refused = plugin.visit(&words)?;
+    let said = String::from_utf8_lossy(&refused.stderr);
+    let explained = said.contains("needs get valkeyclusters") && said.contains("kubectl valkey rights");
+    ensure!(refused.status.code() == Some(UNREADABLE) && explained, "without rights: {said}");
+    let roles: Api<Role> = Api::namespaced(stage.client.clone(), &plugin.namespace);
+    let mut role: Role = serde_saphyr::from_str(&plugin.run(&["rights", command])?)?;
+    role.metadata.name = Some(ACCOUNT.to_owned());
+    roles.create(&PostParams::default(), &role).await?;
+    // The API server learns of a new Role within moments.
+    let result = eventually("the rights to be enough", Duration::from_secs(5), async || {
+        let done = plugin.visit(&words)?;
+        let said = String::from_utf8_lossy(&done.stderr);
+        ensure!(done.status.code() == Some(code), "{}: {said}", done.status);
+        Ok(())
+    });
+    let result = result.await;
+    roles.delete(ACCOUNT, &DeleteParams::default()).await?;
+    result
+}
+
+/// A wrong name is answered with similar ones, and a wrong command by its name.
+fn wrong_names(plugin: &Plugin) -> Result<()> {
+    all_refuse(plugin, "dmo", "similar names: demo")?;
+    ends_with(plugin, &["status", "dmo"], UNREADABLE, &plugin.namespace)?;
+    ends_with(plugin, &["statsu", "demo"], 2, "status")?;
+    ends_with(plugin, &["plan", "demo", "--set", "shards"], 2, "shards=5")?;
+    let all = plugin.run(&["status", "-A"])?;
+    ensure!(all.contains("demo"), "{all}");
+    plugin.run(&["status", "demo", "--until", "Ready", "--timeout", "60s"]).map(drop)
+}
+
+/// Checks the exit code of a command, and that its errors contain a text.
+fn ends_with(plugin: &Plugin, words: &[&str], code: i32, expected: &str) -> Result<()> {
+    let done = plugin.output(words)?;
+    let said = String::from_utf8_lossy(&done.stderr);
+    ensure!(
+        done.status.code() == Some(code) && said.contains(expected),
+        "{words:?}: {}: {said}",
+        done.status
+    );
+    Ok(())
+}
+
+/// Checks that every command refuses a name with this text.
+fn all_refuse(plugin: &Plugin, name: &str, expected: &str) -> Result<()> {
+    COMMANDS.into_iter().try_for_each(|(command, more, _)| {
+        ends_with(plugin, &[&[command, name], more].concat(), UNREADABLE, expected)
+    })
+}
+
+/// Without an operator, commands that read still work, and requests end with the next step.
+fn without_operator(plugin: &Plugin) -> Result<()> {
+    for (command, more, _) in COMMANDS {
+        let words = [&[command, "demo"], more].concat();
+        match command {
+            "check" => ends_with(plugin, &words, 1, "")?,
+            // The status still has the answer about the node of `COMMANDS`.
+            "gone" => times_out(plugin, &[command, "demo", &"f".repeat(40)])?,
+            "pause" | "resume" | "rotate-passwords" | "failover" | "restart" => times_out(plugin, &words)?,
+            _ => ends_with(plugin, &words, 0, "")?,
+        }
+    }
+    Ok(())
+}
+
+fn times_out(plugin: &Plugin, words: &[&str]) -> Result<()> {
+    ends_with(plugin, &[words, &["--timeout", "1s"]].concat(), 1, "kubectl valkey check demo")
+}
+
+/// Plays another operator of the same kind, which writes the status of its clusters. No command
+/// changes such a cluster.
+async fn of_another_operator(stage: &Stage, plugin: &Plugin) -> Result<()> {
+    let theirs = Cluster::existing(stage.reach(), &stage.client, &plugin.namespace, "theirs");
+    theirs.change(json!({ "shards": 1 })).await?;
+    let manager = PatchParams { field_manager: Some("manager".to_owned()), ..PatchParams::default() };
+    let status = Patch::Merge(json!({ "status": { "state": "Ready" } }));
+    let before = theirs.api().patch_status(&theirs.name, &manager, &status).await?;
+    all_refuse(plugin, &theirs.name, "belongs to another operator")?;
+    ensure!(theirs.get().await?.metadata == before.metadata, "a command has changed the cluster");
+    theirs.api().delete(&theirs.name, &DeleteParams::default()).await?;
+    Ok(())
+}
+
+/// A user deletes the keys of a shard while the probe writes, which it reports.
+fn flushed(stage: &Stage, plugin: &Plugin) -> Result<()> {
+    let flush =
+        ["kubectl", "valkey", "-n", &plugin.namespace, "cli", "demo", "--shard", "0", "--", "FLUSHALL"];
+    let done = plugin.output(&[&["probe", "demo", "--for", "1s", "--while"], &flush[..]].concat())?;
+    let said = String::from_utf8_lossy(&done.stdout).into_owned();
+    ensure!(done.status.code() == Some(1) && !said.contains("  0 lost  "), "{}: {said}", done.status);
+    stage.say(format_args!("after FLUSHALL on a shard: {}", said.lines().last().unwrap_or_default()));
+    Ok(())
+}
+
+/// Drains a worker while the probe writes.
+fn drained(stage: &Stage, plugin: &Plugin, worker: &str) -> Result<()> {
+    let drain = ["kubectl", "drain", worker, "--ignore-daemonsets", "--timeout=100s"];
+    let result = plugin.run(&[&["probe", "demo", "--for", "1s", "--while"], &drain[..]].concat())?;
+    let line = result.lines().last().unwrap_or_default();
+    ensure!(line.contains("  0 lost  "), "{result}");
+    stage.say(line);
+    Ok(())
+}

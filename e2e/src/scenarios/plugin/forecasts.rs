@@ -1,0 +1,125 @@
+//! Asks `kubectl valkey plan` what changes cost, makes them, and compares.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use kubectl_valkey::forecast::Forecast;
+use kubectl_valkey::forecast::change::{self, Assignment};
+use serde_json::{Value, json};
+use valkey_cluster_operator::model::Slots;
+
+use super::program::Plugin;
+use crate::harness::context::{Stage, eventually};
+use crate::harness::outage_report::LIMIT;
+use crate::harness::test_data::{fill, keys};
+use crate::harness::valkey_cluster::Cluster;
+
+/// Changes, each as an argument of `plan --set`, and the shards and replicas that it leads to. The
+/// CI suite makes those that cost least time.
+const CHANGES: [(&str, u16, u16); 8] = [
+    ("config.maxmemory-policy=allkeys-lru", 3, 1),
+    ("image=docker.io/valkey/valkey:9.1", 3, 1),
+    ("shards=4", 4, 1),
+    ("shards=3", 3, 1),
+    ("replicas=2", 3, 2),
+    ("replicas=1", 3, 1),
+    ("resources.limits.memory=256Mi", 3, 1),
+    ("networking.tls.certificates.server.secretName=demo-tls", 3, 1),
+];
+
+/// Asks what changes cost, makes them, and compares.
+pub(super) async fn costs(stage: &Stage, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
+    let mut cluster = cluster.clone();
+    let mut spec = json!({ "shards": 3, "replicas": 1 });
+    for (change, shards, replicas) in CHANGES.into_iter().take(stage.times(4, CHANGES.len())) {
+        if change.contains("tls") && cluster.pki.is_none() {
+            cluster.certify(stage).await?;
+        }
+        let began = Instant::now();
+        let making = made(plugin, &cluster, &mut spec, change, (shards, replicas));
+        let (said, was) = if change.starts_with("image=") {
+            plugin.upgrade().during(making).await?
+        } else {
+            making.await?
+        };
+        ensure!(said == was, "{change}: plan said {said:?}, and it was {was:?}");
+        stage.say(format_args!("{change}: {was:?}, {:.1} s", began.elapsed().as_secs_f64()));
+    }
+    fill(stage, &cluster, 100, 10).await?;
+    purged(plugin, &cluster, spec).await
+}
+
+/// What a change does to a cluster.
+#[derive(Debug, PartialEq, Eq)]
+struct Cost {
+    /// Pods that end.
+    ended: usize,
+    /// Pods that start.
+    started: usize,
+    /// Slots that get another shard.
+    moved: u16,
+}
+
+/// Asks what a change costs, and makes it. Returns both costs.
+async fn made(
+    plugin: &Plugin,
+    cluster: &Cluster,
+    spec: &mut Value,
+    change: &str,
+    (shards, replicas): (u16, u16),
+) -> Result<(Cost, Cost)> {
+    let said: Forecast =
+        serde_json::from_str(&plugin.run(&["plan", "demo", "--set", change, "-o", "json"])?)?;
+    let said =
+        Cost { ended: said.replaced + said.removed, started: said.replaced + said.added, moved: said.slots };
+    let (pods, slots) = (cluster.uids().await?, owners(cluster).await?);
+    assign(spec, &[change])?;
+    cluster.change(spec.clone()).await?;
+    plugin.run(&["status", "demo", "--until", "Ready"])?;
+    let members = usize::from(shards) * usize::from(1 + replicas);
+    cluster.whole(shards.into(), replicas.into(), LIMIT).await?;
+    let now = eventually("the former Pods to be gone", LIMIT, async || {
+        let now = cluster.uids().await?;
+        ensure!(now.len() == members, "{} Pods", now.len());
+        Ok(now)
+    });
+    let now = now.await?;
+    let (ended, started) = (pods.difference(&now).count(), now.difference(&pods).count());
+    Ok((said, Cost { ended, started, moved: moved(&slots, &owners(cluster).await?) }))
+}
+
+/// Checks that the plugin says when a change drops all keys.
+async fn purged(plugin: &Plugin, cluster: &Cluster, mut spec: Value) -> Result<()> {
+    let changes = ["purgeKeysOnRebalance=true", "shards=2"];
+    let words = ["plan", "demo", "-o", "json", "--set", changes[0], "--set", changes[1]];
+    let said: Forecast = serde_json::from_str(&plugin.run(&words)?)?;
+    let before = keys(cluster).await?;
+    ensure!(said.drops_keys && before > 0, "{before} keys, and plan said {said:?}");
+    assign(&mut spec, &changes)?;
+    cluster.change(spec).await?;
+    plugin.run(&["status", "demo", "--until", "Ready"])?;
+    let left = keys(cluster).await?;
+    ensure!(left == 0, "plan said that all keys are dropped, and {left} of {before} are left");
+    Ok(())
+}
+
+/// Makes changes in the notation of `--set`.
+fn assign(spec: &mut Value, changes: &[&str]) -> Result<()> {
+    let parsed = changes.iter().map(|change| change.parse::<Assignment>().map_err(anyhow::Error::msg));
+    change::assign(spec, &parsed.collect::<Result<Vec<_>>>()?);
+    Ok(())
+}
+
+/// Returns the slots of each shard, as the status has them.
+async fn owners(cluster: &Cluster) -> Result<BTreeMap<i32, Slots>> {
+    let status = cluster.get().await?.status.unwrap_or_default();
+    let slots = |text: &str| text.parse::<Slots>().map_err(|why| anyhow::anyhow!("{text}: {why}"));
+    status.topology.iter().map(|t| Ok((t.shard, slots(&t.slots)?))).collect()
+}
+
+/// Returns how many slots have another shard now.
+fn moved(before: &BTreeMap<i32, Slots>, now: &BTreeMap<i32, Slots>) -> u16 {
+    let none = Slots::none();
+    now.iter().map(|(shard, slots)| slots.minus(before.get(shard).unwrap_or(&none)).len()).sum()
+}

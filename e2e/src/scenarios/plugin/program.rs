@@ -1,0 +1,133 @@
+//! Builds `kubectl valkey`, and runs it through kubectl: as administrator, or with few rights.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1::ServiceAccount;
+use k8s_openapi::api::rbac::v1::RoleBinding;
+use kube::Api;
+use kube::api::PostParams;
+use sandbox::command::{cargo, checked, output, run};
+use sandbox::{Sandbox, images};
+use serde_json::{Value, json};
+
+use crate::harness::context::Stage;
+use crate::harness::outage_report::LIMIT;
+use crate::harness::terminal_recording::Recorded;
+
+/// The name of the account and of its Role.
+pub(super) const ACCOUNT: &str = "visitor";
+
+/// The program, and the kubectl that finds it on the PATH.
+pub(crate) struct Plugin {
+    sandbox: Sandbox,
+    path: String,
+    pub(super) namespace: String,
+    /// The kubeconfig files of both accounts.
+    administrator: PathBuf,
+    visitor: PathBuf,
+}
+
+/// Builds the program with the features that its dependencies have already.
+///
+/// # Errors
+/// If it does not compile.
+fn build() -> Result<PathBuf> {
+    let packages =
+        ["valkey-cluster-operator", "e2e", "kubectl-valkey"].into_iter().flat_map(|p| ["--package", p]);
+    let mut build = cargo(std::iter::once("build").chain(packages));
+    build.args(["--bin", "kubectl-valkey", "--message-format=json-render-diagnostics"]);
+    images::executable(&run(&mut build, Duration::from_mins(10))?, "kubectl-valkey")
+}
+
+impl Plugin {
+    /// Creates an account without rights beside the administrator.
+    ///
+    /// # Errors
+    /// If the API server refuses.
+    pub(crate) async fn new(stage: &Stage, sandbox: &Sandbox, namespace: &str) -> Result<Self> {
+        let program = tokio::task::block_in_place(build)?;
+        let kubectl = sandbox.instance().path("bin");
+        let folders = [program.parent().context("a program in no folder")?, &kubectl];
+        let known = std::env::var("PATH")?;
+        let folders = folders.into_iter().map(Path::to_path_buf).chain(std::env::split_paths(&known));
+        let path = std::env::join_paths(folders)?.into_string().ok().context("a PATH that is no text")?;
+        let accounts: Api<ServiceAccount> = Api::namespaced(stage.client.clone(), namespace);
+        let account = serde_json::from_value(json!({ "metadata": { "name": ACCOUNT } }))?;
+        accounts.create(&PostParams::default(), &account).await?;
+        let bindings: Api<RoleBinding> = Api::namespaced(stage.client.clone(), namespace);
+        let role = json!({ "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": ACCOUNT });
+        let subject = json!([{ "kind": "ServiceAccount", "name": ACCOUNT, "namespace": namespace }]);
+        let binding = json!({ "metadata": { "name": ACCOUNT }, "roleRef": role, "subjects": subject });
+        bindings.create(&PostParams::default(), &serde_json::from_value(binding)?).await?;
+        let token = stage.kubectl(&["create", "token", ACCOUNT, "-n", namespace]).await?;
+        let config = stage.kubectl(&["config", "view", "--flatten", "--minify", "-o", "json"]).await?;
+        let mut config: Value = serde_json::from_str(&config)?;
+        let context = config.pointer_mut("/contexts/0/context").and_then(Value::as_object_mut);
+        context.context("a kubeconfig without a context")?.insert("namespace".to_owned(), json!(namespace));
+        let administrator = sandbox.instance().path(format!("{namespace}-admin.kubeconfig"));
+        sandbox::instance::write(&administrator, &serde_json::to_vec(&config)?)?;
+        let user = config.pointer_mut("/users/0/user").context("a kubeconfig without a user")?;
+        *user = json!({ "token": token.trim() });
+        let visitor = sandbox.instance().path(format!("{namespace}.kubeconfig"));
+        sandbox::instance::write(&visitor, &serde_json::to_vec(&config)?)?;
+        Ok(Self {
+            sandbox: Sandbox::open(sandbox.instance().name())?,
+            path,
+            namespace: namespace.to_owned(),
+            administrator,
+            visitor,
+        })
+    }
+
+    fn command(&self, words: &[&str]) -> Command {
+        let mut command = self.sandbox.kubectl_command();
+        command.env("PATH", &self.path).arg("valkey").args(["-n", &self.namespace]).args(words);
+        command
+    }
+
+    /// Runs a command as administrator, and returns its output.
+    pub(super) fn run(&self, words: &[&str]) -> Result<String> {
+        checked(&self.command(words), &self.output(words)?)
+    }
+
+    /// Runs a command as administrator, whatever its exit code.
+    ///
+    /// # Errors
+    /// If it does not end.
+    pub(crate) fn output(&self, words: &[&str]) -> Result<Output> {
+        let mut command = self.command(words);
+        tokio::task::block_in_place(|| output(&mut command, LIMIT, None))
+    }
+
+    /// Returns what the documentation shows of an upgrade.
+    pub(super) fn upgrade(&self) -> Recorded<'_> {
+        let words = ["status", "demo", "-w"];
+        Recorded {
+            file: "status-upgrade",
+            typed: format!("kubectl valkey {}", words.join(" ")),
+            command: self.command(&words),
+            namespace: &self.namespace,
+        }
+    }
+
+    /// Runs a command with the account that has only the rights of its Role.
+    pub(super) fn visit(&self, words: &[&str]) -> Result<Output> {
+        let mut command = self.command(words);
+        command.env("KUBECONFIG", &self.visitor);
+        tokio::task::block_in_place(|| output(&mut command, LIMIT, None))
+    }
+
+    /// Runs a script as administrator, in the root of the repository.
+    ///
+    /// # Errors
+    /// If one of its commands fails.
+    pub(crate) fn shell(&self, script: &str) -> Result<String> {
+        let mut command = Command::new("bash");
+        command.args(["-e", "-o", "pipefail", "-c", script]).current_dir(crate::root());
+        command.env("PATH", &self.path).env("KUBECONFIG", &self.administrator);
+        tokio::task::block_in_place(|| run(&mut command, LIMIT))
+    }
+}
