@@ -24,6 +24,6 @@ COPY --from=build-plugin --chmod=0755 /kubectl-valkey /kubectl-valkey
 
 FROM scratch
 COPY --from=build --chmod=0755 /valkey-cluster-operator /valkey-cluster-operator
-# Nobody's number on any host: the image has no user database.
+# An id that is not in use on any host: the image has no user database.
 USER 65532:65532
 ENTRYPOINT ["/valkey-cluster-operator"]

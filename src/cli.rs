@@ -68,7 +68,7 @@ pub struct Flags {
 
     /// Metrics of Valkey nodes at /metrics/nodes.
     #[arg(long, env = "VALKEY_OPERATOR_NODE_METRICS", value_enum, default_value = "basic")]
-    pub node_metrics: NodeMetrics,
+    pub node_metrics: NodeMetricsLevel,
 
     /// Another program than the operator.
     #[command(subcommand)]
@@ -77,7 +77,7 @@ pub struct Flags {
 
 /// Extent of the metrics of Valkey nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum NodeMetrics {
+pub enum NodeMetricsLevel {
     /// What dashboards and alerts need.
     Basic,
     /// Also the series of each command, and all others that redis_exporter has.
@@ -86,7 +86,7 @@ pub enum NodeMetrics {
     Off,
 }
 
-impl NodeMetrics {
+impl NodeMetricsLevel {
     /// Returns the detail of the metrics, if there are any.
     pub fn detail(self) -> Option<Detail> {
         match self {

@@ -16,7 +16,7 @@ use crate::state::context::Ctx;
 use crate::telemetry::Readiness;
 use crate::util::mutex::lock;
 use crate::valkey::Connector;
-use crate::valkey::protocol::node_metrics::Member;
+use crate::valkey::protocol::node_metrics::NodeLabels;
 
 /// Namespace and name of a cluster.
 pub type Name = (String, String);
@@ -81,7 +81,7 @@ impl OperatorInventory {
     fn node(&self, key: &ClusterKey, pod: &Pod) -> Node {
         let status = pod.status.as_ref().filter(|status| status.phase.as_deref() == Some("Running"));
         let ip = status.and_then(|status| status.pod_ip.as_ref()?.parse::<IpAddr>().ok());
-        let member = Member {
+        let member = NodeLabels {
             namespace: key.namespace.clone(),
             cluster: key.name.clone(),
             shard: pod.labels().get(SHARD_INDEX).cloned().unwrap_or_default(),

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use crate::util::mutex::lock;
 use crate::util::parallel;
 use crate::valkey::protocol::error::ValkeyError;
-use crate::valkey::protocol::node_metrics::{Detail, Member, NodeMetrics};
+use crate::valkey::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 use crate::valkey::protocol::reply::Reply;
 use crate::valkey::{CommandTimeouts, ConnectOptions, ConnectionPool, Connector};
 
@@ -26,7 +26,7 @@ const AT_ONCE: usize = 64;
 #[derive(Clone, Debug)]
 pub struct Node {
     /// Labels of its metrics.
-    pub member: Member,
+    pub member: NodeLabels,
     /// Its address and client port; `None` if its Pod does not run.
     pub address: Option<SocketAddr>,
     /// Whether the operator has an open connection to it.

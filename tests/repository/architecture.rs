@@ -87,7 +87,7 @@ const EXCEPTIONS: [(&str, &str, &str); 8] = [
     ("testkit/src/plan_world/accounts.rs", r#""somebody asks""#, "printed in the plan cases"),
     ("simulation/src/sim/life/script.rs", r#""vouch for the dead""#, "printed in the scenarios"),
     ("simulation/src/sim/life/script.rs", r#"["vouch", "for", "the", "dead"]"#, "read from the scenarios"),
-    ("core/tests/report/status.rs", r#""17-vouched""#, "a file in core/tests/golden"),
+    ("core/tests/report/status.rs", r#""17-declared-dead""#, "a file in core/tests/golden"),
 ];
 
 /// The source folders of the operator.

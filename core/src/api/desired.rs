@@ -11,7 +11,7 @@ use super::spec::{DisruptionBudgetMode, ValkeyCluster};
 use super::validation::NODE_TIMEOUT_MS;
 use super::{pod_template, scheduling, tool_defaults, users, valkey_io};
 use crate::api::annotations;
-use crate::model::{ClusterKey, Desired, Template, Tls};
+use crate::model::{ClusterKey, Desired, Template, TlsSettings};
 
 /// Returns what the custom resource asks for.
 ///
@@ -86,8 +86,8 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
     Ok(desired)
 }
 
-fn tls(given: &TlsSpec) -> Tls {
-    Tls {
+fn tls(given: &TlsSpec) -> TlsSettings {
+    TlsSettings {
         secret: Some(given.certificates.server.secret_name.clone()),
         client_auth: valkey_io::client_auth(given.client_auth),
     }

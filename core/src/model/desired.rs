@@ -83,7 +83,7 @@ pub struct Template {
     /// Labels and annotations of the Service.
     pub service: Metadata,
     /// TLS settings; `None` means plain text.
-    pub tls: Option<Tls>,
+    pub tls: Option<TlsSettings>,
     /// Login by client certificate, and further CAs for clients. Changed live.
     pub client_certificates: ClientCertificates,
     /// `ServiceAccount` of the Pods; `None` means `default`, without a token.
@@ -99,7 +99,7 @@ pub struct Template {
 
 /// TLS settings. They apply to clients, replication and the cluster bus.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Tls {
+pub struct TlsSettings {
     /// Secret with `tls.crt`, `tls.key` and `ca.crt`, in the namespace of the cluster. `None` if
     /// TLS was removed from the spec while the nodes still use it; they then keep their
     /// certificates.

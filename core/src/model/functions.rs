@@ -7,21 +7,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sha2::{Digest as _, Sha256};
+use sha2::{LibraryDigest as _, Sha256};
 
 use super::ids::NodeId;
 
 /// The first 16 hexadecimal digits of the SHA-256 of a library's source text.
-pub type Digest = String;
+pub type LibraryDigest = String;
 
 /// Name of a library → digest of its source text.
-pub type Libraries = BTreeMap<String, Digest>;
+pub type Libraries = BTreeMap<String, LibraryDigest>;
 
 /// Number of bytes of the SHA-256 that are kept.
 const DIGEST_BYTES: usize = 8;
 
 /// Returns the digest that identifies the source text of a library.
-pub fn digest(code: &[u8]) -> Digest {
+pub fn digest(code: &[u8]) -> LibraryDigest {
     let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).unwrap_or_default();
     Sha256::digest(code).iter().take(DIGEST_BYTES).flat_map(|b| [digit(b >> 4), digit(b & 0xf)]).collect()
 }
@@ -53,7 +53,7 @@ pub struct Functions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Newest<'a> {
     /// The library with this digest.
-    Is(&'a Digest),
+    Is(&'a LibraryDigest),
     /// The library was deleted.
     Deleted,
     /// The library was changed in more than one way. The user has to decide which state is correct.
@@ -95,7 +95,7 @@ impl Functions {
     fn newest(&self, name: &str) -> Newest<'_> {
         let before = self.agreed.get(name);
         let states = self.on.values().map(|held| (held.libraries.get(name), held.deleted));
-        let changed: BTreeSet<Option<&Digest>> = states
+        let changed: BTreeSet<Option<&LibraryDigest>> = states
             .filter(|(state, deleted)| *state != before && (state.is_some() || *deleted))
             .map(|(state, _)| state)
             .collect();

@@ -32,7 +32,9 @@ pub mod worker;
 
 pub use certificates::{CertificateSet, Certificates, PublishedCertificates};
 pub use data_layout::DataLayout;
-pub use desired::{ClientAuth, Desired, Exporter, Metadata, Scheduling, Spread, SpreadMode, Template, Tls};
+pub use desired::{
+    ClientAuth, Desired, Exporter, Metadata, Scheduling, Spread, SpreadMode, Template, TlsSettings,
+};
 pub use functions::Functions;
 pub use hand_over_request::HandOverRequest;
 pub use history::{ObservationHistory, SyncRecord};

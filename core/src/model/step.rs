@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::certificates::PublishedCertificates;
 use super::data_layout::DataLayout;
-use super::functions::Digest;
+use super::functions::LibraryDigest;
 use super::ids::{Fingerprint, NodeId, PodName, PodRef, PodUid, Shard, WorkerName};
 use super::placement::PlacementConstraints;
 use super::slots::Slots;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use valkey_cluster_core::protocol::node_metrics::{Detail, Member, NodeMetrics};
+use valkey_cluster_core::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 
 const PRIMARY: &str = include_str!("../../src/protocol/testdata/9.1-everything-primary.txt");
 const REPLICA: &str = include_str!("../../src/protocol/testdata/9.1-everything-replica.txt");
@@ -32,8 +32,8 @@ fn a_page_of_many_nodes() {
     }
 }
 
-fn member(node: u32) -> Member {
-    Member {
+fn member(node: u32) -> NodeLabels {
+    NodeLabels {
         namespace: "shop".to_owned(),
         cluster: "cache".to_owned(),
         shard: (node / 3).to_string(),

@@ -450,7 +450,7 @@ fn nodes_declared_dead_are_answered_id_by_id() {
         change(&mut s, shard, index, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().suspected = true);
     }
     let first = said(&s, None);
-    golden("17-vouched", &first);
+    golden("17-declared-dead", &first);
     let again = said(&s, Some(&first.status));
     let answers = ["NodeVouchedFor", "VouchRefused"];
     assert!(again.events.iter().all(|e| !answers.contains(&e.reason.as_str())), "it is reported once");

@@ -12,7 +12,7 @@ use testkit::golden;
 use valkey_cluster_core::install;
 use valkey_cluster_core::model::{
     ClientAuth, ClusterKey, Desired, Exporter, Metadata, PlacementConstraints, Scheduling, Shard, Spread,
-    SpreadMode, Template, Tls,
+    SpreadMode, Template, TlsSettings,
 };
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan, labels};
 
@@ -77,7 +77,8 @@ fn full() -> Desired {
 
 fn encrypted() -> Desired {
     let mut desired = minimal();
-    desired.template.tls = Some(Tls { secret: Some("certs".into()), client_auth: ClientAuth::Required });
+    desired.template.tls =
+        Some(TlsSettings { secret: Some("certs".into()), client_auth: ClientAuth::Required });
     desired
 }
 
@@ -234,7 +235,7 @@ fn the_revision_changes_with_what_a_pod_cannot_change_and_with_nothing_else() {
 #[test]
 fn certificates_and_what_is_asked_of_clients_change_live() {
     let (base, mut other) = (encrypted(), encrypted());
-    other.template.tls = Some(Tls { secret: None, client_auth: ClientAuth::Disabled });
+    other.template.tls = Some(TlsSettings { secret: None, client_auth: ClientAuth::Disabled });
     assert_eq!(resources::revision(&base), resources::revision(&other));
     // The preStop hook does not depend on TLS settings either.
     let hook = |d: &Desired| {

@@ -21,7 +21,7 @@ use kube::{Resource, ResourceExt};
 
 /// Change of one object.
 #[derive(Clone, Debug)]
-pub enum Change<K> {
+pub enum ObjectChange<K> {
     /// The object is new or has changed.
     Set {
         /// Previous state; `None` for a new object.
@@ -77,7 +77,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
 
     /// Follows the watches without end and reports each change. Expects one watch per scope, in the
     /// same order.
-    pub async fn follow(mut self, watches: Vec<Watch<K>>, mut report: impl FnMut(Change<K>)) {
+    pub async fn follow(mut self, watches: Vec<Watch<K>>, mut report: impl FnMut(ObjectChange<K>)) {
         let tagged = watches
             .into_iter()
             .enumerate()
@@ -106,7 +106,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
     }
 
     /// Applies one event of the scope with this index.
-    fn take(&mut self, at: usize, event: Event<K>) -> Vec<Change<K>> {
+    fn take(&mut self, at: usize, event: Event<K>) -> Vec<ObjectChange<K>> {
         let Some(scope) = self.scopes.get_mut(at) else { return Vec::new() };
         match event {
             Event::Init => scope.listing.clear(),
@@ -131,7 +131,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         Vec::new()
     }
 
-    fn listed(&mut self, namespace: Option<&str>, listing: BTreeMap<Place, K>) -> Vec<Change<K>> {
+    fn listed(&mut self, namespace: Option<&str>, listing: BTreeMap<Place, K>) -> Vec<ObjectChange<K>> {
         let Some(waiting) = &mut self.waiting else { return self.relisted(namespace, listing) };
         waiting.retain(|place, _| namespace.is_some_and(|n| n != place.0));
         waiting.extend(listing);
@@ -143,10 +143,10 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
             self.writer.apply_watcher_event(&Event::InitApply(object));
         }
         self.writer.apply_watcher_event(&Event::InitDone);
-        self.reader.state().into_iter().map(|new| Change::Set { old: None, new }).collect()
+        self.reader.state().into_iter().map(|new| ObjectChange::Set { old: None, new }).collect()
     }
 
-    fn relisted(&mut self, namespace: Option<&str>, listing: BTreeMap<Place, K>) -> Vec<Change<K>> {
+    fn relisted(&mut self, namespace: Option<&str>, listing: BTreeMap<Place, K>) -> Vec<ObjectChange<K>> {
         let missing = self.reader.state_filter(|object| {
             let (of, name) = place(object);
             namespace.is_none_or(|n| n == of) && !listing.contains_key(&(of, name))
@@ -161,7 +161,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         changes
     }
 
-    fn set(&mut self, object: K) -> Vec<Change<K>> {
+    fn set(&mut self, object: K) -> Vec<ObjectChange<K>> {
         let at = ObjectRef::from_obj(&object);
         let mut old = self.reader.get(&at);
         if old.as_ref().is_some_and(|old| {
@@ -172,18 +172,18 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         let mut changes = Vec::new();
         // Another object with the same name: the deletion of the previous one was missed.
         if let Some(before) = old.take_if(|old| old.uid() != object.uid()) {
-            changes.push(Change::Gone(before));
+            changes.push(ObjectChange::Gone(before));
         }
         self.writer.apply_watcher_event(&Event::Apply(object));
-        changes.extend(self.reader.get(&at).map(|new| Change::Set { old, new }));
+        changes.extend(self.reader.get(&at).map(|new| ObjectChange::Set { old, new }));
         changes
     }
 
-    fn gone(&mut self, object: K) -> Vec<Change<K>> {
+    fn gone(&mut self, object: K) -> Vec<ObjectChange<K>> {
         let known = self.reader.get(&ObjectRef::from_obj(&object)).is_some();
         let last = Arc::new(object.clone());
         self.writer.apply_watcher_event(&Event::Delete(object));
-        if known { vec![Change::Gone(last)] } else { Vec::new() }
+        if known { vec![ObjectChange::Gone(last)] } else { Vec::new() }
     }
 }
 
@@ -211,11 +211,11 @@ mod tests {
         }
     }
 
-    fn text(changes: Vec<Change<ConfigMap>>) -> Vec<String> {
+    fn text(changes: Vec<ObjectChange<ConfigMap>>) -> Vec<String> {
         let uid = |o: &ConfigMap| format!("{}:{}", o.name_any(), o.uid().unwrap());
         let one = |change| match change {
-            Change::Set { old: None, new } => format!("new {}", uid(&new)),
-            Change::Set { old: Some(old), new } => {
+            ObjectChange::Set { old: None, new } => format!("new {}", uid(&new)),
+            ObjectChange::Set { old: Some(old), new } => {
                 format!(
                     "{} {}->{}",
                     uid(&new),
@@ -223,7 +223,7 @@ mod tests {
                     new.resource_version().unwrap()
                 )
             }
-            Change::Gone(last) => format!("gone {}", uid(&last)),
+            ObjectChange::Gone(last) => format!("gone {}", uid(&last)),
         };
         let mut lines: Vec<_> = changes.into_iter().map(one).collect();
         lines.sort();

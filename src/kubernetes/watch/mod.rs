@@ -31,7 +31,7 @@ use crate::resources::labels;
 use crate::telemetry::Metrics;
 use unreadable_items::{Item, Reader};
 
-pub use cache::{Cache, Change, Scope, Watch};
+pub use cache::{Cache, ObjectChange, Scope, Watch};
 pub use triggers::ReconcileTriggers;
 
 /// Secret without its contents.

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 
-use super::{Change, NamespaceMeta, SecretMeta};
+use super::{NamespaceMeta, ObjectChange, SecretMeta};
 use crate::api::ValkeyCluster;
 use crate::model::ClusterKey;
 use crate::resources::labels;
@@ -52,16 +52,16 @@ impl ReconcileTriggers {
 
     /// Handles a change of a `ValkeyCluster`. The operator writes its status, so a change of the
     /// status alone triggers nothing.
-    pub fn on_cluster(&self, change: &Change<ValkeyCluster>, secrets: &Store<SecretMeta>) {
+    pub fn on_cluster(&self, change: &ObjectChange<ValkeyCluster>, secrets: &Store<SecretMeta>) {
         match change {
-            Change::Set { old: Some(old), new } if same_request(old, new) => {}
-            Change::Set { new, .. } => {
+            ObjectChange::Set { old: Some(old), new } if same_request(old, new) => {}
+            ObjectChange::Set { new, .. } => {
                 self.cluster(ObjectRef::from_obj(&**new));
                 if new.metadata.deletion_timestamp.is_some() {
                     self.secrets_of(&new.namespace().unwrap_or_default(), &new.name_any(), secrets);
                 }
             }
-            Change::Gone(last) => {
+            ObjectChange::Gone(last) => {
                 // Trigger the deleted cluster, too: this removes what a running pass leaves behind.
                 self.cluster(ObjectRef::from_obj(&**last));
                 if let Some(key) = key_of(last) {
@@ -74,7 +74,12 @@ impl ReconcileTriggers {
 
     /// Handles a change of a Pod of this operator. Triggers its owner, and the cleanup if the owner
     /// is deleted or terminating.
-    pub fn on_pod(&self, change: &Change<Pod>, clusters: &Store<ValkeyCluster>, secrets: &Store<SecretMeta>) {
+    pub fn on_pod(
+        &self,
+        change: &ObjectChange<Pod>,
+        clusters: &Store<ValkeyCluster>,
+        secrets: &Store<SecretMeta>,
+    ) {
         let pod = changed(change);
         // By name, not by UID: another cluster of this name may wait for the name of this Pod.
         self.owner_of(&**pod);
@@ -92,16 +97,16 @@ impl ReconcileTriggers {
     }
 
     /// Handles a change of another object of this operator. The pass over its owner corrects it.
-    pub fn on_owned<K: Resource<DynamicType = ()>>(&self, change: &Change<K>) {
+    pub fn on_owned<K: Resource<DynamicType = ()>>(&self, change: &ObjectChange<K>) {
         self.owner_of(&**changed(change));
     }
 
     /// Handles a change of a Secret: one of this operator, or one that the specs of clusters name.
-    pub fn on_secret(&self, change: &Change<SecretMeta>, clusters: &Store<ValkeyCluster>) {
+    pub fn on_secret(&self, change: &ObjectChange<SecretMeta>, clusters: &Store<ValkeyCluster>) {
         let secret = changed(change);
         if labels::is_managed(&**secret) {
             self.owner_of(&**secret);
-            if let Change::Set { new, .. } = change {
+            if let ObjectChange::Set { new, .. } = change {
                 self.secrets.send(ObjectRef::from_obj(&**new));
             }
         }
@@ -115,8 +120,8 @@ impl ReconcileTriggers {
 
     /// Handles a change of a worker. Heartbeats trigger nothing; a change of where Pods may run
     /// triggers every cluster.
-    pub fn on_worker(&self, change: &Change<Node>, clusters: &Store<ValkeyCluster>) {
-        if let Change::Set { old: Some(old), new } = change
+    pub fn on_worker(&self, change: &ObjectChange<Node>, clusters: &Store<ValkeyCluster>) {
+        if let ObjectChange::Set { old: Some(old), new } = change
             && same_worker(old, new)
         {
             return;
@@ -127,8 +132,8 @@ impl ReconcileTriggers {
     }
 
     /// Handles a change of a namespace. Only its deletion matters.
-    pub fn on_namespace(&self, change: &Change<NamespaceMeta>, clusters: &Store<ValkeyCluster>) {
-        let Change::Set { new, .. } = change else { return };
+    pub fn on_namespace(&self, change: &ObjectChange<NamespaceMeta>, clusters: &Store<ValkeyCluster>) {
+        let ObjectChange::Set { new, .. } = change else { return };
         if new.metadata.deletion_timestamp.is_none() {
             return;
         }
@@ -168,10 +173,10 @@ pub fn key_of(cluster: &ValkeyCluster) -> Option<ClusterKey> {
     Some(ClusterKey { namespace: cluster.namespace()?, name: cluster.name_any(), uid: cluster.uid()? })
 }
 
-fn changed<K>(change: &Change<K>) -> &Arc<K> {
+fn changed<K>(change: &ObjectChange<K>) -> &Arc<K> {
     match change {
-        Change::Set { new, .. } => new,
-        Change::Gone(last) => last,
+        ObjectChange::Set { new, .. } => new,
+        ObjectChange::Gone(last) => last,
     }
 }
 

@@ -31,7 +31,7 @@ async fn node_at(address: &str, what: &str) -> TinyServer {
 
 pub(crate) fn cluster(addresses: &[Option<SocketAddr>]) -> Cluster {
     let node = |(index, address): (usize, &Option<SocketAddr>)| Node {
-        member: Member {
+        member: NodeLabels {
             namespace: "shop".into(),
             cluster: "cache".into(),
             shard: (index / 3).to_string(),

@@ -13,7 +13,7 @@ use serde_json::Value;
 use valkey_cluster_core::api::{self, ValkeyCluster};
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, acl};
 use valkey_cluster_core::protocol::error::ValkeyError;
-use valkey_cluster_core::protocol::node_metrics::{Detail, Member, NodeMetrics};
+use valkey_cluster_core::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 use valkey_cluster_core::protocol::reply::Reply;
 use valkey_cluster_core::protocol::{AclUser, ClusterInfo, Info, cluster_nodes, jobs, shown, slots_of_stats};
 use valkey_cluster_core::resources;
@@ -108,7 +108,7 @@ fn info(text: &str) {
 fn node_metrics(text: &str) {
     for detail in [Detail::Basic, Detail::All] {
         let mut page = NodeMetrics::new(detail);
-        page.add_node(Some(&Member::default()), text, text);
+        page.add_node(Some(&NodeLabels::default()), text, text);
         let (page, mut seen) = (page.text(), BTreeSet::new());
         for line in page.lines().filter(|line| !line.starts_with("# ")) {
             let (series, value) = line.rsplit_once(' ').unwrap_or_default();

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
-use super::template::{Document, Template};
+use super::template::{ChartTemplate, Document};
 use crate::install::metadata::{NAMESPACE, kind};
 use crate::install::variants::{add_suffix, replace};
 use crate::install::{install, rbac};
@@ -47,7 +47,7 @@ annotations:
 
 /// Writes the objects of the installation into a template.
 pub(super) struct Writer {
-    pub(super) template: Template,
+    pub(super) template: ChartTemplate,
     /// Marks for the namespace of the release, for the end of global names, and for each namespace
     /// in a loop.
     namespace: String,
@@ -57,7 +57,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new() -> Self {
-        let mut template = Template::default();
+        let mut template = ChartTemplate::default();
         Self {
             namespace: template.expression("$.Release.Namespace | quote"),
             suffix: template.expression("include \"valkey-cluster-operator.suffix\" $"),

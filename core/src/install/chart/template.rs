@@ -1,6 +1,6 @@
 //! Writes objects as templates of Helm.
 //!
-//! An object contains marks, and [`Template::render`] replaces each mark by its text in the template
+//! An object contains marks, and [`ChartTemplate::render`] replaces each mark by its text in the template
 //! language. Everything else of the object is text that Helm leaves as it is.
 
 use anyhow::Result;
@@ -24,11 +24,11 @@ pub(super) struct Document {
 
 /// The texts that replace marks.
 #[derive(Default)]
-pub(super) struct Template {
+pub(super) struct ChartTemplate {
     texts: Vec<(String, String)>,
 }
 
-impl Template {
+impl ChartTemplate {
     /// Returns a mark that can be a value, or a part of one.
     pub(super) fn expression(&mut self, expression: &str) -> String {
         self.mark(EXPRESSION, format!("{{{{ {expression} }}}}"))
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn marks_become_expressions_and_the_rest_stays_text() {
-        let mut template = Template::default();
+        let mut template = ChartTemplate::default();
         let mut object = json!({ "alert": "on {{ $labels.pod }}", "list": ["a"], "name": "x" });
         object["name"] = template.expression("$.Release.Name").into();
         object["list"].as_array_mut().unwrap().push(template.item("{{- toYaml . | nindent COLUMN }}"));

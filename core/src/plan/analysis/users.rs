@@ -97,7 +97,7 @@ pub(crate) fn missing(v: &ClusterView<'_>) -> Vec<Blocked> {
 
 /// The state of the users of the spec, for the status.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct State {
+pub struct UsersState {
     /// Why some of them cannot be set.
     pub refused: BTreeSet<String>,
     /// The number of nodes that lack some of them.
@@ -105,9 +105,9 @@ pub struct State {
 }
 
 /// Returns whether the users of the spec are on every node that replies.
-pub fn state(v: &ClusterView<'_>) -> State {
+pub fn state(v: &ClusterView<'_>) -> UsersState {
     let user_rules = UserRules::new(v);
-    let mut state = State { refused: missing(v).into_iter().map(|b| b.message).collect(), lacking: 0 };
+    let mut state = UsersState { refused: missing(v).into_iter().map(|b| b.message).collect(), lacking: 0 };
     for (_, node) in v.responding() {
         let Some(shown) = &node.users else { continue };
         let mut lacks = false;

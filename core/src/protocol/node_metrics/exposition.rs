@@ -11,7 +11,7 @@ const LONGEST: usize = 100;
 
 /// Type of a family.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum FamilyType {
     Counter,
     Gauge,
     Summary,
@@ -29,12 +29,12 @@ pub(super) enum Help {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Family {
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: FamilyType,
     pub(super) help: Help,
 }
 
 impl Family {
-    pub(super) const fn new(name: &'static str, kind: Kind, help: Help) -> Self {
+    pub(super) const fn new(name: &'static str, kind: FamilyType, help: Help) -> Self {
         Self { name, kind, help }
     }
 }
@@ -78,9 +78,9 @@ impl Exposition {
                 Help::Field(field) => writeln!(text, "# HELP {name} Field {field} of INFO or CLUSTER INFO."),
             };
             let kind = match family.kind {
-                Kind::Counter => "counter",
-                Kind::Gauge => "gauge",
-                Kind::Summary => "summary",
+                FamilyType::Counter => "counter",
+                FamilyType::Gauge => "gauge",
+                FamilyType::Summary => "summary",
             };
             let _ = writeln!(text, "# TYPE {name} {kind}");
             text.push_str(&samples);
@@ -115,8 +115,8 @@ mod tests {
 
     #[test]
     fn samples_of_a_family_stand_together() {
-        const A: Family = Family::new("a_total", Kind::Counter, Help::Text("All of a."));
-        const B: Family = Family::new("b", Kind::Gauge, Help::Field("b_field"));
+        const A: Family = Family::new("a_total", FamilyType::Counter, Help::Text("All of a."));
+        const B: Family = Family::new("b", FamilyType::Gauge, Help::Field("b_field"));
         let mut page = Exposition::default();
         for node in ["1", "2"] {
             page.add(&B, &labels("", &[("node", node)]), 0.5);

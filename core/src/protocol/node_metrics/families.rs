@@ -5,7 +5,7 @@
 //! Prometheus: published dashboards and alerts use them.
 
 use super::detail::Detail;
-use super::exposition::{Family, Help, Kind};
+use super::exposition::{Family, FamilyType, Help};
 
 /// A family whose value is a field.
 pub(super) struct Field {
@@ -19,16 +19,19 @@ pub(super) struct Field {
 pub(super) fn fields(detail: Detail) -> impl Iterator<Item = Field> {
     let more =
         |kind| move |(name, family)| Field { name, family: Family::new(family, kind, Help::Field(name)) };
-    let rest = GAUGES.into_iter().map(more(Kind::Gauge)).chain(COUNTERS.into_iter().map(more(Kind::Counter)));
+    let rest = GAUGES
+        .into_iter()
+        .map(more(FamilyType::Gauge))
+        .chain(COUNTERS.into_iter().map(more(FamilyType::Counter)));
     BASIC.into_iter().chain(rest.filter(move |_| detail == Detail::All))
 }
 
 const fn gauge(name: &'static str, family: &'static str, help: &'static str) -> Field {
-    Field { name, family: Family::new(family, Kind::Gauge, Help::Text(help)) }
+    Field { name, family: Family::new(family, FamilyType::Gauge, Help::Text(help)) }
 }
 
 const fn counter(name: &'static str, family: &'static str, help: &'static str) -> Field {
-    Field { name, family: Family::new(family, Kind::Counter, Help::Text(help)) }
+    Field { name, family: Family::new(family, FamilyType::Counter, Help::Text(help)) }
 }
 
 /// What dashboards and alerts need.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::detail::Detail;
-use super::exposition::{Exposition, Family, Help, Kind, labels};
+use super::exposition::{Exposition, Family, FamilyType, Help, labels};
 use crate::protocol::info::{Info, field};
 
 /// Most series that one node adds to a family. Valkey 9.1.2 has 399 commands with their
@@ -21,11 +21,11 @@ const ERRORS: &str = "ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ER
                       READONLY REDIRECT TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
 
 const fn gauge(name: &'static str, help: &'static str) -> Family {
-    Family::new(name, Kind::Gauge, Help::Text(help))
+    Family::new(name, FamilyType::Gauge, Help::Text(help))
 }
 
 const fn counter(name: &'static str, help: &'static str) -> Family {
-    Family::new(name, Kind::Counter, Help::Text(help))
+    Family::new(name, FamilyType::Counter, Help::Text(help))
 }
 
 const INSTANCE: Family = gauge("redis_instance_info", "Always 1; the facts are the labels.");
@@ -51,8 +51,11 @@ const CALLS_REJECTED: Family =
     counter("redis_commands_rejected_calls_total", "Calls refused before the execution.");
 const CALLS_FAILED: Family =
     counter("redis_commands_failed_calls_total", "Calls that failed during the execution.");
-const LATENCY: Family =
-    Family::new("redis_latency_percentiles_usec", Kind::Summary, Help::Text("Duration in microseconds."));
+const LATENCY: Family = Family::new(
+    "redis_latency_percentiles_usec",
+    FamilyType::Summary,
+    Help::Text("Duration in microseconds."),
+);
 const STARTED: Family = gauge("redis_start_time_seconds", "Start of the process in seconds since 1970.");
 const FORK: Family = gauge("redis_latest_fork_seconds", "Duration of the last fork.");
 const CERTIFICATE: Family = gauge("redis_tls_certificate_info", "Always 1; serial number of a certificate.");

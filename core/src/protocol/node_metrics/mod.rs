@@ -11,12 +11,12 @@ mod labelled;
 
 use super::info::Info;
 pub use detail::Detail;
-use exposition::{Exposition, Family, Help, Kind, labels};
+use exposition::{Exposition, Family, FamilyType, Help, labels};
 use families::{Field, fields};
 
 /// Labels that identify a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Member {
+pub struct NodeLabels {
     /// Namespace of its cluster.
     pub namespace: String,
     /// Name of its cluster.
@@ -29,9 +29,13 @@ pub struct Member {
     pub worker: String,
 }
 
-const ERROR: Family =
-    Family::new("redis_exporter_last_scrape_error", Kind::Gauge, Help::Text("1 with the reason, else 0."));
-const UP: Family = Family::new("redis_up", Kind::Gauge, Help::Text("1 if the node has answered, else 0."));
+const ERROR: Family = Family::new(
+    "redis_exporter_last_scrape_error",
+    FamilyType::Gauge,
+    Help::Text("1 with the reason, else 0."),
+);
+const UP: Family =
+    Family::new("redis_up", FamilyType::Gauge, Help::Text("1 if the node has answered, else 0."));
 
 /// The metrics of several nodes.
 pub struct NodeMetrics {
@@ -48,7 +52,7 @@ impl NodeMetrics {
 
     /// Adds a node by its replies to `INFO` and `CLUSTER INFO`. Without `member`, the samples have
     /// no labels that identify the node.
-    pub fn add_node(&mut self, member: Option<&Member>, info: &str, cluster: &str) {
+    pub fn add_node(&mut self, member: Option<&NodeLabels>, info: &str, cluster: &str) {
         // Valkey 9.1 repeats CLUSTER INFO in INFO.
         let Ok(info) = Info::parse(&[info, "\n", cluster].concat()) else {
             return self.add_silent(member);
@@ -65,7 +69,7 @@ impl NodeMetrics {
     }
 
     /// Adds a node that does not reply. Its role is unknown.
-    pub fn add_silent(&mut self, member: Option<&Member>) {
+    pub fn add_silent(&mut self, member: Option<&NodeLabels>) {
         self.page.add(&UP, &member.map(|member| identity(member, "")).unwrap_or_default(), 0.0);
     }
 
@@ -81,8 +85,8 @@ impl NodeMetrics {
     }
 }
 
-fn identity(member: &Member, role: &str) -> String {
-    let Member { namespace, cluster, shard, pod, worker } = member;
+fn identity(member: &NodeLabels, role: &str) -> String {
+    let NodeLabels { namespace, cluster, shard, pod, worker } = member;
     let all = [
         ("namespace", namespace.as_str()),
         ("cluster", cluster),

@@ -16,8 +16,8 @@ const LEFT_OUT: [&str; 7] = [
     "redis_target_",
 ];
 
-fn member(pod: &str) -> Member {
-    Member {
+fn member(pod: &str) -> NodeLabels {
+    NodeLabels {
         namespace: "shop".into(),
         cluster: "cache".into(),
         shard: "0".into(),

@@ -31,7 +31,7 @@ pub(super) fn passwords(s: &mut Snapshot, word: &str) {
     let known = s.accounts.get_or_insert_default();
     match word {
         "former" => known.former = true,
-        "asked" => known.renew = Some("somebody asks".into()),
+        "asked" => known.renew = Some("a user asks".into()),
         "exporters-since" => known.exporter_since = Moment(NOW),
         generation => *known = super::accounts(generation),
     }

@@ -53,7 +53,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
             suspected(s, place(at)?);
             Ok(())
         }
-        ["vouched", id] => {
+        ["declared-dead", id] => {
             s.declared_dead.insert(NodeId::new(*id));
             Ok(())
         }
@@ -106,7 +106,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
             rest.iter().try_for_each(|w| node(s, &uid, w))
         }
         ["peer", a, b, rest @ ..] => peer(s, place(a)?, place(b)?, rest),
-        ["ghost", id, rest @ ..] => podless_node(s, id, rest),
+        ["podless", id, rest @ ..] => podless_node(s, id, rest),
         ["dead", at, how] => dead(s, place(at)?, how),
         ["unpodded", at] => unpodded(s, place(at)?),
         ["known"] => {

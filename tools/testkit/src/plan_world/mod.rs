@@ -37,8 +37,8 @@
 //! past lost                      # the operator has just started: the cluster memory is empty
 //! past home 1-0 w2               # the last known worker of a node
 //! suspected 1-0                  # by all other nodes
-//! vouched n1-0                   # declared dead by annotation
-//! ghost dead ip=10.0.9.9 slots=0-99 seen=Refused by=0-0,1-0    # a podless node
+//! declared-dead n1-0                   # declared dead by annotation
+//! podless dead ip=10.0.9.9 slots=0-99 seen=Refused by=0-0,1-0    # a podless node
 //! ```
 
 mod accounts;
