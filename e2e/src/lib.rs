@@ -2,6 +2,7 @@
 
 pub mod harness;
 
+pub mod ci;
 pub mod external_cluster;
 pub mod local_nodes;
 pub mod scenarios;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Parser, Subcommand};
+use e2e::ci;
 use e2e::external_cluster::Options;
-use e2e::harness::ci;
 use e2e::scenarios;
 use e2e::scenarios::{Count, Suite, Target};
 use sandbox::address::Worker;

@@ -15,9 +15,9 @@ use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::util::mutex::lock;
 
-use super::denied_commands;
-use super::environment::Way;
-use super::valkey_cluster::Cluster;
+use crate::harness::denied_commands;
+use crate::harness::environment::Way;
+use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Suite;
 
 /// Namespaces of stories begin with this.
@@ -314,9 +314,9 @@ impl Stage {
             &[
                 "logs",
                 "-n",
-                super::operator_install::NAMESPACE,
+                crate::harness::operator::operator_install::NAMESPACE,
                 "-l",
-                super::operator_install::SELECTOR,
+                crate::harness::operator::operator_install::SELECTOR,
                 "--tail=60",
                 "--prefix",
             ],

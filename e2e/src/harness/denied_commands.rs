@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use ledger::resp::{Connection, Reply};
 use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, SYSTEM_USERS};
 
-use super::valkey_cluster::Cluster;
+use crate::harness::valkey_cluster::Cluster;
 
 /// A user that may read the ACL log, which none of the operator's users may. The operator leaves
 /// users with this first letter alone.

@@ -9,9 +9,9 @@ use anyhow::{Result, bail};
 use futures::FutureExt;
 use futures::future::{BoxFuture, LocalBoxFuture};
 
-use super::context::Skipped;
-use super::valkey_cluster::{Cluster, connector};
 use crate::external_cluster::{LedgerPod, Stranger};
+use crate::harness::context::Skipped;
+use crate::harness::valkey_cluster::{Cluster, connector};
 use ledger::resp::Access;
 use ledger::{Ledger, LedgerHandle, LedgerReport, Options, client_lanes};
 use sandbox::Sandbox;

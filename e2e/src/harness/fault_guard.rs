@@ -4,9 +4,9 @@
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 
-use super::context::Stage;
-use super::operator_install;
-use super::valkey_cluster::Cluster;
+use crate::harness::context::Stage;
+use crate::harness::operator::operator_install;
+use crate::harness::valkey_cluster::Cluster;
 use sandbox::address::Worker;
 use sandbox::progress::Progress;
 use sandbox::{Container, Running, Sandbox};
@@ -155,7 +155,7 @@ pub(crate) fn deafen(sandbox: &Sandbox, on: &str, pod: std::net::IpAddr) -> Resu
 /// Returns the running server of a member, for a signal at a later time.
 ///
 /// # Errors
-/// [`super::context::Skipped`] outside the sandbox; or if the server does not run.
+/// [`crate::harness::context::Skipped`] outside the sandbox; or if the server does not run.
 pub(crate) async fn server(stage: &Stage, cluster: &Cluster, pod: &str) -> Result<Running> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
     stage.sandbox("it kills processes on the workers")?.find(&container).await
@@ -164,7 +164,7 @@ pub(crate) async fn server(stage: &Stage, cluster: &Cluster, pod: &str) -> Resul
 /// Kills a server (SIGKILL).
 ///
 /// # Errors
-/// [`super::context::Skipped`] outside the sandbox; or if the server does not run.
+/// [`crate::harness::context::Skipped`] outside the sandbox; or if the server does not run.
 pub(crate) async fn kill(stage: &Stage, cluster: &Cluster, pod: &str) -> Result<()> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
     stage.sandbox("it kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
@@ -174,7 +174,7 @@ pub(crate) async fn kill(stage: &Stage, cluster: &Cluster, pod: &str) -> Result<
 /// it.
 ///
 /// # Errors
-/// [`super::context::Skipped`] outside the sandbox; or if the process does not run.
+/// [`crate::harness::context::Skipped`] outside the sandbox; or if the process does not run.
 pub(crate) async fn kill_operator(stage: &Stage, pod: &str) -> Result<()> {
     let container =
         Container { namespace: operator_install::NAMESPACE, pod, name: operator_install::CONTAINER };

@@ -7,8 +7,8 @@ use std::process::{Child, Stdio};
 
 use anyhow::{Context as _, Result};
 
-use super::context::Stage;
-use super::valkey_cluster::Cluster;
+use crate::harness::context::Stage;
+use crate::harness::valkey_cluster::Cluster;
 
 /// A running `kubectl get vkc -w`, which is stopped on drop.
 pub(crate) struct Watching {

@@ -8,9 +8,9 @@ use anyhow::Result;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::{Api, Client};
 
-use super::environment::Way;
-use super::operator_install;
 use crate::external_cluster::{Options, Stranger};
+use crate::harness::environment::Way;
+use crate::harness::operator::operator_install;
 use sandbox::progress::Progress;
 use sandbox::{Sandbox, UpOptions};
 

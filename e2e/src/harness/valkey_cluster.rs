@@ -21,9 +21,9 @@ use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
-use super::certificates::Pki;
-use super::context::{Stage, eventually};
-use super::environment::Way;
+use crate::harness::certificates::Pki;
+use crate::harness::context::{Stage, eventually};
+use crate::harness::environment::Way;
 
 /// The client port of Valkey.
 pub(crate) const CLIENT_PORT: u16 = 6379;

@@ -10,16 +10,16 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::lane_result::Account;
-use crate::library_writer::{ClientLane, ClientMaker};
 use crate::options::{Lane, LaneKind, Options};
-use crate::plain_writer::{PlainLane, read_counters, remove};
 use crate::progress_counters::{Book, Glance, LaneGlance, LiveLane};
-use crate::relay::Relays;
 use crate::report::{EndedLane, LaneReport, LedgerReport, Mark, ms, totals};
-use crate::router::{Router, Routes};
 use crate::scheduling_delay;
 use crate::scheduling_delay::Control;
 use crate::topology::{Directory, Topology};
+use crate::writers::library_writer::{ClientLane, ClientMaker};
+use crate::writers::plain_writer::{PlainLane, read_counters, remove};
+use crate::writers::relay::Relays;
+use crate::writers::router::{Router, Routes};
 
 /// How long to wait for the first slot map from a seed.
 const FIRST_ANSWER: Duration = Duration::from_secs(10);

@@ -29,16 +29,13 @@ pub mod cli;
 mod errors;
 mod handle;
 mod lane_result;
-mod library_writer;
 mod options;
-mod plain_writer;
 mod progress_counters;
-mod relay;
 mod report;
-mod router;
 mod scheduling_delay;
 mod table;
 mod topology;
+mod writers;
 
 pub use crate::errors::{ErrorKind, Errors};
 pub use crate::handle::{Ledger, LedgerHandle};

@@ -325,8 +325,8 @@ fn from_ms(ms: f64) -> Duration {
 pub(crate) mod tests {
     use std::collections::BTreeMap;
 
-    use super::*;
     use crate::errors::ErrorKind;
+    use crate::*;
 
     pub(crate) fn sample() -> LedgerReport {
         let millis = Duration::from_millis;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use crate::address::{IpFamily, Worker};
-use crate::kubernetes::Kubernetes;
+use crate::programs::kubernetes::Kubernetes;
 
 /// An environment variable of all processes that the sandbox starts, with the value
 /// `<instance>/<machine>`. It identifies them even if every file of the sandbox is lost.

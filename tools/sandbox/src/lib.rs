@@ -1,56 +1,26 @@
 //! The sandbox: a real Kubernetes with several workers on one Linux machine, without a container
 //! engine.
 //!
-//! * `address`, `instance`, `certificates`, `kubeconfig`: addresses, names, paths and identities
-//! * `packages`, `golang`, `kubernetes`, `valkey_releases`, `prometheus`, `image_archive`, `images`,
-//!   `load_images`: build what the workers need and copy it there
-//! * `network`, `cgroup`, `machine`, `init`, `procfs`: a machine is a set of namespaces with an
-//!   init process
-//! * `control_plane`, `worker`, `relay`, `kubectl`, `addons`, `cluster`: Kubernetes on these
-//!   machines
-//! * `up`, `down`, `fault`, `status`, `logs`: the commands of the user
-//! * `crd`: checks whether every supported Kubernetes accepts a `CustomResourceDefinition`; needs
-//!   no sandbox
+//! * `address`, `instance`: addresses, names and paths
+//! * `programs`: builds or downloads programs and images
+//! * `host`: machines, each a set of namespaces with an init process
+//! * `components`: Kubernetes on these machines
+//! * `actions`: the commands of the user
 //!
 //! [`Sandbox`] is the interface for programs. Its functions block unless they are `async`.
 
 pub mod build_cache;
 pub mod command;
 pub mod progress;
-pub mod valkey_releases;
 
 pub mod address;
-pub mod background;
-pub mod crd;
-pub mod image_archive;
-pub mod images;
-pub mod init;
 pub mod instance;
-pub mod logs;
-pub mod prometheus;
-pub mod status;
 
-mod addons;
-mod certificates;
-mod cgroup;
-mod cluster;
-mod control_plane;
-mod down;
-mod fault;
-mod golang;
-mod kubeconfig;
-mod kubectl;
-mod kubernetes;
-mod load_images;
-mod machine;
-mod network;
-mod packages;
-mod procfs;
-mod relay;
-mod sysctl;
-mod up;
+mod actions;
+mod components;
+mod host;
+mod programs;
 mod wait;
-mod worker;
 
 use std::ffi::OsStr;
 use std::net::{IpAddr, SocketAddr};
@@ -61,15 +31,22 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::Signal;
 
+pub use crate::actions::fault::{Container, Running};
+pub use crate::actions::status::Status;
+pub use crate::actions::up::UpOptions;
+use crate::actions::{down, fault, up};
+pub use crate::actions::{logs, status};
 pub use crate::address::{IpFamily, Worker};
 use crate::build_cache::Cache;
 use crate::command::output;
-pub use crate::fault::{Container, Running};
+use crate::components::{addons, cluster, kubectl, load_images, relay};
+pub use crate::host::{background, init};
+use crate::host::{cgroup, machine, network};
 use crate::instance::{Instance, Machine, Shape};
-pub use crate::kubernetes::Kubernetes;
+pub use crate::programs::kubernetes::Kubernetes;
+pub use crate::programs::{crd, image_archive, images, prometheus, valkey_releases};
+use crate::programs::{golang, packages};
 use crate::progress::Progress;
-pub use crate::status::Status;
-pub use crate::up::UpOptions;
 pub use crate::wait::{wait_for, wait_shown};
 pub use start::root;
 

@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::install::monitoring::dashboards;
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::dashboard_picture::{Answers, draw};
 use crate::harness::fault_guard::kill;
-use crate::harness::operator_install;
+use crate::harness::load::test_data::{application, fill};
+use crate::harness::operator::operator_install;
+use crate::harness::pictures::dashboard_picture::{Answers, draw};
+use crate::harness::pictures::svg;
 use crate::harness::prometheus::{Firing, Prometheus};
-use crate::harness::svg;
-use crate::harness::test_data::{application, fill};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

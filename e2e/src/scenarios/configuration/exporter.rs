@@ -18,9 +18,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_operator::resources::pod::sidecars::METRICS_PORT;
 
 use crate::harness::context::{Stage, eventually};
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::operator::operator_metrics;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
-use crate::harness::{denied_commands, fault_guard, operator_metrics};
+use crate::harness::{denied_commands, fault_guard};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

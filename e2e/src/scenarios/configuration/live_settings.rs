@@ -16,7 +16,7 @@ use serde_json::json;
 use valkey_cluster_operator::api::{ValkeyCluster, ValkeyClusterStatus};
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::test_data::fill;
+use crate::harness::load::test_data::fill;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 
 use crate::harness::context::Stage;
-use crate::harness::outage_report::LIMIT;
+use crate::harness::load::outage_report::LIMIT;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 use crate::scenarios::plugin::program::Plugin;

@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_metrics::Failures;
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 use crate::scenarios::operator::secrets;
 

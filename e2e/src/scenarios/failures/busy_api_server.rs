@@ -11,7 +11,7 @@ use kube::{Api, Client};
 use serde_json::json;
 
 use crate::harness::context::Stage;
-use crate::harness::operator_install::{self, DEPLOYMENT, NAMESPACE};
+use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

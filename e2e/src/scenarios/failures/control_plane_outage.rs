@@ -12,10 +12,10 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::{hang, kill, kill_operator, server};
-use crate::harness::operator_install;
-use crate::harness::outage_report::{self, LIMIT, median, succeeded};
+use crate::harness::load::outage_report::{self, LIMIT, median, succeeded};
+use crate::harness::load::write_load::Load;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::Load;
 use crate::scenarios::{Story, Suite};
 
 pub(crate) const STORY: Story = Story {

@@ -19,10 +19,10 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 use crate::harness::context::Stage;
 use crate::harness::denied_commands;
 use crate::harness::fault_guard::{deafen, pause, server};
-use crate::harness::outage_report::LIMIT;
-use crate::harness::test_data::fill;
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::load::test_data::fill;
+use crate::harness::load::write_load::{GAP, Load, gap_outside};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load, gap_outside};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

@@ -9,8 +9,8 @@ use serde_json::json;
 
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::kill;
-use crate::harness::outage_report;
-use crate::harness::outage_report::LIMIT;
+use crate::harness::load::outage_report;
+use crate::harness::load::outage_report::LIMIT;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

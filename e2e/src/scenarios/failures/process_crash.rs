@@ -15,10 +15,10 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::kill;
-use crate::harness::functions_and_databases;
-use crate::harness::outage_report::{self, Aftermath, LIMIT, median, succeeded};
+use crate::harness::load::functions_and_databases;
+use crate::harness::load::outage_report::{self, Aftermath, LIMIT, median, succeeded};
+use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::Load;
 use crate::scenarios::{Story, Suite};
 
 pub(crate) const STORY: Story = Story {

@@ -16,9 +16,10 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::{Mend, cut, power_off};
-use crate::harness::outage_report::{self, LIMIT, median, succeeded};
+use crate::harness::load::outage_report::{self, LIMIT, median, succeeded};
+use crate::harness::load::write_load;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::{operator_install, write_load};
 use crate::scenarios::{Story, Suite};
 
 pub(crate) const STORY: Story = Story {

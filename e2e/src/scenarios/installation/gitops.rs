@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::outage_report::LIMIT;
+use crate::harness::load::outage_report::LIMIT;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

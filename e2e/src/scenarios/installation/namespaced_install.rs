@@ -16,7 +16,7 @@ use valkey_cluster_operator::resources::labels;
 
 use super::permissions::{self, Seen};
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_install;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

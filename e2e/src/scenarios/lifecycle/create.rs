@@ -17,7 +17,7 @@ use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, TICK, eventually};
-use crate::harness::outage_report;
+use crate::harness::load::outage_report;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

@@ -14,7 +14,7 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::{pause, server};
-use crate::harness::operator_install;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

@@ -9,7 +9,7 @@ use kube::Api;
 use kube::api::PostParams;
 
 use crate::harness::context::eventually;
-use crate::harness::operator_install;
+use crate::harness::operator::operator_install;
 use crate::harness::setup;
 use crate::harness::setup::{Ground, Target};
 use crate::harness::valkey_cluster::Cluster;

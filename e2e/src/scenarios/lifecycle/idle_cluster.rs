@@ -12,8 +12,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
-use crate::harness::operator_install;
-use crate::harness::operator_metrics::pages;
+use crate::harness::operator::operator_install;
+use crate::harness::operator::operator_metrics::pages;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::installation::permissions::ACCOUNT;
 use crate::scenarios::{Story, Suite};

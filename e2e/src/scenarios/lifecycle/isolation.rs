@@ -13,9 +13,9 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use crate::harness::context::{Stage, TICK, eventually};
-use crate::harness::test_data::application;
+use crate::harness::load::test_data::application;
+use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::Load;
 use crate::scenarios::Story;
 use ledger::cluster_check::Truth;
 use ledger::resp::{Connection, Credentials};

@@ -14,7 +14,7 @@ use serde_json::json;
 use valkey_cluster_operator::api::{DEFAULT_IMAGE, ValkeyCluster};
 
 use crate::harness::context::Stage;
-use crate::harness::outage_report::{LIMIT, median};
+use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

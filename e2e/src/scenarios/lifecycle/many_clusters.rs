@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
 use crate::harness::fault_guard::{isolate, kill, pause, server};
-use crate::harness::outage_report::{LIMIT, median};
+use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::{Story, Suite};
 

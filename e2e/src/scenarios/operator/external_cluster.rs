@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::external_cluster::{LedgerPod, Options, Stranger};
 use crate::harness::context::{Stage, eventually};
-use crate::harness::write_load::{Load, never_below};
+use crate::harness::load::write_load::{Load, never_below};
 use crate::scenarios::Story;
 use crate::scenarios::lifecycle::create;
 

@@ -8,9 +8,9 @@ use futures::FutureExt;
 use serde_json::{Value, json};
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_process::{Victim, with_victim};
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::operator::operator_process::{Victim, with_victim};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use serde_json::json;
 
 use crate::harness::context::Stage;
-use crate::harness::operator_process::{Victim, with_victim};
+use crate::harness::operator::operator_process::{Victim, with_victim};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

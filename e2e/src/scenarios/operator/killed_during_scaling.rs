@@ -9,10 +9,10 @@ use futures::FutureExt;
 use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
-use crate::harness::operator_process::{Victim, with_victim};
-use crate::harness::test_data::{fill, keys};
+use crate::harness::load::test_data::{fill, keys};
+use crate::harness::load::write_load::Load;
+use crate::harness::operator::operator_process::{Victim, with_victim};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::Load;
 use crate::scenarios::Story;
 use crate::scenarios::scaling::migration_interrupted;
 use crate::scenarios::scaling::migration_interrupted::End;

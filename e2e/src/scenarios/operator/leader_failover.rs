@@ -10,7 +10,7 @@ use kube::api::DeleteParams;
 use serde_json::json;
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_install;
+use crate::harness::operator::operator_install;
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

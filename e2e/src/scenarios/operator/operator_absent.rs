@@ -9,8 +9,8 @@ use kube::api::EvictParams;
 use serde_json::json;
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_install;
-use crate::harness::write_load::Load;
+use crate::harness::load::write_load::Load;
+use crate::harness::operator::operator_install;
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

@@ -17,10 +17,10 @@ use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_process::OperatorProcess;
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::operator::operator_process::OperatorProcess;
+use crate::harness::operator::{operator_install, previous_release};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
-use crate::harness::{operator_install, previous_release};
 use crate::scenarios::scaling::scale_shards::{even, one_pod_a_shard};
 use crate::scenarios::scaling::scale_under_load;
 use crate::scenarios::{Story, Suite};

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use valkey_cluster_operator::resources::Credentials;
 
 use crate::harness::context::Stage;
-use crate::harness::operator_install;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 
 /// Shorter secrets could be in a text by chance.

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use super::program::Plugin;
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::isolate;
-use crate::harness::operator_install::{self, DEPLOYMENT, NAMESPACE};
-use crate::harness::test_data::fill;
+use crate::harness::load::test_data::fill;
+use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

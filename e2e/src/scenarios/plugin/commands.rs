@@ -13,8 +13,8 @@ use serde_json::json;
 use super::forecasts::costs;
 use super::program::{ACCOUNT, Plugin};
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_install;
-use crate::harness::outage_report::LIMIT;
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

@@ -11,8 +11,8 @@ use valkey_cluster_operator::model::Slots;
 
 use super::program::Plugin;
 use crate::harness::context::{Stage, eventually};
-use crate::harness::outage_report::LIMIT;
-use crate::harness::test_data::{fill, keys};
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::load::test_data::{fill, keys};
 use crate::harness::valkey_cluster::Cluster;
 
 /// Changes, each as an argument of `plan --set`, and the shards and replicas that it leads to. The

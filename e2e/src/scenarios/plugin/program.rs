@@ -14,8 +14,8 @@ use sandbox::{Sandbox, images};
 use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
-use crate::harness::outage_report::LIMIT;
-use crate::harness::terminal_recording::Recorded;
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::pictures::terminal_recording::Recorded;
 
 /// The name of the account and of its Role.
 pub(super) const ACCOUNT: &str = "visitor";

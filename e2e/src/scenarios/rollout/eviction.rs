@@ -10,8 +10,8 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::harness::context::{Stage, eventually};
+use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

@@ -14,8 +14,8 @@ use valkey_cluster_operator::api::status::HandOverState;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, eventually};
+use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

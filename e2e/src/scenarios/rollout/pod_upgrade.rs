@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Stage, TICK, eventually};
-use crate::harness::outage_report;
+use crate::harness::load::outage_report;
+use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

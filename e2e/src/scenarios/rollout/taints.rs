@@ -12,10 +12,10 @@ use serde_json::json;
 
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::{Mend, power_off, taint};
-use crate::harness::outage_report;
-use crate::harness::outage_report::{LIMIT, succeeded};
+use crate::harness::load::outage_report;
+use crate::harness::load::outage_report::{LIMIT, succeeded};
+use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 use crate::scenarios::failures::worker_failure::{primary_on, ready, worker_of_leader};
 use crate::scenarios::scaling::scale_under_load;

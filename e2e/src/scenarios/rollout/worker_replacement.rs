@@ -11,8 +11,8 @@ use kube::api::DeleteParams;
 use serde_json::json;
 
 use crate::harness::context::Stage;
+use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 use sandbox::{Sandbox, Worker};
 

@@ -12,7 +12,7 @@ use valkey_cluster_operator::resources::labels;
 use super::scale_shards::LIMIT;
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::server;
-use crate::harness::test_data::application;
+use crate::harness::load::test_data::application;
 use crate::harness::valkey_cluster::Cluster;
 
 /// Runs for as many seconds of processor time as its argument says.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::scale_shards::{LIMIT, even, one_pod_a_shard};
 use super::scale_under_load::scale;
 use crate::harness::context::{Stage, eventually};
-use crate::harness::test_data::{fill, keys};
+use crate::harness::load::test_data::{fill, keys};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

@@ -13,7 +13,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use super::scale_shards::{LIMIT, even};
 use crate::harness::context::Stage;
-use crate::harness::test_data::{fill, keys};
+use crate::harness::load::test_data::{fill, keys};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 

@@ -14,9 +14,9 @@ use super::scale_shards::{LIMIT, OLD_IMAGE, even};
 use super::scale_under_load::scale;
 use crate::harness::context::{Stage, TICK, eventually};
 use crate::harness::kubectl_watch::Watching;
-use crate::harness::test_data::{fill, keys};
+use crate::harness::load::test_data::{fill, keys};
+use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::Load;
 use crate::scenarios::{Story, Suite};
 use ledger::resp::{Access, Connection, Reply, SLOTS};
 

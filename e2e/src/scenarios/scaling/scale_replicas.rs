@@ -7,7 +7,7 @@ use futures::FutureExt;
 use serde_json::json;
 
 use crate::harness::context::Stage;
-use crate::harness::write_load::Load;
+use crate::harness::load::write_load::Load;
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

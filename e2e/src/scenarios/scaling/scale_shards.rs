@@ -12,9 +12,9 @@ use valkey_cluster_operator::model::SLOTS;
 
 use super::scale_under_load;
 use crate::harness::context::{Stage, TICK, eventually};
-use crate::harness::functions_and_databases;
+use crate::harness::load::functions_and_databases;
+use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::Load;
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::scale_shards::{LIMIT, even, one_pod_a_shard};
 use crate::harness::context::{Stage, eventually};
 use crate::harness::kubectl_watch::Watching;
+use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::Load;
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

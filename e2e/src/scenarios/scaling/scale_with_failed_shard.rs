@@ -14,8 +14,8 @@ use super::scale_shards::{LIMIT, even};
 use super::scale_under_load;
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::{pause, server};
+use crate::harness::load::write_load::{Load, gap_outside};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{Load, gap_outside};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::host_names::networking;
 use crate::harness::certificates::Pki;
-use crate::harness::client_programs::{Application, LIBRARIES, Noticed};
 use crate::harness::context::Stage;
+use crate::harness::load::client_programs::{Application, LIBRARIES, Noticed};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::Story;
 use crate::scenarios::rollout::pod_template::handed_over;

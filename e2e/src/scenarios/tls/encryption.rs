@@ -15,9 +15,9 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::certificates::Pki;
 use crate::harness::context::{Stage, eventually};
-use crate::harness::operator_metrics::Failures;
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 use crate::scenarios::operator::secrets;
 

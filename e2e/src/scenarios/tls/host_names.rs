@@ -24,8 +24,8 @@ use tokio::task::JoinHandle;
 use super::encryption::replaced;
 use crate::harness::certificates::Pki;
 use crate::harness::context::{Stage, eventually};
+use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 use crate::scenarios::rollout::pod_template::handed_over;
 

@@ -18,7 +18,7 @@ use super::spec;
 use super::survivable::{near_side_decides, survives};
 use crate::harness::context::{Stage, eventually};
 use crate::harness::fault_guard::{self, Mend};
-use crate::harness::operator_install;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 
 /// Limit until the workers are Ready and the API server replies after a repair.

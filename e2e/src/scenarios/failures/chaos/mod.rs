@@ -27,7 +27,7 @@ use serde_json::json;
 use super::chaos::act::Actor;
 use super::chaos::schedule::{Round, Schedule, Size};
 use crate::harness::context::Stage;
-use crate::harness::operator_install;
+use crate::harness::operator::operator_install;
 use crate::harness::results::Count;
 use crate::harness::setup;
 use crate::harness::setup::Target;

@@ -11,9 +11,9 @@ use super::{formed, primary_on, ready, worker_of_leader};
 use crate::harness::context::Stage;
 use crate::harness::environment::Writes;
 use crate::harness::fault_guard::cut;
-use crate::harness::outage_report::{LIMIT, median};
+use crate::harness::load::outage_report::{LIMIT, median};
+use crate::harness::load::write_load::GAP;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::GAP;
 use ledger::LedgerReport;
 use sandbox::Sandbox;
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 use valkey_cluster_operator::install;
 use valkey_cluster_operator::resources::labels::MANAGED_BY;
 
-use crate::harness::operator_install::NAMESPACE;
+use crate::harness::operator::operator_install::NAMESPACE;
 use crate::harness::results::Count;
 
 /// The chart of the operator.

@@ -11,7 +11,7 @@ use sandbox::command::run;
 use sandbox::progress::Progress;
 use serde_json::{Map, Value, json};
 
-use crate::harness::outage_report::LIMIT;
+use crate::harness::load::outage_report::LIMIT;
 
 /// Kinds of the Prometheus Operator, which the sandbox does not have.
 const SKIPPED: &str = "ServiceMonitor,PrometheusRule";

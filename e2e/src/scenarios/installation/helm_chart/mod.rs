@@ -22,10 +22,10 @@ use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
 
 use self::charts::{CLUSTER, Helm, OPERATOR};
 use crate::harness::context::{Skipped, Stage};
-use crate::harness::operator_install::{self, DEPLOYMENT, NAMESPACE};
-use crate::harness::previous_release::FIRST_RELEASE;
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
+use crate::harness::operator::previous_release::FIRST_RELEASE;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::write_load::{GAP, Load};
 use crate::scenarios::Story;
 
 pub(crate) const STORY: Story = Story {

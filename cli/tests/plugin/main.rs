@@ -1,0 +1,129 @@
+//! Compares the outputs with files: the status of each expected status of the operator, and the
+//! cost of some changes. `UPDATE_EXPECTED=1` rewrites them.
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "a test")]
+
+mod changes;
+mod checks;
+mod command_line;
+mod objects;
+mod program;
+mod requests;
+mod texts;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use k8s_openapi::jiff::Timestamp;
+use kubectl_valkey::forecast::{Sizes, change, forecast, with_spec};
+use kubectl_valkey::render::overview::overview;
+use kubectl_valkey::render::status::status;
+use kubectl_valkey::render::{self, Look};
+use serde_json::{Value, json};
+use valkey_cluster_core::api::{Salvage as _, ValkeyCluster};
+use valkey_cluster_core::model::{Memory, Shard};
+
+/// Folders of the expected statuses, from the folder of this crate.
+const STATUSES: [&str; 2] = ["../core/tests/golden/report", "../tests/golden/report"];
+
+fn look() -> Look {
+    Look::plain("2026-01-02T03:04:20Z".parse::<Timestamp>().unwrap())
+}
+
+fn folder(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+/// Compares the lines with a file.
+fn expect(name: &str, lines: &[String]) {
+    let path = folder("tests/golden").join(format!("{name}.txt"));
+    let text = lines.join("\n") + "\n";
+    if std::env::var_os("UPDATE_EXPECTED").is_some() {
+        fs::write(&path, &text).unwrap();
+    }
+    let kept = fs::read_to_string(&path).unwrap_or_default();
+    assert!(kept == text, "{name} differs; read it, then set UPDATE_EXPECTED=1\n{text}");
+}
+
+/// Returns the cluster of an expected status. It has as many shards and replicas as the status shows.
+fn cluster(path: &Path) -> ValkeyCluster {
+    let status: Value = serde_saphyr::from_str(&fs::read_to_string(path).unwrap()).unwrap();
+    let topology = status["topology"].as_array().cloned().unwrap_or_default();
+    let replicas = topology.iter().filter_map(|shard| shard["replicas"].as_array()).map(Vec::len).max();
+    let metadata =
+        json!({ "name": "c", "namespace": "ns", "uid": "u", "generation": status["observedGeneration"] });
+    let spec = json!({ "shards": topology.len().max(3), "replicas": replicas.unwrap_or(1) });
+    let object = json!({ "spec": spec, "status": status });
+    let (cluster, unread) = ValkeyCluster::salvage(serde_json::from_value(metadata).unwrap(), &object);
+    assert_eq!(unread, None, "{}", path.display());
+    cluster
+}
+
+fn all_clusters() -> Vec<(String, ValkeyCluster)> {
+    let found = STATUSES.iter().filter_map(|path| fs::read_dir(folder(path)).ok()).flatten();
+    let mut paths: Vec<PathBuf> = found.map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    assert!(paths.len() > 20, "the expected statuses were found: {}", paths.len());
+    let name = |path: &Path| path.file_stem().unwrap().to_str().unwrap().to_owned();
+    paths.iter().map(|path| (name(path), cluster(path))).collect()
+}
+
+#[test]
+fn every_status_is_explained() {
+    let all = all_clusters();
+    for (name, cluster) in &all {
+        expect(&format!("status-{name}"), &status(cluster, &look()));
+    }
+    let clusters: Vec<ValkeyCluster> = all.into_iter().map(|(_, cluster)| cluster).collect();
+    expect("overview", &overview(&clusters, true, &look()));
+    let narrow = Look { width: Some(60), ..look() };
+    let failed = clusters.iter().find(|c| c.status.as_ref().unwrap().reason == "PrimaryLost").unwrap();
+    expect("narrow", &status(failed, &narrow));
+}
+
+#[test]
+fn a_cluster_without_a_status_waits_for_the_operator() {
+    let cluster = ValkeyCluster { status: None, ..healthy() };
+    expect("no-status", &status(&cluster, &look()));
+}
+
+/// Three shards with one replica each, all in sync.
+fn healthy() -> ValkeyCluster {
+    let (_, mut cluster) = all_clusters().into_iter().find(|(name, _)| name.starts_with("22")).unwrap();
+    cluster.spec.resources = serde_json::from_value(json!({ "limits": { "memory": "1Gi" } })).unwrap();
+    cluster
+}
+
+fn sizes() -> Sizes {
+    let memory = Memory { data: 400 << 20, used: 420 << 20, limit: 650 << 20, ..Memory::default() };
+    (0..3).map(|shard| (Shard(shard), memory)).collect()
+}
+
+#[test]
+fn changes_have_a_cost() {
+    let (old, mut lines) = (healthy(), Vec::new());
+    for change in [
+        &["config.maxmemory-policy=allkeys-lru"][..],
+        &["image=docker.io/valkey/valkey:8.1.1"],
+        &["resources.limits.memory=2Gi", "config.timeout=5", "maxDisruptedShards=50%"],
+        &["shards=5"],
+        &["shards=5", "purgeKeysOnRebalance=true"],
+        &["shards=1"],
+        &["replicas=0"],
+        &["shards=4", "replicas=2", "restartedAt=now"],
+        &["shards=3"],
+        &["shards=many"],
+        &["config.port=1"],
+    ] {
+        let mut patch = json!({});
+        change::assign(&mut patch, &change.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());
+        let mut spec = serde_json::to_value(&old.spec).unwrap();
+        change::merge(&mut spec, &patch);
+        let cost = match with_spec(&old, spec) {
+            Ok(new) => forecast(&old, &new, &sizes()),
+            Err(why) => kubectl_valkey::forecast::Forecast { refused: vec![why], ..Default::default() },
+        };
+        lines.push(format!("--set {}", change.join(" --set ")));
+        lines.extend(render::forecast::forecast(&cost, &look()).into_iter().map(|line| format!("  {line}")));
+    }
+    expect("plan", &lines);
+}

@@ -1,0 +1,158 @@
+//! Runs the checks of `cargo ci` that need no Kubernetes: lints, tests, searches, and the CRD on
+//! every supported API server.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+
+use crate::harness::results::Count;
+use sandbox::background::Background;
+use sandbox::build_cache::Cache;
+use sandbox::command::{cargo, output, tail};
+use sandbox::crd::{self, Answer};
+use sandbox::progress::Progress;
+use sandbox::valkey_releases;
+
+/// The CRD, which every supported Kubernetes has to accept. A test of the operator compares it with
+/// the Rust types.
+pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
+/// Number of random runs of the simulated world in this suite.
+const LIVES: &str = "1000";
+/// The test program of the searches.
+const SEARCH: &str = "simulation";
+/// Beginnings of the names of the tests that run in this program. They simulate thousands of
+/// clusters.
+const SEARCHES: [&str; 8] = [
+    "scenarios::every_script_gives_its_log",
+    "random_lives::every_life_ends_well",
+    "fault_search::no_single_fault_at_any_point",
+    "spec_changes::every_walk_ends",
+    "spec_changes::every_change_of_size",
+    "spec_changes::a_larger_budget_makes",
+    "mutants::a_plan_without_one_of_the_rules",
+    "large_clusters::",
+];
+/// A test that takes an hour on a slow machine and is started by hand: `just mutants`.
+const BY_HAND: &str = "every_mutant_is_noticed";
+/// Limit for a build from nothing on two slow cores, beside the scenarios.
+const CARGO: Duration = Duration::from_mins(80);
+/// Lines that are shown of a command that failed.
+const SHOWN: usize = 60;
+
+/// Checks the formatting.
+pub(crate) fn formatting(progress: &Progress) -> Result<Count> {
+    check("formatting", cargo(["fmt", "--all", "--check"]), progress)
+}
+
+/// Checks that the lints report nothing.
+pub(crate) fn lints(background: &Background, progress: &Progress) -> Result<Count> {
+    let mut clippy = cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
+    // Cargo locks the folder, and scenarios build programs meanwhile.
+    clippy.env("CARGO_TARGET_DIR", target_folder().join("lints"));
+    check("lints", background.command(clippy), progress)
+}
+
+/// Returns the folder into which cargo builds.
+pub(crate) fn target_folder() -> PathBuf {
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| crate::root().join("target"), PathBuf::from)
+}
+
+fn check(what: &str, mut command: Command, progress: &Progress) -> Result<Count> {
+    let step = progress.step(what);
+    let output = output(&mut command, CARGO, Some(&step))?;
+    if output.status.success() {
+        step.done("");
+        return Ok(Count::passed());
+    }
+    show(what, &output);
+    Ok(Count::failed(what.to_owned()))
+}
+
+/// Checks that the API server of every supported Kubernetes accepts this
+/// `CustomResourceDefinition`. Each version counts as one check.
+///
+/// # Errors
+/// If the code of the API servers cannot be built, or the file cannot be read.
+pub fn crd(file: &Path, progress: &Progress) -> Result<Count> {
+    let step = progress.step(&format!("{} on every supported Kubernetes", file.display()));
+    let mut count = Count::default();
+    let mut taken = Vec::new();
+    for Answer { version, refusal } in crd::validate(file, &Cache::open()?, progress)? {
+        count.add(match refusal {
+            None => {
+                taken.push(version);
+                Count::passed()
+            }
+            Some(why) => Count::failed(format!("Kubernetes {version} refuses {}: {why}", file.display())),
+        });
+    }
+    step.done(format_args!("accepted by {}", taken.join(", ")));
+    Ok(count)
+}
+
+/// Runs the tests that need no Kubernetes, except for the searches.
+pub(crate) fn tests(progress: &Progress) -> Result<Count> {
+    let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--", "--include-ignored"];
+    for name in SEARCHES.iter().chain([&BY_HAND]) {
+        arguments.extend(["--skip", name]);
+    }
+    let mut command = cargo(&arguments);
+    command.env("VALKEY_SERVERS", servers(progress)?);
+    libtest("tests", command, progress)
+}
+
+/// Runs the searches.
+pub(crate) fn searches(background: &Background, progress: &Progress) -> Result<Count> {
+    let arguments = ["test", "--workspace", "--locked", "--no-fail-fast", "--test", SEARCH, "--"];
+    let mut command = cargo(arguments.iter().chain(&SEARCHES));
+    command.env("LIVES", LIVES);
+    libtest("lives and searches", background.command(command), progress)
+}
+
+fn libtest(what: &str, mut command: Command, progress: &Progress) -> Result<Count> {
+    let step = progress.step(what);
+    let output = output(&mut command, CARGO, Some(&step)).context("cargo test")?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut count = Count::of_libtest(&text);
+    for row in text.lines().filter(|line| line.starts_with('|')) {
+        progress.line(format_args!("{row}"));
+    }
+    if output.status.success() {
+        step.done(&count);
+    } else {
+        show(what, &output);
+        // A test that does not compile appears in no other count.
+        if count.is_good() {
+            count.add(Count::failed(what.to_owned()));
+        }
+    }
+    Ok(count)
+}
+
+fn show(what: &str, output: &std::process::Output) {
+    println!("FAILED {what}");
+    for stream in [&output.stdout, &output.stderr] {
+        for line in tail(&String::from_utf8_lossy(stream), SHOWN) {
+            println!("  {line}");
+        }
+    }
+}
+
+/// Writes a start script for the server of every version. Returns their paths separated by colons,
+/// as the tests expect them in `VALKEY_SERVERS`.
+fn servers(progress: &Progress) -> Result<String> {
+    let cache = Cache::open()?;
+    let mut programs = Vec::new();
+    for root in valkey_releases::valkey_roots(&cache, progress)? {
+        let command = root.command("valkey-server")?;
+        let words = [command.get_program()].into_iter().chain(command.get_args());
+        let quoted: Vec<String> = words.map(|w| format!("'{}'", w.to_string_lossy())).collect();
+        let path = std::env::temp_dir().join(format!("valkey-server-{}", root.version));
+        std::fs::write(&path, format!("#!/bin/sh\nexec {} \"$@\"\n", quoted.join(" ")))?;
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
+        programs.push(path.to_string_lossy().into_owned());
+    }
+    Ok(programs.join(":"))
+}

@@ -1,0 +1,144 @@
+//! Runs each fuzzer of `fuzz/` for some time: hostile input, guided by the code that it reaches.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use testkit::targets::{TARGETS, Target};
+
+use crate::ci::checks::target_folder;
+use crate::harness::results::Count;
+use sandbox::background::Background;
+use sandbox::build_cache::Cache;
+use sandbox::command::{cargo, output, run_shown, succeeds, tail};
+use sandbox::images::executable;
+use sandbox::progress::Progress;
+
+/// Duration of each fuzzer, in seconds.
+const SECONDS: u64 = 30;
+/// Limit for a fuzzer, which may have to wait for the processor.
+const LIMIT: Duration = Duration::from_mins(10);
+/// Limit for one input, in seconds. It takes milliseconds, but the fuzzer may have to wait.
+const SLOW: u32 = 20;
+/// Memory limit of a fuzzer in MiB, including its corpus.
+const MEMORY: u32 = 1024;
+/// Longest input in bytes: a reply of a cluster with some hundred nodes.
+const LONGEST: u32 = 1 << 16;
+/// Fuzzers that run at the same time.
+const AT_ONCE: usize = 2;
+/// Limit for a build of the few dependencies from nothing on two slow cores.
+const BUILD: Duration = Duration::from_hours(1);
+/// Lines that are shown of a fuzzer that found something.
+const SHOWN: usize = 40;
+
+/// Builds the fuzzer and runs every target. A target that finds something fails and shows the
+/// input.
+///
+/// # Errors
+/// If the fuzzer cannot be built, or a directory cannot be created.
+pub(crate) fn all(background: &Background, progress: &Progress) -> Result<Count> {
+    let mut count = Count::default();
+    if !succeeds(Command::new("c++").arg("--version"), Duration::from_secs(10)) {
+        for target in &TARGETS {
+            count.add(Count::skipped(format!("fuzzer {}: there is no C++ compiler (c++)", target.name)));
+        }
+        return Ok(count);
+    }
+    let program = build(background, progress)?;
+    let home = Cache::open()?.dir().join("fuzz");
+    for some in TARGETS.chunks(AT_ONCE) {
+        let step = progress
+            .step(&format!("fuzzers {}", some.iter().map(|t| t.name).collect::<Vec<_>>().join(" and ")));
+        let report: Vec<Result<String>> = std::thread::scope(|scope| {
+            let running: Vec<_> =
+                some.iter().map(|t| scope.spawn(|| fuzz(background, &program, t, &home))).collect();
+            let joined = running
+                .into_iter()
+                .map(|r| r.join().unwrap_or_else(|_| anyhow::bail!("the thread panicked")));
+            joined.collect()
+        });
+        for (target, report) in some.iter().zip(report) {
+            match report {
+                Ok(figures) => {
+                    progress.line(format_args!("  fuzzer {}: {figures}", target.name));
+                    count.add(Count::passed());
+                }
+                Err(error) => count.add(Count::failed(format!("fuzzer {}: {error:#}", target.name))),
+            }
+        }
+        step.done("");
+    }
+    Ok(count)
+}
+
+/// Builds the fuzzer. Only its own code, which includes the modules under test, is instrumented,
+/// and none of its dependencies.
+fn build(background: &Background, progress: &Progress) -> Result<PathBuf> {
+    let step = progress.step("build the fuzzers");
+    let what = ["build", "--locked", "--bin", "fuzz", "--message-format=json-render-diagnostics"];
+    let mut cargo = cargo(what.into_iter().chain(["--manifest-path", "fuzz/Cargo.toml"]));
+    cargo
+        .env("CARGO_TARGET_DIR", target_folder().join("fuzz"))
+        .env("RUSTC_WORKSPACE_WRAPPER", crate::root().join("fuzz/rustc"));
+    let program = executable(&run_shown(&mut background.command(cargo), BUILD, &step)?, "fuzz")?;
+    step.done("");
+    Ok(program)
+}
+
+/// Runs a target, starting with its seeds and with the corpus of earlier runs, and returns its last
+/// figures.
+fn fuzz(background: &Background, program: &Path, target: &Target, home: &Path) -> Result<String> {
+    let kept = home.join(target.name);
+    fs::create_dir_all(&kept)?;
+    let seeds: Vec<String> =
+        target.seeds(&crate::root())?.iter().map(|path| path.display().to_string()).collect();
+    let mut command = Command::new(program);
+    command
+        .env("FUZZ", target.name)
+        .arg(format!("-max_total_time={SECONDS}"))
+        .args([format!("-timeout={SLOW}"), format!("-rss_limit_mb={MEMORY}"), format!("-max_len={LONGEST}")])
+        .args([format!("-seed_inputs={}", seeds.join(",")), format!("-artifact_prefix={}-", kept.display())])
+        .args(["-print_final_stats=1", "-verbosity=1"])
+        .arg(&kept);
+    let output = output(&mut background.command(command), LIMIT, None)?;
+    let report = String::from_utf8_lossy(&output.stderr);
+    if !output.status.success() {
+        let last = tail(&report, SHOWN).join("\n  ");
+        anyhow::bail!(
+            "it found something; try it again with `FUZZ={} {} <file>`:\n  {last}",
+            target.name,
+            program.display()
+        );
+    }
+    figures(&report)
+}
+
+/// Returns from the output of libFuzzer how often the target ran, and how many places of the code
+/// it reached.
+fn figures(report: &str) -> Result<String> {
+    let runs = report
+        .lines()
+        .find_map(|l| l.strip_prefix("stat::number_of_executed_units:"))
+        .context("no count of runs")?;
+    let last = report
+        .lines()
+        .rfind(|l| l.starts_with('#') && l.contains(" cov: "))
+        .context("no coverage: is the code instrumented?")?;
+    let reached = last.split_whitespace().skip_while(|w| *w != "cov:").nth(1).context("no coverage")?;
+    Ok(format!("{} runs, {reached} places of the code reached", runs.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_figures_are_the_last_ones() {
+        let report = "#2\tINITED cov: 12 ft: 12 corp: 1/1b\n#4096\tpulse  cov: 40 ft: 12\n\nDone 9000 runs\n\
+                    stat::number_of_executed_units: 9000\n";
+        assert_eq!(figures(report).unwrap(), "9000 runs, 40 places of the code reached");
+        assert!(figures("stat::number_of_executed_units: 5").is_err());
+    }
+}

@@ -1,0 +1,135 @@
+//! Everything that continuous integration runs, with a table of times and one count at the end.
+
+mod checks;
+mod fuzz;
+mod leftovers;
+mod phases;
+
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use anyhow::Result;
+use sandbox::Sandbox;
+use tokio::task::block_in_place;
+
+use crate::ci::phases::Phases;
+use crate::harness::context::Stage;
+use crate::harness::results::Count;
+use crate::harness::setup::{self, Target};
+use crate::scenarios::installation::helm_chart::charts;
+use crate::scenarios::{self, Account, Outcome, Suite};
+use sandbox::background::Background;
+use sandbox::progress::Progress;
+
+pub use crate::ci::checks::{CRD, crd};
+
+/// Number of sandboxes of `cargo ci`. Stories mostly wait, and this many keep two cores busy.
+const SANDBOXES: u8 = 3;
+
+/// Returns the names of this many sandboxes, the first of which has this name.
+pub fn sandboxes(name: &str, count: u8) -> impl Iterator<Item = String> {
+    (1..=count).map(move |number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") })
+}
+
+/// Runs the stories of these names, or all of the suite, side by side on all targets. Sandboxes are
+/// started if necessary, and keep running.
+///
+/// # Errors
+/// If a name is unknown, or Kubernetes or the operator does not start.
+pub async fn stories(
+    targets: &[Target],
+    names: &[String],
+    suite: Suite,
+    tls: bool,
+    progress: &Progress,
+) -> Result<Count> {
+    scenarios::known(names)?;
+    let mut phases = Phases::new(progress);
+    run_stories(&stages(targets, suite, tls, progress).await?, names, &mut phases);
+    Ok(phases.end())
+}
+
+/// Installs the operator on each target, and removes what a killed run has left there.
+async fn stages(targets: &[Target], suite: Suite, tls: bool, progress: &Progress) -> Result<Vec<Stage>> {
+    let mut stages = Vec::new();
+    for target in targets {
+        let mut times = Vec::new();
+        let ground = setup::ground(target, progress, &mut times).await?;
+        for (phase, took) in &times {
+            progress.line(format_args!("{phase}: {:.1} s", took.as_secs_f64()));
+        }
+        let stage = Stage::new(ground.reach, ground.client, suite, progress.clone()).encrypted(tls);
+        stage.sweep().await?;
+        stages.push(stage);
+    }
+    Ok(stages)
+}
+
+/// Runs the stories. Each is a phase, and so are all together.
+fn run_stories(stages: &[Stage], names: &[String], phases: &mut Phases) {
+    let began = Instant::now();
+    let accounts = block_in_place(|| scenarios::run(names, stages));
+    phases.add("all stories", began.elapsed(), Count::default());
+    for Account { story, outcome, took, cleaned } in accounts {
+        let count = match outcome {
+            Outcome::Passed => Count::passed(),
+            Outcome::Skipped(why) => Count::skipped(format!("{story}: {why}")),
+            Outcome::Failed(error) => Count::failed(format!("story {story}: {error:#}")),
+        };
+        phases.add(&format!("story {story}"), took, count);
+        phases.add("removal of what stories made", cleaned, Count::default());
+    }
+    for why in stages.iter().flat_map(Stage::take_left_out) {
+        phases.count(Count::skipped(why));
+    }
+}
+
+/// Starts the checks that need only processor time. They get what the stories leave.
+fn beside_the_stories(progress: &Progress) -> JoinHandle<Count> {
+    let progress = progress.clone();
+    std::thread::spawn(move || {
+        let background = Background::new();
+        let mut sum = Count::default();
+        for check in [checks::searches, checks::lints, fuzz::all] {
+            sum.add(
+                check(&background, &progress).unwrap_or_else(|error| Count::failed(format!("{error:#}"))),
+            );
+        }
+        sum
+    })
+}
+
+/// Removes sandboxes, whatever state they are in.
+fn remove(names: impl Iterator<Item = String>, progress: &Progress) -> Result<Count> {
+    for name in names {
+        block_in_place(|| Sandbox::down(&name, progress))?;
+    }
+    Ok(Count::default())
+}
+
+/// Runs all checks, tests and stories, also after a failure. Its sandboxes are new, since a killed
+/// run leaves its faults in them, and are removed at the end.
+pub async fn ci(name: &str, progress: &Progress) -> Count {
+    let mut phases = Phases::new(progress);
+    let names = || sandboxes(name, SANDBOXES);
+    phases.run("sandbox", || remove(names(), progress));
+    phases.run("formatting", || checks::formatting(progress));
+    phases.run("tests", || checks::tests(progress));
+    let beside = beside_the_stories(progress);
+    phases.run("the CRD on every Kubernetes", || crd(&crate::root().join(CRD), progress));
+    phases.run("Helm", || charts::build(progress));
+    let began = Instant::now();
+    let targets: Vec<Target> = names().map(Target::Sandbox).collect();
+    let stages = stages(&targets, Suite::Ci, false, progress).await;
+    phases.add("sandbox", began.elapsed(), Count::default());
+    match stages {
+        Ok(stages) => run_stories(&stages, &[], &mut phases),
+        Err(error) => phases.count(Count::failed(format!("stories: {error:#}"))),
+    }
+    phases.run("the end of the sandbox", || remove(names().skip(1), progress));
+    phases.run("the end of the sandbox", || Ok(block_in_place(|| leftovers::all(name, progress))));
+    phases.run("checks that the stories have outrun", || {
+        block_in_place(|| beside.join()).map_err(|_| anyhow::anyhow!("they have panicked"))
+    });
+    phases.judged()
+}

@@ -1,0 +1,159 @@
+//! The phases of a run: how long each took, and whether that is within its budget.
+
+use std::hint::black_box;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use crate::harness::results::Count;
+use sandbox::progress::Progress;
+
+/// Seconds that a phase may take on two cores of which each takes [`REFERENCE`] for the measured work. A phase that takes half as much
+/// again fails the run: whatever is added has to save its time elsewhere. Stories and phases that are not listed have [`OTHERS`].
+const BUDGETS: [(&str, u64); 15] = [
+    ("formatting", 10),
+    ("tests", 900),
+    ("the CRD on every Kubernetes", 600),
+    ("Helm", 200),
+    ("sandbox", 200),
+    ("all stories", 1200),
+    ("removal of what stories made", 120),
+    ("checks that the stories have outrun", 600),
+    ("the end of the sandbox", 150),
+    ("story delete", 180),
+    ("story worker", 300),
+    ("story crash", 150),
+    ("story upgrade", 150),
+    ("story scale", 180),
+    ("story tls", 150),
+];
+/// What everything else may take, in seconds.
+const OTHERS: u64 = 120;
+/// What took less is not in the table of times.
+const WORTH_A_LINE: Duration = Duration::from_secs(3);
+/// How long the measured work takes on the machine that the budgets are made for.
+const REFERENCE: Duration = Duration::from_millis(100);
+/// Measurements; the least counts, as neighbours on the machine only add.
+const TRIES: usize = 5;
+
+/// What was run so far.
+pub(crate) struct Phases {
+    progress: Progress,
+    count: Count,
+    times: Vec<(String, Duration)>,
+}
+
+impl Phases {
+    /// None yet.
+    pub(crate) fn new(progress: &Progress) -> Self {
+        Self { progress: progress.clone(), count: Count::default(), times: Vec::new() }
+    }
+
+    /// Runs one; an error is a failure of it.
+    pub(crate) fn run(&mut self, name: &str, phase: impl FnOnce() -> Result<Count>) {
+        let began = Instant::now();
+        let count = phase().unwrap_or_else(|error| Count::failed(format!("{name}: {error:#}")));
+        self.add(name, began.elapsed(), count);
+    }
+
+    /// Notes one that was run. The times of one name add up.
+    pub(crate) fn add(&mut self, name: &str, took: Duration, count: Count) {
+        self.count(count);
+        match self.times.iter_mut().find(|(known, _)| known == name) {
+            Some((_, time)) => *time += took,
+            None => self.times.push((name.to_owned(), took)),
+        }
+    }
+
+    /// Notes what took no time of its own.
+    pub(crate) fn count(&mut self, count: Count) {
+        self.count.add(count);
+    }
+
+    /// Prints the table, the slowest last: next to the outcome, where people look first.
+    pub(crate) fn end(mut self) -> Count {
+        self.times.sort_by_key(|(_, took)| *took);
+        for (name, took) in self.times.iter().filter(|(_, took)| *took >= WORTH_A_LINE) {
+            self.progress.line(format_args!("{:6.0} s  {name}", took.as_secs_f64()));
+        }
+        self.count
+    }
+
+    /// The same for a run of everything, in which each phase has its budget.
+    pub(crate) fn judged(mut self) -> Count {
+        let slower = pace(least());
+        for (name, took) in &self.times {
+            if let Some(why) = too_long(name, *took, slower) {
+                self.count.add(Count::failed(why));
+            }
+        }
+        self.end()
+    }
+}
+
+/// Why this phase fails the run.
+fn too_long(name: &str, took: Duration, slower: f64) -> Option<String> {
+    let known = BUDGETS.iter().find(|(phase, _)| *phase == name);
+    let budget = Duration::from_secs(known.map_or(OTHERS, |(_, seconds)| *seconds)).mul_f64(slower);
+    (took > budget.mul_f64(1.5)).then(|| {
+        format!(
+            "{name} took {:.0} s, more than one and a half times its budget of {:.0} s: make it quicker, or save as much elsewhere \
+             and change BUDGETS in {}",
+            took.as_secs_f64(),
+            budget.as_secs_f64(),
+            file!()
+        )
+    })
+}
+
+/// How many times as long everything takes as on the machine that the budgets are made for; a quicker one is not asked for more.
+fn pace(work: Duration) -> f64 {
+    (work.as_secs_f64() / REFERENCE.as_secs_f64()).max(1.0)
+}
+
+/// The least time of some arithmetic that depends on the processor alone.
+fn least() -> Duration {
+    let once = || {
+        let began = Instant::now();
+        let mut value = 1_u64;
+        for _ in 0..10_000_000 {
+            value = black_box(value.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1) ^ (value >> 33));
+        }
+        began.elapsed()
+    };
+    (0..TRIES).map(|_| once()).min().unwrap_or(REFERENCE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_phase_fails_half_above_its_budget() {
+        let seconds = Duration::from_secs;
+        assert_eq!(too_long("story create", seconds(179), 1.0), None);
+        let why = too_long("story create", seconds(181), 1.0).unwrap();
+        assert!(
+            why.starts_with("story create took 181 s, more than one and a half times its budget of 120 s")
+        );
+        assert_eq!(too_long("story create", seconds(181), 2.0), None, "on a machine that is half as fast");
+    }
+
+    #[test]
+    fn a_quicker_machine_is_not_asked_for_more() {
+        assert!((pace(REFERENCE / 2) - 1.0).abs() < 1e-9);
+        assert!((pace(REFERENCE * 3) - 3.0).abs() < 1e-9);
+        assert!(least() > Duration::ZERO);
+    }
+
+    #[test]
+    fn times_of_one_name_add_up() {
+        let mut phases = Phases::new(&Progress::hidden());
+        phases.add("a", Duration::from_secs(1), Count::passed());
+        phases.add("a", Duration::from_secs(2), Count::passed());
+        phases.run("b", || anyhow::bail!("broken"));
+        assert_eq!(phases.times[0], ("a".to_owned(), Duration::from_secs(3)));
+        let count = phases.end();
+        assert_eq!((count.passed, count.failures), (2, vec!["b: broken".to_owned()]));
+    }
+}

@@ -1,0 +1,94 @@
+//! Data that has to survive slot moves in addition to the keys of the write load: functions, keys
+//! in another database, and sets that clients count meanwhile.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use ledger::resp::{Connection, Reply, tag_for};
+
+use crate::harness::context::TICK;
+use crate::harness::valkey_cluster::Cluster;
+
+/// Limit for a reply.
+const ASK: Duration = Duration::from_secs(1);
+/// Distance between the slots that get a key.
+const EVERY: usize = 512;
+/// The database that is used in addition to the first one.
+const DATABASE: &str = "5";
+/// A library with a function that every primary has to answer.
+const LIBRARY: &str = "#!lua name=story\nserver.register_function('where', function(keys) return 'here' end)";
+
+async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
+    let (access, addresses) = (cluster.open_access(), cluster.addresses().await?);
+    let mut open = Vec::new();
+    for primary in cluster.primaries().await? {
+        let at = *addresses.get(&primary).with_context(|| format!("{primary} has no address"))?;
+        open.push(Connection::open(&access, at, ASK + access.slack).await?);
+    }
+    Ok(open)
+}
+
+/// Sends a command to every primary.
+async fn everywhere(cluster: &Cluster, command: &[&str]) -> Result<Vec<Reply>> {
+    let (mut answers, limit) = (Vec::new(), ASK + cluster.open_access().slack);
+    for mut primary in connections(cluster).await? {
+        answers.push(primary.call(command, limit).await?);
+    }
+    Ok(answers)
+}
+
+/// Loads the function on every primary, as a client does.
+pub(crate) async fn load_function(cluster: &Cluster) -> Result<()> {
+    let replies = everywhere(cluster, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]).await?;
+    ensure!(replies.iter().all(|answer| answer.error().is_none()), "FUNCTION LOAD: {replies:?}");
+    Ok(())
+}
+
+/// Checks that every primary has the function, including the primaries of new shards.
+pub(crate) async fn function_is_everywhere(cluster: &Cluster) -> Result<()> {
+    let answers = everywhere(cluster, &["FCALL", "where", "0"]).await?;
+    ensure!(answers.iter().all(|answer| answer.text() == Some("here")), "FCALL: {answers:?}");
+    Ok(())
+}
+
+/// Writes keys into the other database, spread over the slots, and returns their number.
+pub(crate) async fn write_aside(cluster: &Cluster) -> Result<i64> {
+    let limit = ASK + cluster.open_access().slack;
+    for mut primary in connections(cluster).await? {
+        primary.call(&["SELECT", DATABASE], limit).await?;
+        for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(EVERY) {
+            // Keys in slots of other primaries are refused.
+            primary.call(&["SET", &format!("{{{}}}aside", tag_for(slot)), "x"], limit).await?;
+        }
+    }
+    aside(cluster).await
+}
+
+/// Returns the number of keys in the other database.
+pub(crate) async fn aside(cluster: &Cluster) -> Result<i64> {
+    let (mut keys, limit) = (0, ASK + cluster.open_access().slack);
+    for mut primary in connections(cluster).await? {
+        primary.call(&["SELECT", DATABASE], limit).await?;
+        keys += primary.call(&["DBSIZE"], limit).await?.number().context("DBSIZE is a number")?;
+    }
+    Ok(keys)
+}
+
+/// Adds to sets in many slots and counts them, without end. `PFCOUNT` stores its result in the key.
+pub(crate) async fn count(cluster: &Cluster) -> Result<()> {
+    let limit = ASK + cluster.open_access().slack;
+    for number in 0_u64.. {
+        for mut primary in connections(cluster).await? {
+            for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(EVERY) {
+                let (set, element) = (format!("{{{}}}set", tag_for(slot)), number.to_string());
+                let commands: [&[&str]; 2] = [&["PFADD", &set, &element], &["PFCOUNT", &set]];
+                // A primary that is being removed may not reply.
+                if primary.pipeline(&commands, limit).await.is_err() {
+                    break;
+                }
+            }
+        }
+        tokio::time::sleep(TICK).await;
+    }
+    Ok(())
+}

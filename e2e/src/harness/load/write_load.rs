@@ -1,0 +1,165 @@
+//! The write load during a story, and the observation of the redundancy meanwhile.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use ledger::cluster_check::{History, Sampler, SamplerHandle};
+use ledger::resp::Access;
+use ledger::{LaneKind, LedgerReport, Totals};
+use valkey_cluster_operator::model::Slots;
+
+use crate::harness::context::Stage;
+use crate::harness::environment::Writes;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::Suite;
+
+/// The longest time that a write may wait for a planned change of roles.
+pub(crate) const GAP: Duration = Duration::from_millis(250);
+
+/// After a hand-over, the old primary links to the new one within this time, by a partial sync
+/// (measured on 8.0.1, 8.1.1 and 9.1.2: 15 to 103 ms). Its data is complete, but samples may fall
+/// into this time.
+const BLINK: Duration = Duration::from_millis(250);
+/// Like `BLINK`, on a machine that may be busy (measured: 1.6 s where two cores start nine Pods at
+/// once). A copy that is really missing takes longer on such a machine: the start of a Pod, a sync
+/// and a round of gossip.
+const BUSY_BLINK: Duration = Duration::from_secs(2);
+
+/// A write ledger on all slots, as an application writes, and a sampler of the redundancy.
+pub(crate) struct Load {
+    ledger: Box<dyn Writes>,
+    sampler: SamplerHandle,
+}
+
+impl Load {
+    /// Starts both, and waits until every plain lane has acknowledged writes.
+    ///
+    /// # Errors
+    /// If a lane does not write.
+    pub(crate) async fn start(stage: &Stage, cluster: &Cluster) -> Result<Self> {
+        Self::start_as(stage, cluster, cluster.access().await?).await
+    }
+
+    /// Like [`Load::start`], with a sampler that uses this access instead of the operator's.
+    ///
+    /// # Errors
+    /// If a lane does not write.
+    pub(crate) async fn start_as(stage: &Stage, cluster: &Cluster, access: Access) -> Result<Self> {
+        Self::with(stage, cluster, access, 0).await
+    }
+
+    /// Like [`Load::start`], with writes that count only when a replica has them as well.
+    ///
+    /// # Errors
+    /// If a lane does not write.
+    pub(crate) async fn confirmed(stage: &Stage, cluster: &Cluster) -> Result<Self> {
+        Self::with(stage, cluster, cluster.access().await?, 1).await
+    }
+
+    async fn with(stage: &Stage, cluster: &Cluster, access: Access, copies: u16) -> Result<Self> {
+        let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
+        let ledger = stage.reach().ledger(cluster, &nodes, copies).await?;
+        let sampler = Sampler::start(access, nodes, Some(Sampler::as_announced()));
+        ledger.flowing().await?;
+        Ok(Self { ledger, sampler })
+    }
+
+    /// Records a named mark in the report.
+    pub(crate) fn mark(&self, name: &str) {
+        self.ledger.mark(name);
+    }
+
+    /// Waits until every plain lane has acknowledged writes again.
+    ///
+    /// # Errors
+    /// If some lanes do not, with their names.
+    pub(crate) async fn flowing(&self) -> Result<()> {
+        self.ledger.flowing().await
+    }
+
+    /// Makes the sampler observe the current Pods, and no longer those that are gone.
+    ///
+    /// # Errors
+    /// If they cannot be listed.
+    pub(crate) async fn follow(&self, cluster: &Cluster) -> Result<()> {
+        self.sampler.set_nodes(cluster.addresses().await?.into_values().collect());
+        Ok(())
+    }
+
+    /// Stops both and judges a planned change: no lost write, no gap above this limit, and never
+    /// fewer copies in sync.
+    ///
+    /// # Errors
+    /// If a write is lost, the gap is too long, or a shard had too few copies, with the figures.
+    pub(crate) async fn judged(self, stage: &Stage, what: &str, copies: usize, gap: Duration) -> Result<()> {
+        let report = self.kept(stage, what, copies).await?;
+        let longest = report.longest_gap();
+        ensure!(longest < stage.bound(gap), "the longest gap is {longest:?}: {}", report.summary());
+        Ok(())
+    }
+
+    /// Like [`Load::judged`], without a limit for the gap: the gap of a single run is not judged.
+    ///
+    /// # Errors
+    /// If a write is lost, or a shard had too few copies, with the figures.
+    pub(crate) async fn kept(self, stage: &Stage, what: &str, copies: usize) -> Result<LedgerReport> {
+        let (report, history) = self.end(stage, what).await?;
+        stage.say(history.summary());
+        ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+        never_below(stage, &history, what, copies)?;
+        Ok(report)
+    }
+
+    /// Stops both and prints their figures.
+    ///
+    /// # Errors
+    /// If a lane could not be read back: the number of lost writes is unknown then.
+    pub(crate) async fn end(self, stage: &Stage, what: &str) -> Result<(LedgerReport, History)> {
+        self.ledger.flowing().await?;
+        let report = self.ledger.stop().await?;
+        let history = self.sampler.stop().await?;
+        let LedgerReport { judged, .. } = &report;
+        let (acked, lost, gap) = (judged.acked, judged.lost, judged.longest_gap_ms);
+        stage.say(format_args!("{what}: {acked} writes acknowledged, {lost} lost, longest gap {gap:.0} ms"));
+        if let Some(client) = &report.client {
+            stage.say(beside(what, client));
+        }
+        ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);
+        Ok((report, history))
+    }
+}
+
+/// Returns the figures of the lanes with a client library. They are reported, and only lost writes
+/// are judged.
+fn beside(what: &str, client: &Totals) -> String {
+    format!(
+        "{what}, beside it {} lanes of redis-rs: {} acknowledged, {} lost, longest gap {:.0} ms, errors: {}",
+        client.lanes,
+        client.acked,
+        client.lost,
+        client.longest_gap_ms,
+        client.errors.summary()
+    )
+}
+
+/// Returns the longest time without an acknowledged write on any lane whose slot is not among
+/// these.
+pub(crate) fn gap_outside(report: &LedgerReport, slots: &Slots) -> Duration {
+    let others = report.lanes.iter().filter(|l| l.kind == LaneKind::Plain && !slots.contains(l.slot));
+    Duration::from_secs_f64(others.map(|l| l.longest_gap_ms).fold(0.0, f64::max) / 1000.0)
+}
+
+/// Judges the redundancy during a planned change.
+///
+/// # Errors
+/// If a shard had too few copies, with the longest continuous time.
+pub(crate) fn never_below(stage: &Stage, history: &History, what: &str, copies: usize) -> Result<()> {
+    let longest = history.longest_below(copies);
+    let most = longest.values().max().copied().unwrap_or_default();
+    stage.say(format_args!("{what}: fewer than {copies} copies in sync for {} ms at most", most.as_millis()));
+    let allowed = if stage.suite == Suite::Full { BLINK } else { BUSY_BLINK };
+    let below: Vec<_> = longest.into_iter().filter(|(_, d)| *d > allowed).collect();
+    ensure!(below.is_empty(), "{what}: fewer than {copies} copies in sync: {below:?}");
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! Reads the metrics of the operator's Pods, and counts failures by them: a planned change must not
+//! cause any.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use valkey_cluster_operator::install::metadata::HTTP_PORT;
+
+use crate::harness::context::Stage;
+use crate::harness::operator::operator_install;
+use crate::scenarios::configuration::exporter::get;
+
+/// Returns a page of each Pod of the operator, by the name of the Pod.
+///
+/// # Errors
+/// If a Pod does not serve it.
+pub(crate) async fn pages(stage: &Stage, path: &str) -> Result<BTreeMap<String, String>> {
+    let pods: Api<Pod> = Api::namespaced(stage.client.clone(), operator_install::NAMESPACE);
+    let way = stage.reach().access(operator_install::NAMESPACE).connector;
+    let mut all = BTreeMap::new();
+    for pod in pods.list(&ListParams::default().labels(operator_install::SELECTOR)).await? {
+        let name = pod.name_any();
+        let ip = pod.status.and_then(|s| s.pod_ip).with_context(|| format!("{name} has no address"))?;
+        let at = SocketAddr::new(ip.parse()?, u16::try_from(HTTP_PORT)?);
+        let text = get(&way, at, path).await.with_context(|| name.clone())?;
+        all.insert(name, text);
+    }
+    Ok(all)
+}
+
+/// Number of failed steps and passes, by Pod and series.
+pub(crate) struct Failures(BTreeMap<String, u64>);
+
+impl Failures {
+    /// Returns the failures until now.
+    ///
+    /// # Errors
+    /// If a Pod of the operator does not serve its metrics.
+    pub(crate) async fn so_far(stage: &Stage) -> Result<Self> {
+        let mut all = BTreeMap::new();
+        for (name, text) in pages(stage, "/metrics").await? {
+            let failed = text.lines().filter_map(failed);
+            all.extend(failed.map(|(series, count)| (format!("{name} {series}"), count)));
+        }
+        Ok(Self(all))
+    }
+
+    /// Checks that no failures were added since then. Those whose series contains `but_for` are
+    /// allowed, because this change causes them.
+    ///
+    /// # Errors
+    /// If there were others, with their series.
+    pub(crate) async fn none_since(&self, stage: &Stage, what: &str, but_for: Option<&str>) -> Result<()> {
+        let now = Self::so_far(stage).await?.0;
+        let before = |series: &String| self.0.get(series).copied().unwrap_or_default();
+        let new = now.iter().map(|(series, count)| (series, count.saturating_sub(before(series))));
+        let (known, others): (Vec<_>, Vec<_>) = new
+            .filter(|(_, count)| *count > 0)
+            .partition(|(series, _)| but_for.is_some_and(|words| series.contains(words)));
+        let sum = |all: &[(&String, u64)]| all.iter().map(|(_, count)| count).sum::<u64>();
+        let known = but_for.map(|words| format!(", {} of {words}", sum(&known))).unwrap_or_default();
+        stage.say(format_args!("{what}: {} failed commands of the operator{known}", sum(&others)));
+        if let Err(why) = stage.own_operator("counts what fails in all clusters together").await {
+            stage.leave_out(&format!("{what}: that no command of the operator fails"), &why);
+            return Ok(());
+        }
+        ensure!(others.is_empty(), "{what}: the operator counts as failed {others:?}");
+        Ok(())
+    }
+}
+
+/// Returns the series and the count of a metrics line, if it counts failures. `not_leading` is left
+/// out: a standby does not act, so it does not fail.
+fn failed(line: &str) -> Option<(&str, u64)> {
+    let (series, count) = line.rsplit_once(' ')?;
+    let step = series.starts_with("valkey_operator_steps_total{") && series.contains(r#"outcome="failed""#);
+    let pass = series.starts_with("valkey_operator_reconcile_errors_total{")
+        && !series.contains(r#"reason="not_leading""#);
+    (step || pass).then_some((series, count.trim().parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::failed;
+
+    #[test]
+    fn steps_and_passes_that_failed_are_counted_and_nothing_else() {
+        let step =
+            |outcome: &str| format!(r#"valkey_operator_steps_total{{outcome="{outcome}",step="Meet"}} 3"#);
+        let pass = |reason: &str| format!(r#"valkey_operator_reconcile_errors_total{{reason="{reason}"}} 2"#);
+        let counts = [step("failed"), step("done"), step("stale"), pass("valkey"), pass("not_leading")]
+            .map(|line| failed(&line).map(|(_, count)| count));
+        assert_eq!(counts, [Some(3), None, None, Some(2), None]);
+        assert_eq!(failed("# TYPE valkey_operator_steps_total counter"), None);
+    }
+}

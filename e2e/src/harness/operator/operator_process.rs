@@ -1,0 +1,128 @@
+//! Runs the operator as a process outside the cluster, for stories that kill it at any time and
+//! restart it at once.
+//!
+//! In a Pod, repeated kills lead to the kubelet's growing back-off, and a new identity has to wait
+//! for the lease.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+use crate::harness::context::Stage;
+use crate::harness::operator::operator_install;
+use sandbox::Sandbox;
+
+/// The identity that holds the lease. A restarted process uses the same one, so that it does not
+/// have to wait.
+const IDENTITY: &str = "story";
+
+/// An operator that is killed at random times and restarted at once; it ends on drop.
+pub(crate) struct Victim<'a> {
+    sandbox: &'a Sandbox,
+    program: PathBuf,
+    process: OperatorProcess,
+    random: StdRng,
+}
+
+impl<'a> Victim<'a> {
+    fn start(sandbox: &'a Sandbox, seed: u64) -> Result<Self> {
+        let program = program()?;
+        let process = OperatorProcess::start(sandbox, &program)?;
+        Ok(Self { sandbox, program, process, random: StdRng::seed_from_u64(seed) })
+    }
+
+    /// Kills the operator this many times within about this time. Returns the delays in
+    /// milliseconds, each since the previous kill.
+    ///
+    /// # Errors
+    /// If it does not start again.
+    pub(crate) async fn killed(&mut self, times: usize, within: Duration) -> Result<String> {
+        let most = u64::try_from(within.as_millis())? / u64::try_from(times.max(1))?;
+        let moments: Vec<u64> = (0..times).map(|_| self.random.random_range(0..most.max(1))).collect();
+        for moment in &moments {
+            tokio::time::sleep(Duration::from_millis(*moment)).await;
+            self.process.kill()?;
+            self.process = OperatorProcess::start(self.sandbox, &self.program)?;
+        }
+        Ok(format!("killed after {moments:?} ms"))
+    }
+}
+
+/// Runs a story with an operator that can be killed, instead of the one in the cluster, which is
+/// restored at the end. `why` completes the sentence "needs the sandbox: it …".
+///
+/// # Errors
+/// Those of the story; [`crate::harness::context::Skipped`] outside the sandbox.
+pub(crate) async fn with_victim(
+    stage: &Stage,
+    why: &str,
+    story: impl AsyncFnOnce(&mut Victim<'_>) -> Result<()>,
+) -> Result<()> {
+    let sandbox = stage.sandbox(why)?;
+    let seed = stage.seed()?;
+    operator_install::scale(&stage.client, 0).await?;
+    let result = async { story(&mut Victim::start(sandbox, seed)?).await }.await;
+    operator_install::scale(&stage.client, 2).await?;
+    result
+}
+
+/// A running process of the operator, which is killed on drop.
+pub(crate) struct OperatorProcess {
+    child: Child,
+}
+
+impl OperatorProcess {
+    /// Starts the operator in the network of the control plane, from where it reaches every Pod.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub(crate) fn start(sandbox: &Sandbox, program: &Path) -> Result<Self> {
+        let log = sandbox.instance().path("log").join(format!("operator-{IDENTITY}.log"));
+        let file = std::fs::OpenOptions::new().create(true).append(true).open(&log)?;
+        let mut command: Command = sandbox.command_in_control(program);
+        command
+            .env("KUBECONFIG", sandbox.instance().path("kubeconfigs/admin"))
+            .args([
+                "--lease-namespace",
+                operator_install::NAMESPACE,
+                "--identity",
+                IDENTITY,
+                "--listen",
+                "127.0.0.1:0",
+            ])
+            .stdin(Stdio::null())
+            .stdout(file.try_clone()?)
+            .stderr(file);
+        let child = command.spawn().with_context(|| format!("start {}", program.display()))?;
+        Ok(Self { child })
+    }
+
+    /// Kills the process (SIGKILL), so that it cannot clean up.
+    fn kill(&mut self) -> Result<()> {
+        self.child.kill()?;
+        self.child.wait()?;
+        Ok(())
+    }
+}
+
+impl Drop for OperatorProcess {
+    fn drop(&mut self) {
+        // This fails if the process has already ended.
+        let _ = self.kill();
+    }
+}
+
+/// Returns the program of the operator that was built together with this one.
+///
+/// # Errors
+/// If it was not built.
+fn program() -> Result<PathBuf> {
+    let here = std::env::current_exe()?;
+    let path = here.with_file_name("valkey-cluster-operator");
+    ensure!(path.exists(), "there is no {}: `cargo build` makes it", path.display());
+    Ok(path)
+}

@@ -1,0 +1,143 @@
+//! Draws what a program has shown on a terminal as an animated picture.
+//!
+//! Pure: the same frames give the same picture. All frames are below each other, and the style sheet
+//! moves them up, one after the other. Without animation the first frame is shown.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use crate::harness::pictures::svg;
+
+/// Width of the terminal, in characters.
+pub(crate) const COLUMNS: u16 = 100;
+/// Shortest time in which a reader finds what has changed.
+const SHORTEST: Duration = Duration::from_secs(1);
+/// Time for which the last frame is shown.
+const PAUSE: Duration = Duration::from_secs(4);
+/// Space around the text, and height of a line, in pixels.
+const MARGIN: usize = 12;
+const LINE: usize = 18;
+/// Width of a character in pixels: 0.6 of its height in most monospaced fonts.
+const LETTER: f64 = 8.4;
+const TEXT: &str = "font-family=\"ui-monospace, Menlo, Consolas, monospace\" font-size=\"14\" \
+                    fill=\"#e6edf3\"";
+const BACKGROUND: &str = "#161b22";
+/// Keeps all blanks. Styles of bold, faint, red, green and yellow text: `c` and the code of the
+/// terminal.
+const STYLES: &str = "text{white-space:pre}.c1{font-weight:bold}.c2{fill:#8b949e}.c31{fill:#ff7b72}\
+                      .c32{fill:#56d364}.c33{fill:#e3b341}";
+
+/// What a terminal shows from a moment on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Frame {
+    /// Time since the program started.
+    pub(crate) at: Duration,
+    /// The lines, with the codes of their colours.
+    pub(crate) text: String,
+}
+
+/// Returns the picture as SVG: the command, and below it one frame after the other, for ever.
+pub(crate) fn draw(command: &str, frames: &[Frame]) -> String {
+    let frames = readable(frames);
+    let lines = 1 + frames.iter().map(|frame| frame.text.lines().count()).max().unwrap_or(0);
+    let height = lines * LINE + 2 * MARGIN;
+    let begin = frames.first().map_or(Duration::ZERO, |frame| frame.at);
+    let length = frames.last().map_or(begin, |frame| frame.at).saturating_sub(begin) + PAUSE;
+    let (mut moves, mut film) = (String::new(), String::new());
+    for (place, frame) in frames.iter().enumerate() {
+        let top = place * height;
+        let part = frame.at.saturating_sub(begin).div_duration_f64(length) * 100.0;
+        let _ = write!(moves, "{part:.1}%{{transform:translateY(-{top}px)}}");
+        for (row, line) in frame.text.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
+            write_line(&mut film, top, row + 1, &coloured(line));
+        }
+    }
+    let mut content = format!(
+        "<style>{STYLES}\n@keyframes film{{{moves}}}\n@media(prefers-reduced-motion:no-preference)\
+         {{#film{{animation:film {:.1}s step-end infinite}}}}</style>\n",
+        length.as_secs_f64()
+    );
+    write_line(&mut content, 0, 0, &svg::escaped(&format!("$ {command}")));
+    let _ = writeln!(content, "<g id=\"film\">\n{film}</g>");
+    let width = f64::from(COLUMNS) * LETTER + 2.0 * pixels(MARGIN);
+    svg::picture((width, pixels(height)), TEXT, BACKGROUND, &content)
+}
+
+/// Returns the frames that differ, each shown for long enough. Of frames that follow each other
+/// faster, only the last one stays. This also drops frames that were read while they were drawn.
+fn readable(frames: &[Frame]) -> Vec<Frame> {
+    let mut shown: Vec<Frame> = Vec::new();
+    for frame in frames {
+        match shown.last_mut() {
+            Some(last) if frame.at.saturating_sub(last.at) < SHORTEST => last.text.clone_from(&frame.text),
+            _ => shown.push(frame.clone()),
+        }
+    }
+    shown.dedup_by(|next, before| next.text == before.text);
+    shown
+}
+
+fn write_line(out: &mut String, top: usize, row: usize, content: &str) {
+    let y = top + MARGIN + row * LINE + LINE * 3 / 4;
+    let _ = writeln!(out, "<text x=\"{MARGIN}\" y=\"{y}\">{content}</text>");
+}
+
+/// Returns a line of the terminal with elements in place of its codes.
+fn coloured(line: &str) -> String {
+    let mut parts = line.split("\u{1b}[");
+    let mut out = svg::escaped(parts.next().unwrap_or_default());
+    for (code, text) in parts.filter_map(|part| part.split_once('m')) {
+        let text = svg::escaped(text);
+        let _ = match code {
+            "0" => write!(out, "{text}"),
+            _ => write!(out, "<tspan class=\"c{code}\">{text}</tspan>"),
+        };
+    }
+    out
+}
+
+fn pixels(number: usize) -> f64 {
+    u32::try_from(number).map_or(0.0, f64::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(milliseconds: u64, text: &str) -> Frame {
+        Frame { at: Duration::from_millis(milliseconds), text: text.to_owned() }
+    }
+
+    #[test]
+    fn frames_follow_each_other_in_their_colours() {
+        let frames = [frame(200, "\u{1b}[33mbusy\u{1b}[0m  1 < 2\r\n\r\nlast\r\n"), frame(1200, "done\r\n")];
+        let expected = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 864 96" TEXT>
+<rect width="100%" height="100%" fill="#161b22"/>
+<style>STYLES
+@keyframes film{0.0%{transform:translateY(-0px)}20.0%{transform:translateY(-96px)}}
+@media(prefers-reduced-motion:no-preference){#film{animation:film 5.0s step-end infinite}}</style>
+<text x="12" y="25">$ a &amp; b</text>
+<g id="film">
+<text x="12" y="43"><tspan class="c33">busy</tspan>  1 &lt; 2</text>
+<text x="12" y="79">last</text>
+<text x="12" y="139">done</text>
+</g>
+</svg>
+"##;
+        let expected = expected.replace("TEXT", TEXT).replace("STYLES", STYLES);
+        assert_eq!(draw("a & b", &frames), expected);
+    }
+
+    #[test]
+    fn frames_that_repeat_or_pass_too_fast_are_left_out() {
+        let frames = [
+            frame(0, "a"),
+            frame(1000, "half of"),
+            frame(1001, "a"),
+            frame(2000, "b"),
+            frame(2300, "c"),
+            frame(3100, "d"),
+        ];
+        assert_eq!(readable(&frames), [frame(0, "a"), frame(2000, "c"), frame(3100, "d")]);
+    }
+}

@@ -1,0 +1,146 @@
+//! Client lanes: write through the cluster client of the `redis` crate with its default settings,
+//! as an application would. They are reported beside the plain lanes. Only their lost writes count
+//! for the limits, because the library retries on its own.
+
+use std::time::Duration;
+
+use redis::cluster::ClusterClientBuilder;
+use redis::cluster_async::ClusterConnection;
+use redis::{ErrorKind as LibraryKind, RedisError};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use crate::errors::ErrorKind;
+use crate::options::Lane;
+use crate::progress_counters::Book;
+use crate::resp::Credentials;
+use crate::writers::relay::Relays;
+
+/// The pause between two attempts to create the client.
+const RECONNECT: Duration = Duration::from_millis(100);
+/// The time-out for one call of the library, its retries included.
+const GIVE_UP: Duration = Duration::from_secs(5);
+
+/// How long to wait for the reply to the last write after the ledger is stopped.
+const LAST_ANSWER: Duration = Duration::from_secs(1);
+
+/// Creates the client of the library.
+#[derive(Clone)]
+pub(crate) struct ClientMaker {
+    /// As `host:port`.
+    pub seeds: Vec<String>,
+    pub credentials: Credentials,
+    /// Set only if the library cannot connect to the nodes directly.
+    pub relays: Option<Relays>,
+}
+
+impl ClientMaker {
+    async fn connect(&self) -> Result<ClusterConnection, RedisError> {
+        let seeds: Vec<_> = self.seeds.iter().map(|seed| format!("redis://{seed}")).collect();
+        let mut builder = ClusterClientBuilder::new(seeds);
+        if let Some(password) = &self.credentials.password {
+            builder = builder.password(password);
+        }
+        if let Some(user) = &self.credentials.user {
+            builder = builder.username(user);
+        }
+        if let Some(relays) = &self.relays {
+            builder = builder.async_dns_resolver(relays.clone());
+        }
+        builder.build()?.get_async_connection().await
+    }
+}
+
+/// A lane that writes through the client library.
+pub(crate) struct ClientLane {
+    pub lane: Lane,
+    pub maker: ClientMaker,
+    pub book: Book,
+    pub interval: Duration,
+}
+
+impl ClientLane {
+    /// Writes until `stop` is cancelled. The first write is due at `due`.
+    pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
+        // Begin a new field after each write with an unknown outcome, as on a plain lane. The
+        // connections of the library are not visible.
+        let (mut field, mut connection, mut begun) = (1_u32, None, None);
+        while !stop.is_cancelled() {
+            tokio::select! {
+                () = sleep_until(due) => {}
+                () = stop.cancelled() => break,
+            }
+            let first_attempt = *begun.get_or_insert_with(Instant::now);
+            let result = tokio::select! {
+                result = self.attempt(&mut connection, field) => result,
+                () = stopped_for_long(&stop) => {
+                    self.book.failed(ErrorKind::Timeout, "stopped while the library was at work", Some(field));
+                    break;
+                }
+            };
+            match result {
+                Ok(value) => {
+                    self.book.acknowledged(field, value, first_attempt.elapsed());
+                    begun = None;
+                    due = (due + self.interval).max(Instant::now());
+                }
+                Err(Attempt { kind, sentence, sent }) => {
+                    self.book.failed(kind, &sentence, sent.then_some(field));
+                    field += u32::from(sent);
+                    due = Instant::now() + Duration::from_millis(1);
+                }
+            }
+        }
+        self.book.account.ended(self.book.now());
+        self
+    }
+
+    async fn attempt(&self, slot: &mut Option<ClusterConnection>, field: u32) -> Result<i64, Attempt> {
+        let mut connection = match slot.take() {
+            Some(connection) => connection,
+            None => match self.maker.connect().await {
+                Ok(connection) => connection,
+                Err(error) => {
+                    sleep(RECONNECT).await;
+                    return Err(Attempt::failed(&error, false));
+                }
+            },
+        };
+        let mut command = redis::cmd("HINCRBY");
+        command.arg(&self.lane.key).arg(field).arg(1);
+        let Ok(result) = tokio::time::timeout(GIVE_UP, command.query_async(&mut connection)).await else {
+            // The library hangs: drop the client, and create a new one for the next attempt.
+            let sentence = format!("the library gave no answer within {GIVE_UP:?}");
+            return Err(Attempt { kind: ErrorKind::Timeout, sentence, sent: true });
+        };
+        *slot = Some(connection);
+        result.map_err(|error| Attempt::failed(&error, true))
+    }
+}
+
+/// Waits until the ledger has been stopped for a while: the last write may still get its reply.
+async fn stopped_for_long(stop: &CancellationToken) {
+    stop.cancelled().await;
+    sleep(LAST_ANSWER).await;
+}
+
+struct Attempt {
+    kind: ErrorKind,
+    sentence: String,
+    sent: bool,
+}
+
+impl Attempt {
+    fn failed(error: &RedisError, sent: bool) -> Self {
+        let kind = match error.kind() {
+            _ if error.is_timeout() => ErrorKind::Timeout,
+            _ if error.is_connection_refusal() => ErrorKind::Refused,
+            LibraryKind::Server(_) | LibraryKind::Extension => {
+                ErrorKind::of_reply(error.code().unwrap_or_default())
+            }
+            _ if error.is_connection_dropped() => ErrorKind::Reset,
+            _ => ErrorKind::Other,
+        };
+        Self { kind, sentence: error.to_string(), sent }
+    }
+}

@@ -1,0 +1,150 @@
+//! Causes faults on purpose: stops workers, sends signals to processes, and drops the packets of
+//! Pods.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, Client};
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+
+use crate::actions::up;
+use crate::address::{IpFamily, Worker};
+use crate::command::run;
+use crate::components::cluster;
+use crate::host::{cgroup, machine, network, procfs};
+use crate::instance::{Instance, Machine};
+use crate::progress::Step;
+use crate::wait;
+
+/// containerd forwards a signal at once.
+const SIGNAL: Duration = Duration::from_secs(10);
+/// How long the kernel may take to clean up the killed containers.
+const FREE: Duration = Duration::from_secs(20);
+
+/// A container of a pod.
+#[derive(Debug, Clone, Copy)]
+pub struct Container<'a> {
+    /// The pod's namespace.
+    pub namespace: &'a str,
+    /// The pod's name.
+    pub pod: &'a str,
+    /// The container's name in the pod.
+    pub name: &'a str,
+}
+
+/// Stops a worker as a power failure does: disconnects it first and then kills everything on it. In
+/// the other order, the kernel would close the connections to all peers.
+///
+/// # Errors
+/// If there is no such worker, or a process survives SIGKILL.
+pub(crate) fn kill(instance: &Instance, worker: Worker) -> Result<()> {
+    let _lock = instance.lock()?;
+    network::set_cable(instance, worker, false)?;
+    machine::kill(instance, Machine::Worker(worker))?;
+    wait::wait_for("the cgroups to be free", FREE, || cgroup::remove_pods(instance, worker))
+}
+
+/// Starts the worker again and waits until it is Ready.
+///
+/// # Errors
+/// If it is not Ready in time.
+pub(crate) fn start(instance: &Instance, worker: Worker, family: IpFamily, step: &Step) -> Result<()> {
+    let _lock = instance.lock()?;
+    let since = up::start_worker(instance, worker, family)?;
+    cluster::wait_workers(instance, &[(worker, since)], step)
+        .map_err(|error| crate::actions::logs::with_tail(instance, &error, &format!("{worker}-kubelet")))
+}
+
+/// Assigns this address to the next Pod of the worker, if it is free. The allocator continues from
+/// the last assigned address.
+///
+/// # Errors
+/// If the file of the allocator cannot be written.
+pub(crate) fn give_next(instance: &Instance, worker: Worker, address: IpAddr) -> Result<()> {
+    let before: IpAddr = match address {
+        IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip).saturating_sub(1)).into(),
+        IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip).saturating_sub(1)).into(),
+    };
+    let file = instance.worker(worker).join("addresses/pods/last_reserved_ip.0");
+    std::fs::write(&file, before.to_string()).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// A running container, by its id in containerd.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Running {
+    id: String,
+}
+
+/// Finds a container on its worker.
+///
+/// # Errors
+/// If it is not running.
+pub(crate) async fn find(client: Client, container: &Container<'_>) -> Result<Running> {
+    let Container { namespace, pod, name } = container;
+    let found = Api::<Pod>::namespaced(client, namespace).get(pod).await?;
+    let containers = found.status.and_then(|status| status.container_statuses).unwrap_or_default();
+    let id = containers
+        .iter()
+        .find(|status| status.name == *name)
+        .and_then(|status| status.container_id.as_deref());
+    let id = id.with_context(|| format!("{pod} has no running container {name}"))?;
+    Ok(Running { id: id.trim_start_matches("containerd://").to_owned() })
+}
+
+/// Sends a signal to the init process of a container. It uses neither the API server nor
+/// containerd, which are slow on a busy machine.
+///
+/// # Errors
+/// If the container is no longer running.
+pub(crate) fn signal(container: &Running, signal: Signal) -> Result<()> {
+    let found = procfs::first_in_container(&container.id);
+    let first = found.with_context(|| format!("container {} does not run any more", container.id))?;
+    nix::sys::signal::kill(Pid::from_raw(first), signal)
+        .with_context(|| format!("container {} does not take {signal}", container.id))
+}
+
+/// Suspends a component of the control plane, which then accepts connections but does not answer,
+/// or resumes it.
+///
+/// # Errors
+/// If no such component runs.
+pub(crate) fn hang(instance: &Instance, component: &str, suspend: bool) -> Result<()> {
+    let netns = instance.netns_path(Machine::Control);
+    let all = procfs::in_netns([netns.as_path()]);
+    let found: Vec<i32> = all.into_iter().filter(|pid| procfs::program(*pid) == component).collect();
+    ensure!(!found.is_empty(), "the control plane runs no {component}");
+    for pid in found {
+        let what = if suspend { Signal::SIGSTOP } else { Signal::SIGCONT };
+        nix::sys::signal::kill(Pid::from_raw(pid), what)
+            .with_context(|| format!("{component} does not take the signal"))?;
+    }
+    Ok(())
+}
+
+/// Drops all packets from and to a Pod on its worker, or removes this rule again. With a port, only
+/// packets to that port are affected: of the Pod, or of others that it connects to. The Pod and the
+/// kubelet keep running.
+///
+/// # Errors
+/// If there is no such worker, or no rule to remove.
+pub(crate) fn isolate(
+    instance: &Instance,
+    worker: Worker,
+    (pod, port): (IpAddr, Option<u16>),
+    drops: bool,
+) -> Result<()> {
+    let action = if drops { "-I" } else { "-D" };
+    let program = if pod.is_ipv6() { "ip6tables" } else { "iptables" };
+    let port = port.map(|port| port.to_string());
+    let only = port.iter().flat_map(|port| ["-p", "tcp", "--dport", port.as_str()]);
+    let only: Vec<&str> = only.collect();
+    for side in ["-s", "-d"] {
+        let mut rule = network::inside(instance, Machine::Worker(worker), program);
+        rule.args(["-w", "5", action, "FORWARD", side, &pod.to_string()]).args(&only).args(["-j", "DROP"]);
+        run(rule.env("PATH", machine::search_path()), SIGNAL)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! The commands of the user.
+
+pub(crate) mod down;
+pub(crate) mod fault;
+pub mod logs;
+pub mod status;
+pub(crate) mod up;

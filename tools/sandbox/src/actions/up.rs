@@ -1,0 +1,245 @@
+//! Starts a sandbox. Every step creates only what is missing, so that `up` can be repeated at any
+//! time, also after a crash.
+
+use std::fmt::Display;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+use jiff::Timestamp;
+
+use crate::address::{IpFamily, MOST_WORKERS, Worker};
+use crate::build_cache::Cache;
+use crate::components::{
+    addons, certificates, cluster, control_plane, kubeconfig, load_images, relay, worker,
+};
+use crate::host::{cgroup, machine, network, sysctl};
+use crate::instance::{Instance, Machine, Shape};
+use crate::programs::image_archive::Archive;
+use crate::programs::kubernetes::Kubernetes;
+use crate::programs::valkey_releases::valkey_roots;
+use crate::programs::{golang, images, packages};
+use crate::progress::Progress;
+
+/// The names of all components. One program contains them and selects the component by its name.
+const COMPONENTS: [&str; 7] = [
+    "etcd",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+    "kubelet",
+    "kube-proxy",
+    "kubectl",
+];
+
+/// The options of `up`.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct UpOptions {
+    /// The number of workers. `None` means the existing number, or three.
+    pub workers: Option<u8>,
+    /// The number of zones. `None` means the existing number, or none.
+    pub zones: Option<u8>,
+    /// The version of Kubernetes. `None` means the existing version, or the default.
+    pub kubernetes: Option<Kubernetes>,
+    /// The address families. `None` means the existing ones, or IPv4 only.
+    pub ip_family: Option<IpFamily>,
+}
+
+/// Creates a sandbox, repairs it after a crash, or adds workers.
+///
+/// # Errors
+/// If a step fails. The error contains the step, the reason and where to find more information.
+/// Parts that are already running are not stopped.
+pub(crate) fn up(instance: &Instance, options: UpOptions, progress: &Progress) -> Result<Shape> {
+    packages::ensure(progress)?;
+    let _lock = instance.lock()?;
+    let cache = Cache::open()?;
+    let shape = decide(instance, options)?;
+    let kube = kubernetes(shape.kubernetes, &cache, progress)?;
+    sysctl::save(instance)?;
+    instance.set_shape(&shape)?;
+    link_components(instance, &kube)?;
+    certificates::ensure(instance, &shape)?;
+    kubeconfig::write_all(instance, &shape)?;
+    let step = progress.step("network");
+    network::ensure(instance, &shape)?;
+    step.done(format_args!("{} workers", shape.workers));
+    let started = start(instance, &shape)?;
+    let workers: Vec<Worker> = Worker::first(shape.workers).collect();
+    std::thread::scope(|scope| {
+        let api = scope.spawn(|| wait_for_api(instance, progress));
+        // The kubelets wait for the API server and for these images.
+        let fixed =
+            images::fixed(&cache, progress).and_then(|fixed| supply(instance, &workers, &fixed, progress));
+        api.join().unwrap_or_else(|_| bail!("the thread that waits for the API server died"))?;
+        fixed
+    })?;
+    std::thread::scope(|scope| {
+        let own = scope.spawn(|| supply(instance, &workers, &images::own(&cache, progress)?, progress));
+        finish(instance, &shape, &started, progress)?;
+        let own = own.join().unwrap_or_else(|_| bail!("the thread that builds the operator died"));
+        own.context(
+            "Kubernetes is up, but without this repository's programs: `cargo sandbox load` tries again",
+        )
+    })?;
+    Ok(shape)
+}
+
+/// Builds Kubernetes, and downloads the packages of Valkey at the same time: one needs the
+/// processor, the other the network.
+fn kubernetes(version: Kubernetes, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+    std::thread::scope(|scope| {
+        let fetched = scope.spawn(|| valkey_roots(cache, progress));
+        let kube = golang::build(version.program(), cache, progress)?;
+        fetched.join().unwrap_or_else(|_| bail!("the thread that fetches Valkey died"))?;
+        Ok(kube)
+    })
+}
+
+/// Combines the options with the shape of the existing sandbox.
+fn decide(instance: &Instance, options: UpOptions) -> Result<Shape> {
+    let before = instance.shape()?;
+    let workers = options.workers.or(before.as_ref().map(|shape| shape.workers)).unwrap_or(3);
+    let zones = options.zones.or(before.as_ref().map(|shape| shape.zones)).unwrap_or(0);
+    if !(1..=MOST_WORKERS).contains(&workers) {
+        bail!("a sandbox has 1 to {MOST_WORKERS} workers, not {workers}");
+    }
+    if let Some(before) = &before
+        && workers < before.workers
+    {
+        bail!(
+            "the sandbox has {} workers and cannot shrink to {workers}: `sandbox down` first, or `sandbox kill` some",
+            before.workers
+        );
+    }
+    let running = before.as_ref().map(|shape| shape.kubernetes);
+    let kubernetes = unchanged("Kubernetes", running, options.kubernetes)?;
+    let running = before.as_ref().map(|shape| shape.ip_family);
+    let ip_family = unchanged("the IP family", running, options.ip_family)?;
+    let port = match before {
+        Some(before) => before.port,
+        None => relay::free_port()?,
+    };
+    Ok(Shape { workers, zones, port, kubernetes, ip_family })
+}
+
+/// Returns the value of an option that an existing sandbox keeps.
+fn unchanged<T: Copy + Default + PartialEq + Display>(
+    name: &str,
+    existing: Option<T>,
+    wanted: Option<T>,
+) -> Result<T> {
+    if let (Some(existing), Some(wanted)) = (existing, wanted)
+        && existing != wanted
+    {
+        bail!(
+            "the sandbox has {name} {existing}, not {wanted}: `sandbox down` first, or give another --name"
+        );
+    }
+    Ok(existing.or(wanted).unwrap_or_default())
+}
+
+fn link_components(instance: &Instance, kube: &Path) -> Result<()> {
+    let bin = instance.path("bin");
+    fs::create_dir_all(&bin)?;
+    for name in COMPONENTS {
+        let link = bin.join(name);
+        if fs::read_link(&link).ok().as_deref() == Some(kube) {
+            continue;
+        }
+        let half = bin.join(".half");
+        // Remains after a crash between the next two lines.
+        let _ = fs::remove_file(&half);
+        symlink(kube, &half)?;
+        fs::rename(&half, &link)?;
+    }
+    Ok(())
+}
+
+/// The workers. Those that were just started have the time of their start.
+type Started = Vec<(Worker, Option<Timestamp>)>;
+
+/// Starts the relay and every machine that is not running.
+fn start(instance: &Instance, shape: &Shape) -> Result<Started> {
+    if !machine::is_running(instance, Machine::Control) {
+        match fs::remove_file(instance.api_ready()) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
+            _ => {}
+        }
+        control_plane::prepare(instance)?;
+        machine::start(instance, Machine::Control, &control_plane::description(instance, shape.ip_family))?;
+    }
+    relay::ensure(instance, shape)?;
+    let start = |worker| Ok((worker, start_worker(instance, worker, shape.ip_family)?));
+    Worker::first(shape.workers).map(start).collect()
+}
+
+/// Starts the machine of a worker unless it is running, and connects it to the network. Returns the
+/// time of the start if it was not running.
+///
+/// # Errors
+/// If it cannot be started.
+pub(crate) fn start_worker(
+    instance: &Instance,
+    worker: Worker,
+    family: IpFamily,
+) -> Result<Option<Timestamp>> {
+    network::set_cable(instance, worker, true)?;
+    if machine::is_running(instance, Machine::Worker(worker)) {
+        return Ok(None);
+    }
+    cgroup::ensure(instance, worker)?;
+    worker::prepare(instance, worker, family)?;
+    let now = Timestamp::now();
+    machine::start(instance, Machine::Worker(worker), &worker::description(instance, worker, family))?;
+    Ok(Some(now))
+}
+
+fn wait_for_api(instance: &Instance, progress: &Progress) -> Result<()> {
+    let step = progress.step("API server");
+    cluster::wait_api(instance, &step)
+        .map_err(|error| crate::actions::logs::with_tail(instance, &error, "ctl-kube-apiserver"))?;
+    crate::instance::write(&instance.api_ready(), b"")?;
+    step.done("ready");
+    Ok(())
+}
+
+fn supply(instance: &Instance, workers: &[Worker], archives: &[Archive], progress: &Progress) -> Result<()> {
+    let step = progress.step("images");
+    step.note("importing");
+    let count = load_images::load(instance, workers, archives)?;
+    step.done(format_args!("{} images, {count} imports", archives.len()));
+    Ok(())
+}
+
+fn finish(
+    instance: &Instance,
+    shape: &Shape,
+    workers: &[(Worker, Option<Timestamp>)],
+    progress: &Progress,
+) -> Result<()> {
+    let step = progress.step("workers");
+    cluster::wait_workers(instance, workers, &step).map_err(|error| {
+        crate::actions::logs::with_tail(instance, &error, &late_worker(instance, workers))
+    })?;
+    cluster::set_zones(instance, shape)?;
+    step.done(format_args!("{} Ready", workers.len()));
+    let step = progress.step("name service");
+    cluster::wait_default_account(instance, &step)
+        .map_err(|error| crate::actions::logs::with_tail(instance, &error, "ctl-kube-controller-manager"))?;
+    addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;
+    cluster::wait_dns(instance, shape.workers, &step).context(
+        "see `sandbox kubectl -n kube-system get pods` and `sandbox kubectl -n kube-system get events`",
+    )?;
+    step.done("");
+    Ok(())
+}
+
+/// Returns the name of the log of the first kubelet that is not Ready.
+fn late_worker(instance: &Instance, workers: &[(Worker, Option<Timestamp>)]) -> String {
+    let states = cluster::block_on(cluster::states(instance)).unwrap_or_default();
+    let ready = |worker: &Worker| states.get(&worker.to_string()).is_some_and(|state| state.why.is_none());
+    let late = workers.iter().find(|(worker, _)| !ready(worker));
+    late.map_or_else(|| "w1-kubelet".to_owned(), |(worker, _)| format!("{worker}-kubelet"))
+}

@@ -1,0 +1,55 @@
+//! Addons of the sandbox's Kubernetes: installed at the start, or when a scenario needs them. An
+//! addon is a manifest in `addons` and, if it needs one, an image in `images`.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+
+use crate::command::run;
+use crate::components::kubectl;
+use crate::instance::{Instance, write};
+
+/// Always installed, with the address of its Service in place of `DNS_SERVICE`.
+const DNS: (&str, &str) = ("coredns", include_str!("../../addons/coredns/coredns.yaml"));
+/// Installed on request only, because it queries each kubelet every ten seconds.
+const METRICS: (&str, &str) =
+    ("metrics-server", include_str!("../../addons/metrics-server/metrics-server.yaml"));
+/// Applying a few objects while the machine is still busy with the start.
+const APPLY: Duration = Duration::from_mins(1);
+
+/// The metrics server starts, queries every kubelet twice and is then Ready.
+const ANSWERS: Duration = Duration::from_mins(2);
+
+/// Installs the DNS server, whose Service gets this address.
+///
+/// # Errors
+/// If the API server rejects it.
+pub(crate) fn apply_dns(instance: &Instance, service: IpAddr) -> Result<()> {
+    install(instance, (DNS.0, &DNS.1.replace("DNS_SERVICE", &service.to_string())))
+}
+
+/// Installs the metrics server and waits until the API server forwards requests to it. The workers
+/// must have its image.
+///
+/// # Errors
+/// If the API server rejects it, or it does not answer in time.
+pub(crate) fn apply_metrics(instance: &Instance) -> Result<()> {
+    install(instance, METRICS)?;
+    let mut wait = kubectl::command(instance);
+    let limit = format!("--timeout={}s", ANSWERS.as_secs());
+    wait.args(["wait", "--for=condition=Available", &limit, "apiservice/v1beta1.metrics.k8s.io"]);
+    run(&mut wait, ANSWERS + APPLY).context(
+        "the metrics server does not answer: see `sandbox kubectl -n kube-system logs deploy/metrics-server`",
+    )?;
+    Ok(())
+}
+
+fn install(instance: &Instance, (name, manifest): (&str, &str)) -> Result<()> {
+    let file = instance.path(format!("addons/{name}.yaml"));
+    write(&file, manifest.as_bytes())?;
+    let mut apply = kubectl::command(instance);
+    apply.args(["apply", "--server-side", "--force-conflicts", "-f"]).arg(&file);
+    run(&mut apply, APPLY).with_context(|| format!("cannot install {name}"))?;
+    Ok(())
+}

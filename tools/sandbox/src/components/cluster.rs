@@ -1,0 +1,198 @@
+//! Waits until the Kubernetes of the sandbox is usable: API server, workers, default service
+//! account and DNS. Also sets the zones of the workers.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::{Node, ServiceAccount};
+use kube::api::{Api, ListParams, Patch, PatchParams};
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::{Client, Config};
+use serde_json::json;
+
+use crate::address::Worker;
+use crate::instance::{Instance, Shape};
+use crate::progress::Step;
+use crate::wait::wait_shown;
+
+/// Takes 3 s on an idle machine. During the first `up`, CoreDNS is compiled at the same time.
+const API: Duration = Duration::from_mins(4);
+/// Takes 2 s after the API server on an idle machine, and 10 s after the loss of a worker.
+const NODES: Duration = Duration::from_mins(2);
+/// Takes 1 s after the start of the controller manager.
+const ACCOUNT: Duration = Duration::from_mins(1);
+/// Takes 3 s after the workers.
+const DNS: Duration = Duration::from_secs(90);
+/// The time-out of a single request, so that none can block a wait.
+const REQUEST: Duration = Duration::from_secs(5);
+const ZONE: &str = "topology.kubernetes.io/zone";
+
+/// Creates a client that uses the relay. It does not retry and has no time-out for replies.
+///
+/// # Errors
+/// If there is no kubeconfig.
+pub(crate) async fn client(instance: &Instance) -> Result<Client> {
+    let path = instance.kubeconfig();
+    let kubeconfig =
+        Kubeconfig::read_from(&path).context("there is no sandbox of this name: `sandbox up` makes it")?;
+    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    config.connect_timeout = Some(REQUEST);
+    config.default_retry = false;
+    Ok(Client::try_from(config)?)
+}
+
+/// Runs a future to its end on a separate thread, because the caller may already be inside a
+/// runtime.
+///
+/// # Errors
+/// The errors of the future.
+pub(crate) fn block_on<T: Send>(future: impl Future<Output = Result<T>> + Send) -> Result<T> {
+    std::thread::scope(|scope| {
+        let thread = scope.spawn(|| {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(future)
+        });
+        thread.join().unwrap_or_else(|_| bail!("a thread that talks to Kubernetes died"))
+    })
+}
+
+/// Waits until the API server reports that it is ready.
+///
+/// # Errors
+/// If it is not ready in time.
+pub(crate) fn wait_api(instance: &Instance, step: &Step) -> Result<()> {
+    wait_shown("the API server", API, step, || block_on(bounded(ready(instance))))
+}
+
+/// Returns whether the API server is ready now.
+pub(crate) fn is_ready(instance: &Instance) -> bool {
+    block_on(bounded(ready(instance))).is_ok()
+}
+
+async fn ready(instance: &Instance) -> Result<()> {
+    let request = http::Request::get("/readyz").body(Vec::new())?;
+    let answer = client(instance).await?.request_text(request).await.context("no answer")?;
+    if answer != "ok" {
+        bail!("it says {answer}");
+    }
+    Ok(())
+}
+
+/// Waits until each worker has reported, after its `since`, that it is Ready. Kubernetes may still
+/// have an earlier report of a worker that was lost a moment ago.
+///
+/// # Errors
+/// If a worker is not Ready in time. The error contains its name and the reason.
+pub(crate) fn wait_workers(
+    instance: &Instance,
+    workers: &[(Worker, Option<Timestamp>)],
+    step: &Step,
+) -> Result<()> {
+    wait_shown("the workers to be Ready", NODES, step, || {
+        let states = block_on(bounded(states(instance)))?;
+        let late: Vec<String> = workers
+            .iter()
+            .filter_map(|(worker, since)| match states.get(&worker.to_string()) {
+                // The times of reports are rounded to seconds.
+                Some(NodeState { reported, .. })
+                    if since.is_some_and(|since| reported.as_second() <= since.as_second()) =>
+                {
+                    Some(format!("{worker} (not heard of since its start)"))
+                }
+                Some(NodeState { why: None, .. }) => None,
+                Some(NodeState { why: Some(why), .. }) => Some(format!("{worker} ({why})")),
+                None => Some(format!("{worker} (has not registered)")),
+            })
+            .collect();
+        if !late.is_empty() {
+            bail!("{}", late.join(", "));
+        }
+        Ok(())
+    })
+}
+
+/// The state of a worker in Kubernetes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NodeState {
+    /// The reason why it is not Ready; `None` if it is.
+    pub(crate) why: Option<String>,
+    /// The time of the last report of its kubelet.
+    pub(crate) reported: Timestamp,
+}
+
+/// Returns the state of every worker in Kubernetes.
+///
+/// # Errors
+/// If the API server does not answer.
+pub(crate) async fn states(instance: &Instance) -> Result<BTreeMap<String, NodeState>> {
+    let nodes: Api<Node> = Api::all(client(instance).await?);
+    let mut states = BTreeMap::new();
+    for node in nodes.list(&ListParams::default()).await? {
+        let conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
+        let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready");
+        let reported =
+            ready.as_ref().and_then(|condition| condition.last_heartbeat_time.as_ref()).map(|time| time.0);
+        let why = match ready {
+            Some(condition) if condition.status == "True" => None,
+            Some(condition) => Some(condition.message.or(condition.reason).unwrap_or(condition.status)),
+            None => Some("no report yet".to_owned()),
+        };
+        let state = NodeState { why, reported: reported.unwrap_or(Timestamp::MIN) };
+        states.insert(node.metadata.name.unwrap_or_default(), state);
+    }
+    Ok(states)
+}
+
+/// Sets the zone labels of the workers, or removes them.
+///
+/// # Errors
+/// If the API server rejects a change.
+pub(crate) fn set_zones(instance: &Instance, shape: &Shape) -> Result<()> {
+    block_on(bounded(async {
+        let nodes: Api<Node> = Api::all(client(instance).await?);
+        for worker in Worker::first(shape.workers) {
+            let zone = (shape.zones > 0).then(|| worker.zone(shape.zones));
+            let patch = json!({ "metadata": { "labels": { ZONE: zone } } });
+            nodes.patch(&worker.to_string(), &PatchParams::default(), &Patch::Merge(patch)).await?;
+        }
+        Ok(())
+    }))
+}
+
+/// Waits until Pods can be created in the namespace `default`.
+///
+/// # Errors
+/// If this takes too long.
+pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<()> {
+    wait_shown("the default service account", ACCOUNT, step, || {
+        block_on(bounded(async {
+            let accounts: Api<ServiceAccount> = Api::namespaced(client(instance).await?, "default");
+            accounts.get("default").await.map(drop).context("not there yet")
+        }))
+    })
+}
+
+/// Waits until the DNS server runs on every worker.
+///
+/// # Errors
+/// If this takes too long.
+pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<()> {
+    wait_shown("the name service", DNS, step, || {
+        block_on(bounded(async {
+            let sets: Api<DaemonSet> = Api::namespaced(client(instance).await?, "kube-system");
+            let status = sets.get("coredns").await?.status.unwrap_or_default();
+            if status.number_ready < i32::from(workers) {
+                bail!("ready on {} of {workers} workers", status.number_ready);
+            }
+            Ok(())
+        }))
+    })
+}
+
+async fn bounded<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::time::timeout(REQUEST, future).await.context("no answer in time")?
+}

@@ -1,0 +1,138 @@
+//! Configuration of the control plane: the flags of its four programs, and the audit policy.
+
+use anyhow::Result;
+use serde_json::json;
+
+use crate::address::{API_PORT, IpFamily};
+use crate::components::certificates::{identity, service_accounts};
+use crate::components::kubeconfig;
+use crate::host::machine::{Description, Service};
+use crate::instance::{Instance, Machine, write};
+
+/// The address of etcd, inside the network namespace of the control plane.
+const ETCD: &str = "http://127.0.0.1:2379";
+
+/// Logs every request once, when it is answered: user, verb, object and result, but no bodies.
+fn audit_policy() -> serde_json::Value {
+    json!({
+        "apiVersion": "audit.k8s.io/v1",
+        "kind": "Policy",
+        "omitStages": ["RequestReceived", "ResponseStarted", "Panic"],
+        "rules": [{ "level": "Metadata" }],
+    })
+}
+
+/// Writes the files that the control plane reads.
+///
+/// # Errors
+/// If a file cannot be written.
+pub(crate) fn prepare(instance: &Instance) -> Result<()> {
+    write(&instance.path("audit-policy.json"), &serde_json::to_vec_pretty(&audit_policy())?)
+}
+
+/// Returns the services of the control plane.
+pub(crate) fn description(instance: &Instance, family: IpFamily) -> Description {
+    let service = |name: &str, when, flags: Vec<String>| {
+        let mut command = vec![instance.path(format!("bin/{name}")).display().to_string()];
+        command.extend(flags);
+        Service { name: name.to_owned(), command, log: instance.log(Machine::Control, name), when }
+    };
+    let ready = || vec![instance.api_ready()];
+    let services = vec![
+        service("etcd", Vec::new(), etcd(instance)),
+        service("kube-apiserver", Vec::new(), api_server(instance, family)),
+        service("kube-controller-manager", ready(), controller_manager(instance, family)),
+        service("kube-scheduler", ready(), scheduler(instance)),
+    ];
+    Description { empty: Vec::new(), binds: Vec::new(), stale: Vec::new(), services }
+}
+
+fn etcd(instance: &Instance) -> Vec<String> {
+    vec![
+        format!("--data-dir={}", instance.path("etcd").display()),
+        format!("--listen-client-urls={ETCD}"),
+        format!("--advertise-client-urls={ETCD}"),
+        "--listen-peer-urls=http://127.0.0.1:2380".to_owned(),
+        "--unsafe-no-fsync".to_owned(),
+        "--log-level=warn".to_owned(),
+    ]
+}
+
+fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
+    let pki = |name: &str| identity(instance, name);
+    let file = |path: &std::path::Path| path.display().to_string();
+    let (own, kubelet, front) = (pki("apiserver"), pki("kubelet-client"), pki("front-proxy"));
+    let tokens = service_accounts(instance);
+    let mut flags = vec![
+        format!("--etcd-servers={ETCD}"),
+        format!("--advertise-address={}", family.primary().control),
+        format!("--secure-port={API_PORT}"),
+        format!("--service-cluster-ip-range={}", family.listed(|one| one.services)),
+        format!("--tls-cert-file={}", file(&own.certificate)),
+        format!("--tls-private-key-file={}", file(&own.key)),
+        format!("--client-ca-file={}", file(&pki("ca").certificate)),
+        format!("--service-account-key-file={}", file(&tokens.certificate)),
+        format!("--service-account-signing-key-file={}", file(&tokens.key)),
+        "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
+        format!("--kubelet-client-certificate={}", file(&kubelet.certificate)),
+        format!("--kubelet-client-key={}", file(&kubelet.key)),
+        // The names of workers are not in DNS: logs and exec must use their addresses.
+        "--kubelet-preferred-address-types=InternalIP".to_owned(),
+        "--authorization-mode=Node,RBAC".to_owned(),
+        // The second is optional in Kubernetes, and the stricter case for operators.
+        "--enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement".to_owned(),
+        "--allow-privileged=true".to_owned(),
+        "--profiling=false".to_owned(),
+    ];
+    flags.extend([
+        format!("--audit-policy-file={}", file(&instance.path("audit-policy.json"))),
+        format!("--audit-log-path={}", file(&instance.audit_log())),
+        // In megabytes. Scenarios read the log from its beginning, so it must not be rotated at the
+        // default of 100.
+        "--audit-log-maxsize=4096".to_owned(),
+    ]);
+    flags.extend([
+        format!("--requestheader-client-ca-file={}", file(&pki("front-proxy-ca").certificate)),
+        "--requestheader-allowed-names=front-proxy-client".to_owned(),
+        "--requestheader-username-headers=X-Remote-User".to_owned(),
+        "--requestheader-group-headers=X-Remote-Group".to_owned(),
+        "--requestheader-extra-headers-prefix=X-Remote-Extra-".to_owned(),
+        format!("--proxy-client-cert-file={}", file(&front.certificate)),
+        format!("--proxy-client-key-file={}", file(&front.key)),
+        // There is no kube-proxy beside the API server, which must find the Pods of extension API
+        // servers itself.
+        "--enable-aggregator-routing=true".to_owned(),
+    ]);
+    flags
+}
+
+fn controller_manager(instance: &Instance, family: IpFamily) -> Vec<String> {
+    let authority = identity(instance, "ca");
+    vec![
+        format!("--kubeconfig={}", kubeconfig::of(instance, "controller-manager").display()),
+        "--leader-elect=false".to_owned(),
+        format!("--root-ca-file={}", authority.certificate.display()),
+        format!("--service-account-private-key-file={}", service_accounts(instance).key.display()),
+        format!("--cluster-signing-cert-file={}", authority.certificate.display()),
+        format!("--cluster-signing-key-file={}", authority.key.display()),
+        "--use-service-account-credentials".to_owned(),
+        "--allocate-node-cidrs=false".to_owned(),
+        format!("--cluster-cidr={}", family.listed(|one| one.pods)),
+        // The default is 15 s.
+        "--horizontal-pod-autoscaler-sync-period=5s".to_owned(),
+        // With the default of 20, hundreds of tests wait for each other.
+        "--kube-api-qps=200".to_owned(),
+        "--kube-api-burst=400".to_owned(),
+        // The default directory is outside the directory of the sandbox, and would be created.
+        format!("--flex-volume-plugin-dir={}", instance.path("volume-plugins").display()),
+    ]
+}
+
+fn scheduler(instance: &Instance) -> Vec<String> {
+    vec![
+        format!("--kubeconfig={}", kubeconfig::of(instance, "scheduler").display()),
+        "--leader-elect=false".to_owned(),
+        "--kube-api-qps=200".to_owned(),
+        "--kube-api-burst=400".to_owned(),
+    ]
+}

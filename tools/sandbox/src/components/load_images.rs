@@ -1,0 +1,81 @@
+//! Imports missing images into the containerd of each worker.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+
+use crate::address::Worker;
+use crate::command::run;
+use crate::components::worker::{snapshotter, socket};
+use crate::instance::{Instance, write};
+use crate::programs::image_archive::Archive;
+use crate::wait::wait_for;
+
+/// The time until containerd listens, which includes cleaning up after a crash.
+const LISTEN: Duration = Duration::from_secs(30);
+/// Unpacking 100 MB on a busy machine.
+const IMPORT: Duration = Duration::from_mins(3);
+
+/// Imports the missing images into all of these workers in parallel. Returns the number of imports.
+///
+/// # Errors
+/// If the containerd of a worker does not answer, or rejects an image.
+pub(crate) fn load(instance: &Instance, workers: &[Worker], archives: &[Archive]) -> Result<usize> {
+    std::thread::scope(|scope| {
+        let works: Vec<_> = workers
+            .iter()
+            .map(|worker| scope.spawn(move || load_worker(instance, *worker, archives)))
+            .collect();
+        let counts =
+            works.into_iter().map(|work| work.join().unwrap_or_else(|_| bail!("an importing thread died")));
+        counts.sum()
+    })
+}
+
+fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Result<usize> {
+    wait_for(&format!("containerd of {worker}"), LISTEN, || {
+        let path = socket(instance, worker);
+        std::os::unix::net::UnixStream::connect(&path).map(drop).with_context(|| {
+            format!("{} does not answer: see `sandbox logs {worker}-containerd`", path.display())
+        })
+    })?;
+    let mut known = known(instance, worker);
+    let mut count = 0;
+    for archive in archives {
+        if archive.names.iter().all(|name| known.get(name) == Some(&archive.digest)) {
+            continue;
+        }
+        let mut import = ctr(instance, worker);
+        import
+            .args(["images", "import", "--snapshotter", snapshotter(&instance.worker(worker))])
+            .arg(&archive.path);
+        run(&mut import, IMPORT)
+            .with_context(|| format!("{worker} cannot take {}", archive.names.join(", ")))?;
+        known.extend(archive.names.iter().map(|name| (name.clone(), archive.digest.clone())));
+        count += 1;
+        write(&record(instance, worker), &serde_json::to_vec_pretty(&known)?)?;
+    }
+    write(&instance.images_ready(worker), b"")?;
+    Ok(count)
+}
+
+/// Returns the images that were imported into a worker, with their digests.
+pub(crate) fn known(instance: &Instance, worker: Worker) -> BTreeMap<String, String> {
+    let text = fs::read(record(instance, worker)).unwrap_or_default();
+    serde_json::from_slice(&text).unwrap_or_default()
+}
+
+/// Returns a command for the client of a worker's containerd, in the namespace of Kubernetes.
+pub(crate) fn ctr(instance: &Instance, worker: Worker) -> Command {
+    let mut command = Command::new("ctr");
+    command.arg("-a").arg(socket(instance, worker)).args(["-n", "k8s.io"]);
+    command
+}
+
+fn record(instance: &Instance, worker: Worker) -> PathBuf {
+    instance.worker(worker).join("images.json")
+}

@@ -1,0 +1,11 @@
+//! Kubernetes on the machines.
+
+pub(crate) mod addons;
+pub(crate) mod certificates;
+pub(crate) mod cluster;
+pub(crate) mod control_plane;
+pub(crate) mod kubeconfig;
+pub(crate) mod kubectl;
+pub(crate) mod load_images;
+pub(crate) mod relay;
+pub(crate) mod worker;

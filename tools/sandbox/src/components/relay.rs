@@ -1,0 +1,105 @@
+//! Connects programs outside with the sandbox: a relay from 127.0.0.1 to the API server, and single
+//! connections to any Pod.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+
+use crate::host::{machine, network, procfs};
+use crate::instance::{Instance, Machine, Shape};
+use crate::wait::wait_for;
+
+/// The name of the relay in its mark.
+pub(crate) const PART: &str = "relay";
+/// The time until a started relay listens.
+const START: Duration = Duration::from_secs(10);
+
+/// Starts the relay unless it is already running in the current network namespace.
+///
+/// # Errors
+/// If it does not listen in time.
+pub(crate) fn ensure(instance: &Instance, shape: &Shape) -> Result<()> {
+    if is_running(instance) {
+        return Ok(());
+    }
+    stop(instance)?;
+    let log = instance.dir().join("log/relay.log");
+    let mut command = Command::new("setsid");
+    command.arg(machine::own_program()?).args(["--name", instance.name(), "relay"]);
+    machine::detached(&mut command, instance, PART, &log)?;
+    wait_for("the relay to listen", START, || {
+        std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, shape.port))
+            .map(drop)
+            .with_context(|| format!("port {} on 127.0.0.1: see {}", shape.port, log.display()))
+    })
+}
+
+/// Returns whether a relay is running in the current network namespace of the control plane.
+pub(crate) fn is_running(instance: &Instance) -> bool {
+    let Some(netns) = procfs::identity(&instance.netns_path(Machine::Control)) else { return false };
+    let inside = |pid| procfs::identity(std::path::Path::new(&format!("/proc/{pid}/ns/net"))) == Some(netns);
+    procfs::marked(&instance.mark(PART)).iter().any(|process| inside(process.pid))
+}
+
+/// Stops the relay.
+///
+/// # Errors
+/// If it survives SIGKILL.
+pub(crate) fn stop(instance: &Instance) -> Result<()> {
+    let find = || procfs::marked(&instance.mark(PART)).into_iter().map(|process| process.pid).collect();
+    procfs::kill_all("the relay", START, find).map(drop)
+}
+
+/// Returns a port on 127.0.0.1 that is free at this moment.
+///
+/// # Errors
+/// If there is none.
+pub(crate) fn free_port() -> Result<u16> {
+    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
+}
+
+/// Forwards connections forever. The listening socket is created outside the sandbox, the outgoing
+/// connections inside: a socket belongs to the network namespace of the thread that creates it.
+///
+/// # Errors
+/// If it cannot listen or cannot enter the control plane's network.
+pub(crate) fn run(instance: &Instance) -> Result<()> {
+    let shape = instance.shape()?.context("there is no sandbox to relay to")?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, shape.port)).context("cannot listen")?;
+    listener.set_nonblocking(true)?;
+    let api = shape.ip_family.primary().api();
+    network::enter(&instance.netns_path(Machine::Control))?;
+    // A single thread, because other threads would not be in the network namespace.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        loop {
+            let (mut outside, _) = listener.accept().await?;
+            tokio::spawn(async move {
+                // If the connection fails or breaks, the connection of the client is closed.
+                let Ok(mut inside) = tokio::net::TcpStream::connect(api).await else {
+                    return;
+                };
+                let _ = outside.set_nodelay(true);
+                let _ = inside.set_nodelay(true);
+                let _ = tokio::io::copy_bidirectional(&mut outside, &mut inside).await;
+            });
+        }
+    })
+}
+
+/// Opens a connection from inside the control plane, which reaches every Pod.
+///
+/// # Errors
+/// If the address does not answer within `limit`.
+pub(crate) fn connect(
+    instance: &Instance,
+    address: SocketAddr,
+    limit: Duration,
+) -> Result<std::net::TcpStream> {
+    let open = || std::net::TcpStream::connect_timeout(&address, limit);
+    let stream = network::on_thread_inside(instance, Machine::Control, open)?;
+    stream.with_context(|| format!("cannot connect to {address} from inside the sandbox"))
+}

@@ -1,0 +1,213 @@
+//! Configuration of a worker: containerd, kubelet, kube-proxy and the network of its Pods.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
+use serde_json::{Value, json};
+
+use crate::address::{IpFamily, Worker};
+use crate::components::certificates::identity;
+use crate::components::kubeconfig;
+use crate::host::machine::{Description, Service};
+use crate::instance::{Instance, Machine, write};
+use crate::programs::images::PAUSE;
+
+/// Fixed directories of kubelet, containerd and CNI. Each worker replaces them with its own.
+const OWN: [(&str, &str); 4] = [
+    ("kubelet", "/var/lib/kubelet"),
+    ("cni-results", "/var/lib/cni"),
+    ("container-logs", "/var/log/containers"),
+    ("pod-logs", "/var/log/pods"),
+];
+
+/// Returns the socket of a worker's containerd.
+pub(crate) fn socket(instance: &Instance, worker: Worker) -> PathBuf {
+    instance.worker(worker).join("containerd.sock")
+}
+
+/// Writes the files that the programs of a worker read.
+///
+/// # Errors
+/// If a file cannot be written.
+pub(crate) fn prepare(instance: &Instance, worker: Worker, family: IpFamily) -> Result<()> {
+    let dir = instance.worker(worker);
+    for (own, _) in OWN {
+        fs::create_dir_all(dir.join(own))?;
+    }
+    write(&dir.join("containerd.toml"), containerd(instance, worker).as_bytes())?;
+    let network = pod_network(&dir, worker, family);
+    write(&dir.join("cni/10-pods.conflist"), &serde_json::to_vec_pretty(&network)?)?;
+    let settings = kubelet_settings(instance, worker, family);
+    write(&dir.join("kubelet.json"), &serde_json::to_vec_pretty(&settings)?)?;
+    // No external name can be resolved, so that pulling a missing image fails at once.
+    write(&dir.join("resolv.conf"), b"")?;
+    let own = family.primary().worker(worker);
+    write(&dir.join("hosts"), format!("127.0.0.1 localhost\n{own} {worker}\n").as_bytes())
+}
+
+/// Returns the services of a worker.
+pub(crate) fn description(instance: &Instance, worker: Worker, family: IpFamily) -> Description {
+    let dir = instance.worker(worker);
+    let mut binds: Vec<(PathBuf, PathBuf)> =
+        OWN.map(|(own, path)| (dir.join(own), PathBuf::from(path))).into();
+    binds.push((dir.join("resolv.conf"), "/etc/resolv.conf".into()));
+    binds.push((dir.join("hosts"), "/etc/hosts".into()));
+    let service = |name: &str, when, command| Service {
+        name: name.to_owned(),
+        command,
+        log: instance.log(Machine::Worker(worker), name),
+        when,
+    };
+    let services = vec![
+        service(
+            "containerd",
+            Vec::new(),
+            vec!["containerd".to_owned(), "-c".to_owned(), path(&dir, "containerd.toml")],
+        ),
+        service("kube-proxy", vec![instance.api_ready()], kube_proxy(instance, worker, family)),
+        service(
+            "kubelet",
+            vec![instance.api_ready(), instance.images_ready(worker)],
+            kubelet(instance, worker, family),
+        ),
+    ];
+    // The files in /run are lost when a machine ends. The socket is in the directory of the worker,
+    // where the host can reach it.
+    Description { empty: vec!["/run".into()], binds, stale: vec![socket(instance, worker)], services }
+}
+
+fn path(dir: &Path, below: &str) -> String {
+    dir.join(below).display().to_string()
+}
+
+fn containerd(instance: &Instance, worker: Worker) -> String {
+    let dir = instance.worker(worker);
+    let (root, cni) = (path(&dir, "containerd"), path(&dir, "cni"));
+    let socket = socket(instance, worker).display().to_string();
+    let snapshotter = snapshotter(&dir);
+    // restrict_oom_score_adj: without CAP_SYS_RESOURCE, runc cannot set a score below its initial
+    // one.
+    format!(
+        r#"version = 2
+root = "{root}"
+state = "/run/containerd"
+[grpc]
+  address = "{socket}"
+[plugins."io.containerd.grpc.v1.cri"]
+  sandbox_image = "{PAUSE}"
+  disable_apparmor = true
+  restrict_oom_score_adj = true
+  [plugins."io.containerd.grpc.v1.cri".containerd]
+    snapshotter = "{snapshotter}"
+  [plugins."io.containerd.grpc.v1.cri".cni]
+    bin_dir = "/usr/lib/cni"
+    conf_dir = "{cni}"
+"#
+    )
+}
+
+/// Returns the snapshotter of containerd for `dir`. overlayfs does not work on top of overlayfs, as
+/// in a container; files are copied there.
+pub(crate) fn snapshotter(dir: &Path) -> &'static str {
+    let layered = statfs(dir).is_ok_and(|found| found.filesystem_type() == OVERLAYFS_SUPER_MAGIC);
+    if layered { "native" } else { "overlayfs" }
+}
+
+/// Returns the CNI configuration: each Pod has a link to its worker, which routes its packets.
+/// Without a bridge, replies from a Pod of a Service on the same worker also pass the address
+/// translation of the worker.
+fn pod_network(dir: &Path, worker: Worker, family: IpFamily) -> Value {
+    let ranges: Vec<Value> =
+        family.all().iter().map(|one| json!([{ "subnet": one.pods_of(worker) }])).collect();
+    let routes: Vec<Value> = family.all().iter().map(|one| json!({ "dst": one.any })).collect();
+    json!({
+        "cniVersion": "1.0.0",
+        "name": "pods",
+        "plugins": [
+            {
+                "type": "ptp",
+                "ipMasq": false,
+                "ipam": {
+                    "type": "host-local",
+                    "dataDir": dir.join("addresses"),
+                    "ranges": ranges,
+                    "routes": routes,
+                },
+            },
+            { "type": "portmap", "capabilities": { "portMappings": true } },
+        ],
+    })
+}
+
+fn kubelet_settings(instance: &Instance, worker: Worker, family: IpFamily) -> Value {
+    let dir = instance.worker(worker);
+    let own = identity(instance, &worker.to_string());
+    json!({
+        "apiVersion": "kubelet.config.k8s.io/v1beta1",
+        "kind": "KubeletConfiguration",
+        "authentication": {
+            "anonymous": { "enabled": false },
+            "webhook": { "enabled": true },
+            "x509": { "clientCAFile": identity(instance, "ca").certificate },
+        },
+        "authorization": { "mode": "Webhook" },
+        "tlsCertFile": own.certificate,
+        "tlsPrivateKeyFile": own.key,
+        "cgroupDriver": "cgroupfs",
+        "cgroupRoot": Path::new("/").join(instance.cgroup()).join(worker.to_string()),
+        "cgroupsPerQOS": true,
+        "enforceNodeAllocatable": [],
+        "failSwapOn": false,
+        "containerRuntimeEndpoint": format!("unix://{}", socket(instance, worker).display()),
+        "volumePluginDir": dir.join("volume-plugins"),
+        "resolvConf": dir.join("resolv.conf"),
+        "clusterDomain": "cluster.local",
+        "clusterDNS": [family.primary().dns_service],
+        "nodeStatusUpdateFrequency": "2s",
+        "nodeStatusReportFrequency": "10s",
+        "maxPods": 250,
+        // In requests per second. The defaults of 50 and 5 delay tests that start many Pods at
+        // once.
+        "kubeAPIQPS": 200,
+        "kubeAPIBurst": 400,
+        "eventRecordQPS": 100,
+        "eventBurst": 200,
+        "registryPullQPS": 100,
+        "registryBurst": 200,
+        "serializeImagePulls": false,
+        // All workers share the disk of the machine: its usage must not lead to the removal of
+        // images or the eviction of Pods.
+        "imageGCHighThresholdPercent": 100,
+        "imageGCLowThresholdPercent": 99,
+        "evictionHard": { "nodefs.available": "1%", "imagefs.available": "1%", "memory.available": "100Mi" },
+    })
+}
+
+fn kubelet(instance: &Instance, worker: Worker, family: IpFamily) -> Vec<String> {
+    vec![
+        path(&instance.path("bin"), "kubelet"),
+        format!("--kubeconfig={}", kubeconfig::of(instance, &worker.to_string()).display()),
+        format!("--config={}", path(&instance.worker(worker), "kubelet.json")),
+        format!("--hostname-override={worker}"),
+        format!("--node-ip={}", family.listed(|one| one.worker(worker))),
+    ]
+}
+
+fn kube_proxy(instance: &Instance, worker: Worker, family: IpFamily) -> Vec<String> {
+    let mut flags = vec![
+        path(&instance.path("bin"), "kube-proxy"),
+        format!("--kubeconfig={}", kubeconfig::of(instance, "proxy").display()),
+        format!("--hostname-override={worker}"),
+        "--proxy-mode=iptables".to_owned(),
+        format!("--cluster-cidr={}", family.listed(|one| one.pods)),
+        // Selects the primary family. The Node object, which also shows it, comes later.
+        format!("--bind-address={}", family.primary().worker(worker)),
+        "--iptables-min-sync-period=100ms".to_owned(),
+    ];
+    // These settings apply to the whole machine and cannot be changed from inside a namespace.
+    let limits = ["max-per-core", "min", "tcp-timeout-established", "tcp-timeout-close-wait"];
+    flags.extend(limits.map(|limit| format!("--conntrack-{limit}=0")));
+    flags
+}

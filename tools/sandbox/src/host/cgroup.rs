@@ -1,0 +1,178 @@
+//! The cgroups of the workers: `valkey-sandbox/<instance>/<worker>` under every controller.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+
+use crate::address::Worker;
+use crate::instance::{CGROUP, Instance};
+
+const ROOT: &str = "/sys/fs/cgroup";
+/// The share of processor time for all Pods together, with cgroup v2 and v1: 16 times the default.
+/// With the default, all Valkey nodes together count as much as one machine that starts containers,
+/// and miss their node timeout. On real workers they have processors of their own.
+const WEIGHTS: [(&str, &str); 2] = [("cpu.weight", "1600"), ("cpu.shares", "16384")];
+
+/// Creates the cgroup of a worker: in every hierarchy with cgroup v1, or once with all controllers
+/// enabled with v2.
+///
+/// # Errors
+/// If the kernel rejects it.
+pub(crate) fn ensure(instance: &Instance, worker: Worker) -> Result<()> {
+    let below = instance.cgroup().join(worker.to_string());
+    for hierarchy in hierarchies() {
+        let mut dir = hierarchy.clone();
+        hand_down(&dir)?;
+        for part in &below {
+            dir.push(part);
+            if !dir.is_dir() {
+                fs::create_dir(&dir).with_context(|| format!("cannot make the cgroup {}", dir.display()))?;
+                inherit_cpuset(&dir)?;
+            }
+            hand_down(&dir)?;
+        }
+        for (name, weight) in WEIGHTS {
+            let file = hierarchy.join(CGROUP).join(name);
+            if file.exists() {
+                fs::write(&file, weight).with_context(|| format!("cannot write {}", file.display()))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Removes all cgroups of a sandbox. Their processes must have ended.
+///
+/// # Errors
+/// If one is still in use.
+pub(crate) fn remove(instance: &Instance) -> Result<usize> {
+    let mut removed = 0;
+    for hierarchy in hierarchies() {
+        removed += remove_tree(&hierarchy.join(instance.cgroup()))?;
+        // The parent is shared by all instances. This succeeds only for the last one.
+        let _ = fs::remove_dir(hierarchy.join(CGROUP));
+    }
+    Ok(removed)
+}
+
+/// Removes the cgroups of a worker's Pods, as a restart of a real machine does.
+///
+/// # Errors
+/// If one is still in use.
+pub(crate) fn remove_pods(instance: &Instance, worker: Worker) -> Result<()> {
+    let below = instance.cgroup().join(worker.to_string()).join("kubepods");
+    hierarchies().iter().try_for_each(|hierarchy| remove_tree(&hierarchy.join(&below)).map(drop))
+}
+
+/// Returns the existing cgroups of the sandbox.
+pub(crate) fn existing(instance: &Instance) -> Vec<PathBuf> {
+    let paths = hierarchies().into_iter().map(|hierarchy| hierarchy.join(instance.cgroup()));
+    paths.filter(|path| path.is_dir()).collect()
+}
+
+/// Returns all processes in the cgroups of a sandbox: its containers, in any network.
+pub(crate) fn processes(instance: &Instance) -> Vec<i32> {
+    let mut found: Vec<i32> = Vec::new();
+    for hierarchy in hierarchies() {
+        collect(&hierarchy.join(instance.cgroup()), &mut found);
+    }
+    found.sort_unstable();
+    found.dedup();
+    found
+}
+
+fn collect(dir: &Path, found: &mut Vec<i32>) {
+    let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
+    found.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()));
+    for child in children(dir) {
+        collect(&child, found);
+    }
+}
+
+fn remove_tree(dir: &Path) -> Result<usize> {
+    if !dir.is_dir() {
+        return Ok(0);
+    }
+    let mut removed = 0;
+    for child in children(dir) {
+        removed += remove_tree(&child)?;
+    }
+    match fs::remove_dir(dir) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(error).with_context(|| format!("cannot remove the cgroup {}", dir.display()))
+        }
+        _ => Ok(removed + 1),
+    }
+}
+
+/// Returns the processor time of a Pod in seconds, for any quality-of-service class and cgroup
+/// version.
+///
+/// # Errors
+/// If the Pod has no cgroup on this worker.
+pub(crate) fn pod_cpu_seconds(instance: &Instance, worker: Worker, uid: &str) -> Result<f64> {
+    let below = instance.cgroup().join(worker.to_string()).join("kubepods");
+    for root in hierarchies() {
+        for class in ["burstable", "besteffort", ""] {
+            let pod = root.join(&below).join(class).join(format!("pod{uid}"));
+            let used = |file: &str| fs::read_to_string(pod.join(file)).ok();
+            if let Some(ns) = used("cpuacct.usage") {
+                return Ok(Duration::from_nanos(ns.trim().parse()?).as_secs_f64());
+            }
+            let stat = used("cpu.stat").unwrap_or_default();
+            if let Some(us) = stat.lines().find_map(|line| line.strip_prefix("usage_usec ")) {
+                return Ok(Duration::from_micros(us.trim().parse()?).as_secs_f64());
+            }
+        }
+    }
+    bail!("Pod {uid} has no cgroup on {worker}")
+}
+
+fn children(dir: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
+    let dirs = entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    dirs.map(|entry| entry.path()).collect()
+}
+
+/// Returns the roots of all hierarchies: a single one with cgroup v2, one per controller with v1.
+pub(crate) fn hierarchies() -> Vec<PathBuf> {
+    if is_v2(Path::new(ROOT)) {
+        return vec![PathBuf::from(ROOT)];
+    }
+    // Some entries are links to a hierarchy that several controllers share. They are not
+    // directories.
+    let mut found = children(Path::new(ROOT));
+    found.retain(|path| path.join("cgroup.procs").exists());
+    found.sort();
+    found
+}
+
+fn is_v2(dir: &Path) -> bool {
+    dir.join("cgroup.controllers").exists()
+}
+
+/// Enables all controllers for the children of a cgroup, which cgroup v2 requires.
+fn hand_down(dir: &Path) -> Result<()> {
+    if !is_v2(dir) {
+        return Ok(());
+    }
+    let all = fs::read_to_string(dir.join("cgroup.controllers"))?;
+    let words: Vec<String> = all.split_whitespace().map(|name| format!("+{name}")).collect();
+    fs::write(dir.join("cgroup.subtree_control"), words.join(" "))
+        .with_context(|| format!("cannot hand down controllers in {}", dir.display()))
+}
+
+/// Copies the cpuset of the parent. With cgroup v1, a new cpuset is empty and accepts no process.
+fn inherit_cpuset(dir: &Path) -> Result<()> {
+    let Some(parent) = dir.parent() else { return Ok(()) };
+    for name in ["cpuset.cpus", "cpuset.mems"] {
+        let file = dir.join(name);
+        if !is_v2(dir) && file.exists() && fs::read_to_string(&file)?.trim().is_empty() {
+            fs::write(&file, fs::read_to_string(parent.join(name))?)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,9 @@
+//! Machines on this host: each is a set of namespaces with an init process.
+
+pub mod background;
+pub(crate) mod cgroup;
+pub mod init;
+pub(crate) mod machine;
+pub(crate) mod network;
+pub(crate) mod procfs;
+pub(crate) mod sysctl;

@@ -1,0 +1,252 @@
+//! The network between the machines: one network namespace for each, a link (veth pair) from every
+//! worker to a bridge in the control plane, and static routes to the Pods of each worker.
+//!
+//! It only changes network namespaces of its own sandbox.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::io::Write as _;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use nix::sched::{CloneFlags, setns};
+
+use crate::address::{IpFamily, Worker};
+use crate::command::run;
+use crate::host::machine::search_path;
+use crate::instance::{Instance, Machine, Shape, netns_dir, write};
+
+/// Each operation here consists of a few system calls.
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// Creates all missing parts of the network for the control plane and the workers.
+///
+/// # Errors
+/// If `ip` fails.
+pub(crate) fn ensure(instance: &Instance, shape: &Shape) -> Result<()> {
+    let family = shape.ip_family;
+    if ensure_netns(instance, Machine::Control)? {
+        configure(instance, Machine::Control, family)?;
+        let mut script = "link set lo up\nlink add br0 type bridge\n".to_owned();
+        for one in family.all() {
+            let _ = writeln!(script, "addr add {}/{} dev br0", one.control, one.prefix);
+        }
+        batch(instance, Machine::Control, &format!("{script}link set br0 up\n"))?;
+    }
+    let workers = Worker::first(shape.workers);
+    for worker in workers.clone() {
+        ensure_worker(instance, worker, family)?;
+    }
+    for worker in workers.clone() {
+        let others = workers.clone().filter(|other| *other != worker);
+        batch(instance, Machine::Worker(worker), &routes(others, family))?;
+    }
+    batch(instance, Machine::Control, &routes(workers, family))
+}
+
+fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Result<()> {
+    let machine = Machine::Worker(worker);
+    if ensure_netns(instance, machine)? {
+        configure(instance, machine, family)?;
+    }
+    if !cable_exists(instance, worker) {
+        let (cable, netns) = (worker.cable(), instance.netns(machine));
+        let script = format!(
+            "link add {cable} type veth peer name eth0 netns {netns}\nlink set {cable} master br0\nlink set {cable} up\n"
+        );
+        batch(instance, Machine::Control, &script)?;
+        let mut script = "link set lo up\nlink set eth0 up\n".to_owned();
+        for one in family.all() {
+            let _ = writeln!(script, "addr add {}/{} dev eth0", one.worker(worker), one.prefix);
+            let _ = writeln!(script, "route replace {} via {}", one.any, one.control);
+        }
+        batch(instance, machine, &script)?;
+    }
+    set_cable(instance, worker, true)
+}
+
+/// Returns the commands that add the routes to the Pods of these workers.
+fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
+    workers.flat_map(|worker| family.all().iter().map(move |one| (worker, one))).fold(
+        String::new(),
+        |mut script, (worker, one)| {
+            // Writing to a String cannot fail.
+            let _ = writeln!(script, "route replace {} via {}", one.pods_of(worker), one.worker(worker));
+            script
+        },
+    )
+}
+
+/// Connects or disconnects a worker, at the end of its link in the control plane.
+///
+/// # Errors
+/// If there is no such worker.
+pub(crate) fn set_cable(instance: &Instance, worker: Worker, plugged: bool) -> Result<()> {
+    let state = if plugged { "up" } else { "down" };
+    batch(instance, Machine::Control, &format!("link set {} {state}\n", worker.cable()))
+        .with_context(|| format!("cannot set the cable of {worker} {state}: is there such a worker?"))
+}
+
+/// Returns whether a worker is connected.
+pub(crate) fn is_plugged(instance: &Instance, worker: Worker) -> bool {
+    let mut command = Command::new("ip");
+    command.args([
+        "-n",
+        &instance.netns(Machine::Control),
+        "-o",
+        "link",
+        "show",
+        "dev",
+        &worker.cable(),
+        "up",
+    ]);
+    run(command.env("PATH", search_path()), LIMIT).is_ok_and(|text| !text.trim().is_empty())
+}
+
+fn cable_exists(instance: &Instance, worker: Worker) -> bool {
+    let mut command = Command::new("ip");
+    command.args(["-n", &instance.netns(Machine::Control), "link", "show", "dev", &worker.cable()]);
+    run(command.env("PATH", search_path()), LIMIT).is_ok()
+}
+
+/// Returns a command that runs `program` in the network of a machine, with the files and process
+/// ids of the host.
+pub(crate) fn inside(instance: &Instance, machine: Machine, program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net={}", instance.netns_path(machine).display())).arg("--").arg(program);
+    command
+}
+
+/// As [`inside`], and the DNS server of Kubernetes resolves names, as in a Pod.
+///
+/// # Errors
+/// If the configuration of the resolver cannot be written.
+pub(crate) fn inside_with_names(
+    instance: &Instance,
+    worker: Worker,
+    program: impl AsRef<std::ffi::OsStr>,
+) -> Result<Command> {
+    let resolver = instance.path("pods-resolv.conf");
+    let family = instance.shape()?.context("there is no sandbox")?.ip_family;
+    write(&resolver, format!("nameserver {}\n", family.primary().dns_service).as_bytes())?;
+    let mut command = inside(instance, Machine::Worker(worker), "unshare");
+    command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/resolv.conf && exec "$@""#]);
+    command.arg(resolver).arg(program);
+    Ok(command)
+}
+
+/// Runs `work` on a thread in the network of a machine. Sockets that it creates stay in that
+/// network, wherever they are used.
+///
+/// # Errors
+/// If the namespace does not exist, or this process may not enter it.
+pub(crate) fn on_thread_inside<T: Send>(
+    instance: &Instance,
+    machine: Machine,
+    work: impl FnOnce() -> T + Send,
+) -> Result<T> {
+    let path = instance.netns_path(machine);
+    std::thread::scope(|scope| {
+        let thread = scope.spawn(move || {
+            enter(&path)?;
+            Ok(work())
+        });
+        thread.join().unwrap_or_else(|_| bail!("the thread inside {machine} died"))
+    })
+}
+
+/// Moves this thread into the network namespace that is mounted at `path`.
+///
+/// # Errors
+/// If it does not exist, or this process may not enter it.
+pub(crate) fn enter(path: &Path) -> Result<()> {
+    let file =
+        fs::File::open(path).with_context(|| format!("there is no network namespace {}", path.display()))?;
+    setns(file.as_fd(), CloneFlags::CLONE_NEWNET).with_context(|| format!("cannot enter {}", path.display()))
+}
+
+/// Returns every named network namespace of this sandbox, also stale ones.
+pub(crate) fn namespaces(instance: &Instance) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(netns_dir()) else { return Vec::new() };
+    let prefix = instance.netns_prefix();
+    let ours = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.strip_prefix(&prefix).is_some_and(|rest| rest == "ctl" || rest.parse::<Worker>().is_ok())
+    };
+    entries.flatten().map(|entry| entry.path()).filter(ours).collect()
+}
+
+/// Removes a named network namespace. The kernel deletes it when its last process has ended.
+///
+/// # Errors
+/// If it cannot be unmounted.
+pub(crate) fn remove(path: &Path) -> Result<()> {
+    // A stale namespace is a plain file without a mount. There is nothing to unmount then.
+    let _ = nix::mount::umount2(path, nix::mount::MntFlags::MNT_DETACH);
+    fs::remove_file(path).with_context(|| format!("cannot remove the network namespace {}", path.display()))
+}
+
+/// Creates the namespace if it does not exist. Returns whether it is new.
+fn ensure_netns(instance: &Instance, machine: Machine) -> Result<bool> {
+    let name = instance.netns(machine);
+    if run(Command::new("ip").args(["-n", &name, "link"]).env("PATH", search_path()), LIMIT).is_ok() {
+        return Ok(false);
+    }
+    let path = instance.netns_path(machine);
+    if path.exists() {
+        remove(&path)?;
+    }
+    run(Command::new("ip").args(["netns", "add", &name]).env("PATH", search_path()), LIMIT)?;
+    Ok(true)
+}
+
+/// Changes the kernel settings of a new machine: above all, it forwards packets.
+fn configure(instance: &Instance, machine: Machine, family: IpFamily) -> Result<()> {
+    // /proc/sys/net shows the network of the thread that accesses it.
+    let write = |(name, value): &(&str, &str)| {
+        fs::write(Path::new("/proc/sys/net").join(name), value)
+            .with_context(|| format!("cannot set net/{name} to {value}"))
+    };
+    let write_all = || family.all().iter().flat_map(|one| one.settings).try_for_each(write);
+    on_thread_inside(instance, machine, write_all)?
+}
+
+fn batch(instance: &Instance, machine: Machine, script: &str) -> Result<()> {
+    let mut child = Command::new("ip")
+        .args(["-n", &instance.netns(machine), "-batch", "-"])
+        .env("PATH", search_path())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .context("cannot run ip")?;
+    if let Some(mut input) = child.stdin.take() {
+        input.write_all(script.as_bytes())?;
+    }
+    let output = child.wait_with_output()?;
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
+        bail!("ip failed in {machine}: {}\n{script}", why.trim());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn everybody_has_a_route_to_everybodys_pods() {
+        assert_eq!(
+            routes(Worker::first(2), IpFamily::Ipv4),
+            "route replace 10.201.1.0/24 via 10.200.0.11\nroute replace 10.201.2.0/24 via 10.200.0.12\n"
+        );
+        assert_eq!(
+            routes(Worker::first(1), IpFamily::Dual),
+            "route replace 10.201.1.0/24 via 10.200.0.11\nroute replace fd00:201:0:1::/64 via fd00:200::b\n"
+        );
+    }
+}

@@ -1,0 +1,167 @@
+//! Finds the processes of a sandbox through /proc, and kills them.
+//!
+//! They are identified by their mark, their network namespace or their container. Stored process
+//! ids are never used, because the kernel reuses them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::instance::MARK;
+
+/// The polling interval while killed processes end.
+const POLL: Duration = Duration::from_millis(20);
+
+/// A running process.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Process {
+    /// Its process id in this PID namespace.
+    pub(crate) pid: i32,
+    /// The value of its [`MARK`] variable.
+    pub(crate) mark: String,
+    /// Whether it is the init process of another PID namespace.
+    pub(crate) first: bool,
+}
+
+/// Returns all processes with a mark that begins with `prefix`. Zombies are not included: they have
+/// no environment any more.
+pub(crate) fn marked(prefix: &str) -> Vec<Process> {
+    let mut found = Vec::new();
+    for pid in pids() {
+        let Ok(environment) = fs::read(format!("/proc/{pid}/environ")) else { continue };
+        if let Some(mark) = mark_in(&environment).filter(|mark| mark.starts_with(prefix)) {
+            found.push(Process { pid, mark, first: is_first(pid) });
+        }
+    }
+    found
+}
+
+/// Returns the init process of the machine with this mark.
+pub(crate) fn first_of(mark: &str) -> Option<i32> {
+    marked(mark).into_iter().find(|process| process.first && process.mark == mark).map(|process| process.pid)
+}
+
+/// Returns the init process of the container with this id, which is part of the name of its cgroup.
+pub(crate) fn first_in_container(id: &str) -> Option<i32> {
+    let inside = |pid: &i32| {
+        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+        groups.contains(id) && is_first(*pid)
+    };
+    pids().into_iter().find(inside)
+}
+
+/// Returns all processes in the network namespaces that are mounted at `paths`.
+pub(crate) fn in_netns<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<i32> {
+    let wanted: BTreeSet<(u64, u64)> = paths.into_iter().filter_map(identity).collect();
+    let inside = |pid: &i32| {
+        identity(Path::new(&format!("/proc/{pid}/ns/net"))).is_some_and(|id| wanted.contains(&id))
+    };
+    if wanted.is_empty() { Vec::new() } else { pids().into_iter().filter(inside).collect() }
+}
+
+/// Returns the file name of the program that a process runs. Empty if the process has ended.
+pub(crate) fn program(pid: i32) -> String {
+    let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let first = line.split(|byte| *byte == 0).next().unwrap_or_default();
+    let path = String::from_utf8_lossy(first);
+    path.rsplit('/').next().unwrap_or_default().to_owned()
+}
+
+/// Returns the device and inode of a namespace. They are equal for two paths only if both are the
+/// same namespace.
+pub(crate) fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
+}
+
+/// Kills all processes that `find` returns, and repeats this until it returns none.
+///
+/// # Errors
+/// If `find` still returns processes after `limit`. The error contains their ids.
+pub(crate) fn kill_all(what: &str, limit: Duration, find: impl Fn() -> Vec<i32>) -> Result<usize> {
+    let spared = ancestors();
+    let begun = Instant::now();
+    let mut killed = BTreeSet::new();
+    loop {
+        let found: Vec<i32> = find().into_iter().filter(|pid| !spared.contains(pid)).collect();
+        if found.is_empty() {
+            return Ok(killed.len());
+        }
+        if begun.elapsed() > limit {
+            bail!("{what} did not end within {} s of SIGKILL: processes {found:?}", limit.as_secs());
+        }
+        for pid in found {
+            // The process may have just ended. The next round shows it.
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            killed.insert(pid);
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+fn pids() -> Vec<i32> {
+    let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
+    entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+}
+
+fn mark_in(environment: &[u8]) -> Option<String> {
+    let entry = environment
+        .split(|byte| *byte == 0)
+        .find_map(|entry| entry.strip_prefix(MARK.as_bytes()).and_then(|rest| rest.strip_prefix(b"=")));
+    entry.map(|mark| String::from_utf8_lossy(mark).into_owned())
+}
+
+/// Returns whether the process has the id 1 in its innermost PID namespace, and that is not the
+/// namespace of this process.
+fn is_first(pid: i32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
+    let numbers: Vec<&str> = numbers.split_whitespace().collect();
+    numbers.len() > 1 && numbers.last() == Some(&"1")
+}
+
+/// Returns this process and its ancestors, which must never be killed.
+fn ancestors() -> BTreeSet<i32> {
+    let mut found = BTreeSet::new();
+    let mut pid = i32::try_from(std::process::id()).unwrap_or(1);
+    while pid > 1 && found.insert(pid) {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"));
+        pid = parent.and_then(|text| text.trim().parse().ok()).unwrap_or(1);
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mark_is_read_from_an_environment() {
+        assert_eq!(mark_in(b"A=1\0VALKEY_SANDBOX_MACHINE=x/w1\0B=2\0").as_deref(), Some("x/w1"));
+        assert_eq!(mark_in(b"OTHER_VALKEY_SANDBOX_MACHINE=x/w1\0"), None);
+    }
+
+    #[test]
+    fn marked_processes_are_found_and_killed_and_no_others() {
+        let mark = format!("test-{}/w1", std::process::id());
+        let mut child = std::process::Command::new("sleep").arg("60").env(MARK, &mark).spawn().unwrap();
+        let find = || marked(&mark).into_iter().map(|process| process.pid).collect::<Vec<_>>();
+        // `spawn` returns only when the child runs `sleep` and has its mark.
+        assert_eq!(find(), [i32::try_from(child.id()).unwrap()]);
+        assert_eq!(kill_all("test", Duration::from_secs(10), find).unwrap(), 1);
+        assert!(!child.wait().unwrap().success());
+    }
+
+    #[test]
+    fn this_process_is_never_killed() {
+        let own = i32::try_from(std::process::id()).unwrap();
+        assert!(ancestors().contains(&own));
+        assert_eq!(kill_all("test", Duration::from_secs(1), || vec![own]).unwrap(), 0);
+    }
+}

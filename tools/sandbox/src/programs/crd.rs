@@ -1,0 +1,98 @@
+//! Checks whether every supported version of Kubernetes accepts a `CustomResourceDefinition`. Uses
+//! the code of each API server: decoding, defaults, conversion and validation, which includes the
+//! cost of CEL rules.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::build_cache::Cache;
+use crate::command::output;
+use crate::programs::golang;
+use crate::programs::golang::GoProgram;
+use crate::progress::Progress;
+
+/// The time-out for validating one file.
+const VALIDATE: Duration = Duration::from_secs(30);
+
+/// The validation of one version as a Go program. `crd/1.N.mod` sets the release; `crd/pin 1.N`
+/// creates that file.
+macro_rules! release {
+    ($version:literal) => {
+        GoProgram {
+            name: concat!("crd-", $version),
+            files: &[
+                ("go.mod", include_bytes!(concat!("../../crd/", $version, ".mod"))),
+                ("go.sum", include_bytes!("../../crd/go.sum")),
+                ("main.go", include_bytes!("../../crd/main.go")),
+                (ACCOUNT, include_bytes!("../../crd/_serviceaccount.go")),
+            ],
+            package: ".",
+            tags: "",
+            linker_flags: "-s -w",
+            hint: "about 20 seconds if Go has not built it before",
+            slim: Some(slim),
+        }
+    };
+}
+
+/// From the oldest supported version to the newest released one.
+const RELEASES: [GoProgram; 9] = [
+    release!("1.29"),
+    release!("1.30"),
+    release!("1.31"),
+    release!("1.32"),
+    release!("1.33"),
+    release!("1.34"),
+    release!("1.35"),
+    release!("1.36"),
+    release!("1.37"),
+];
+
+/// Replaces a package of the API server that no rule of a `CustomResourceDefinition` uses.
+const ACCOUNT: &str = "_serviceaccount.go";
+
+/// Removes code that the validation does not use from two packages, which import clients for every
+/// kind of Kubernetes. This halves the build time.
+fn slim(vendor: &Path) -> Result<()> {
+    let server = vendor.join("k8s.io/apiserver/pkg");
+    for file in fs::read_dir(server.join("util/webhook"))? {
+        let file = file?;
+        if file.file_name() != "validation.go" {
+            fs::remove_file(file.path())?;
+        }
+    }
+    let account = vendor.with_file_name(ACCOUNT);
+    fs::copy(account, server.join("authentication/serviceaccount/util.go"))?;
+    Ok(())
+}
+
+/// The reply of one version of Kubernetes to the creation of a `CustomResourceDefinition`.
+#[derive(Debug)]
+pub struct Answer {
+    /// Major and minor version, e.g. `1.29`.
+    pub version: &'static str,
+    /// The error of the API server; `None` if it accepts the definition.
+    pub refusal: Option<String>,
+}
+
+/// Validates the file with every supported version, the oldest first.
+///
+/// # Errors
+/// If Go is missing, a build fails, or the file cannot be read.
+pub fn validate(file: &Path, cache: &Cache, progress: &Progress) -> Result<Vec<Answer>> {
+    fs::File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
+    RELEASES.iter().map(|release| ask(release, file, cache, progress)).collect()
+}
+
+fn ask(release: &GoProgram, file: &Path, cache: &Cache, progress: &Progress) -> Result<Answer> {
+    let program = golang::build(release, cache, progress)?;
+    let output = output(Command::new(program).arg(file), VALIDATE, None)?;
+    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    ensure!(output.status.success() || !said.is_empty(), "{} ended with {}", release.name, output.status);
+    let version = release.name.trim_start_matches("crd-");
+    Ok(Answer { version, refusal: (!output.status.success()).then_some(said) })
+}

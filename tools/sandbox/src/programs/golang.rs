@@ -1,0 +1,157 @@
+//! Builds the Go programs of the sandbox from modules in this repository, which pin every
+//! dependency by version and hash.
+//!
+//! Go downloads modules that are not in its own cache.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+
+use crate::build_cache::{Cache, key};
+use crate::command::{run, run_shown};
+use crate::progress::Progress;
+
+/// Kubernetes takes less than five minutes on two slow cores, plus the time for a download.
+const BUILD: Duration = Duration::from_mins(40);
+
+/// A Go program and how to build it.
+pub(crate) struct GoProgram {
+    pub(crate) name: &'static str,
+    /// All files are in one folder. They include `go.mod`.
+    pub(crate) files: &'static [(&'static str, &'static [u8])],
+    /// The package of the program: `.`, or one of a module that `go.mod` requires.
+    pub(crate) package: &'static str,
+    /// Build tags, separated by commas.
+    pub(crate) tags: &'static str,
+    pub(crate) linker_flags: &'static str,
+    pub(crate) hint: &'static str,
+    /// Removes unused code from a copy of the dependencies, which is in this folder.
+    pub(crate) slim: Option<fn(&Path) -> Result<()>>,
+}
+
+/// The DNS server.
+pub(crate) const COREDNS: GoProgram = GoProgram {
+    name: "coredns",
+    files: &[
+        ("go.mod", include_bytes!("../../addons/coredns/go.mod")),
+        ("go.sum", include_bytes!("../../addons/coredns/go.sum")),
+        ("main.go", include_bytes!("../../addons/coredns/main.go")),
+        ("dns.go", include_bytes!("../../addons/coredns/dns.go")),
+    ],
+    package: ".",
+    tags: "",
+    linker_flags: "-s -w",
+    hint: "about one minute if Go has not built it before",
+    slim: None,
+};
+
+/// The metrics server, which autoscalers use for the processor time of Pods. It is a separate
+/// module because it needs other library versions than Kubernetes 1.34.
+pub(crate) const METRICS: GoProgram = GoProgram {
+    name: "metrics-server",
+    files: &[
+        ("go.mod", include_bytes!("../../addons/metrics-server/go.mod")),
+        ("go.sum", include_bytes!("../../addons/metrics-server/go.sum")),
+        ("main.go", include_bytes!("../../addons/metrics-server/main.go")),
+    ],
+    package: ".",
+    tags: "",
+    linker_flags: "-s -w",
+    hint: "about two minutes if Go has not built it before",
+    slim: None,
+};
+
+/// The container that holds the namespaces of a Pod.
+pub(crate) const PAUSE: GoProgram = GoProgram {
+    name: "pause",
+    files: &[
+        ("go.mod", include_bytes!("../../addons/pause/go.mod")),
+        ("main.go", include_bytes!("../../addons/pause/main.go")),
+    ],
+    package: ".",
+    tags: "",
+    linker_flags: "-s -w",
+    hint: "a few seconds",
+    slim: None,
+};
+
+/// The package manager with which many users install the operator.
+pub(crate) const HELM: GoProgram = GoProgram {
+    name: "helm",
+    files: &[
+        ("go.mod", include_bytes!("../../addons/helm/go.mod")),
+        ("go.sum", include_bytes!("../../addons/helm/go.sum")),
+    ],
+    package: "helm.sh/helm/v3/cmd/helm",
+    tags: "",
+    // `helm template` and `helm lint` assume this version of Kubernetes.
+    linker_flags: "-s -w -X helm.sh/helm/v3/pkg/chartutil.k8sVersionMinor=34 \
+                   -X helm.sh/helm/v3/pkg/lint/rules.k8sVersionMinor=34",
+    hint: "about two minutes if Go has not built it before",
+    slim: None,
+};
+
+/// Validates manifests against schemas.
+pub(crate) const KUBECONFORM: GoProgram = GoProgram {
+    name: "kubeconform",
+    files: &[
+        ("go.mod", include_bytes!("../../addons/kubeconform/go.mod")),
+        ("go.sum", include_bytes!("../../addons/kubeconform/go.sum")),
+    ],
+    package: "github.com/yannh/kubeconform/cmd/kubeconform",
+    tags: "",
+    linker_flags: "-s -w",
+    hint: "a few seconds",
+    slim: None,
+};
+
+/// Returns the path of the built program, from the cache if the same files were built before.
+///
+/// # Errors
+/// If Go is missing or the build fails.
+pub(crate) fn build(program: &GoProgram, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+    let flags = [program.tags, program.linker_flags].concat();
+    let mut parts: Vec<&[u8]> = vec![flags.as_bytes(), std::env::consts::ARCH.as_bytes()];
+    for (name, content) in program.files {
+        parts.extend([name.as_bytes(), *content]);
+    }
+    let entry = cache.entry(program.name, &key(&parts), |dir| {
+        progress
+            .line(format_args!("{} is not in the cache: building it takes {}", program.name, program.hint));
+        let step = progress.step(&format!("build {}", program.name));
+        compile(program, dir, &step)?;
+        step.done("");
+        Ok(())
+    });
+    let entry = entry.with_context(|| format!("cannot build {}", program.name))?;
+    Ok(entry.join(program.name))
+}
+
+fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Result<()> {
+    run(Command::new("go").arg("version"), Duration::from_secs(20)).context(
+        "Go is needed to build Kubernetes: install version 1.24 or newer and put `go` on the PATH",
+    )?;
+    let source = dir.join("source");
+    fs::create_dir(&source)?;
+    for (name, content) in program.files {
+        fs::write(source.join(name), content)?;
+    }
+    if let Some(slim) = program.slim {
+        run_shown(Command::new("go").args(["mod", "vendor", "-e"]).current_dir(&source), BUILD, step)?;
+        slim(&source.join("vendor"))?;
+    }
+    let mut build = Command::new("go");
+    build
+        .args(start::GO_BUILD)
+        .args(["-tags", program.tags, "-ldflags", program.linker_flags, "-o"])
+        .arg(dir.join(program.name))
+        .arg(program.package)
+        .current_dir(&source)
+        .envs(start::GO_ENVIRONMENT);
+    run_shown(&mut build, BUILD, step)?;
+    fs::remove_dir_all(&source)?;
+    Ok(())
+}

@@ -1,0 +1,297 @@
+//! The images on the workers: Valkey under the names of the public images, the operator and the
+//! ledger of this repository, and the images that Kubernetes needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use serde_json::Value;
+
+use crate::build_cache::{Cache, key};
+use crate::command::{cargo, output, run, shown, succeeds, tail};
+use crate::programs::golang;
+use crate::programs::golang::{COREDNS, GoProgram};
+use crate::programs::image_archive::{Archive, Image, Item};
+use crate::programs::valkey_releases::{ValkeyRoot, valkey_roots};
+use crate::progress::{Progress, Step};
+
+/// The image that holds the namespaces of a Pod.
+pub const PAUSE: &str = "localhost/pause:1";
+/// The image of the operator, built from this repository.
+pub const OPERATOR: &str = "localhost/valkey-cluster-operator:dev";
+/// The image of the write ledger, built from this repository.
+pub const LEDGER: &str = "localhost/valkey-ledger:dev";
+/// The name of the public images of Valkey.
+pub const VALKEY: &str = "docker.io/valkey/valkey";
+const DNS: &str = "localhost/coredns:1.15.0";
+const METRICS: &str = "localhost/metrics-server:0.9.0";
+
+/// The user of the operator's image. This id is not in use on any host.
+const NONROOT: &str = "65532:65532";
+/// The id of the user `valkey` in the public images.
+const VALKEY_USER: u64 = 999;
+/// Change this whenever the way to build an image changes.
+const RECIPE: &str = "2";
+/// Building the whole workspace on two slow cores, and waiting for another build that holds the
+/// lock of cargo.
+const CARGO: Duration = Duration::from_mins(40);
+/// Running a program that only prints something.
+const SHORT: Duration = Duration::from_secs(30);
+/// How many of the last lines of the compiler are shown.
+const COMPILER: usize = 60;
+const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Same as in the public images: arguments without a program are passed to the server.
+const ENTRYPOINT: &str = r#"#!/bin/sh
+set -e
+if [ "${1#-}" != "$1" ] || [ "${1%.conf}" != "$1" ]; then
+    set -- valkey-server "$@"
+fi
+exec "$@"
+"#;
+
+/// Returns the images that do not depend on the programs of this repository: Valkey and those of
+/// Kubernetes.
+///
+/// # Errors
+/// If something cannot be downloaded, built or written.
+pub fn fixed(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
+    let mut all =
+        vec![go_image(&golang::PAUSE, PAUSE, cache, progress)?, go_image(&COREDNS, DNS, cache, progress)?];
+    for root in valkey_roots(cache, progress)? {
+        all.push(valkey(&root, cache, progress)?);
+    }
+    Ok(all)
+}
+
+/// Returns the image of the metrics server, which is installed only on request.
+///
+/// # Errors
+/// If it cannot be built or written.
+pub fn metrics(cache: &Cache, progress: &Progress) -> Result<Archive> {
+    go_image(&golang::METRICS, METRICS, cache, progress)
+}
+
+/// Builds the programs of this repository and returns their images.
+///
+/// # Errors
+/// If they do not compile. The error contains the output of the compiler.
+pub fn own(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
+    let step = progress.step("build operator and ledger");
+    let messages = cargo_build(&[], &step)?;
+    let operator = executable(&messages, "valkey-cluster-operator")?;
+    let ledger = executable(&messages, "ledger")?;
+    let operator = static_image("valkey-cluster-operator", &operator, OPERATOR, NONROOT, cache)?;
+    let ledger = static_image("ledger", &ledger, LEDGER, NONROOT, cache)?;
+    step.done("");
+    Ok(vec![operator, ledger])
+}
+
+/// Builds the operator, into `target` if it is set, and returns the digest of its image. Does not
+/// use the image cache.
+///
+/// # Errors
+/// If it does not compile.
+pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<String> {
+    let step = progress.step("build the operator once more");
+    let target = target.map(|dir| dir.to_string_lossy().into_owned());
+    let more: Vec<&str> = target.iter().flat_map(|dir| ["--target-dir", dir]).collect();
+    let operator = executable(&cargo_build(&more, &step)?, "valkey-cluster-operator")?;
+    let dir = std::env::temp_dir().join(format!("operator-image-{}", std::process::id()));
+    let made = static_image("valkey-cluster-operator", &operator, OPERATOR, NONROOT, &Cache::at(&dir)?);
+    fs::remove_dir_all(&dir)?;
+    let digest = made?.digest;
+    step.done(&digest);
+    Ok(digest)
+}
+
+fn go_image(program: &GoProgram, name: &str, cache: &Cache, progress: &Progress) -> Result<Archive> {
+    let path = golang::build(program, cache, progress)?;
+    let short = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    static_image(&short, &path, name, "", cache)
+}
+
+/// Returns an image that contains only one static program.
+fn static_image(program: &str, path: &Path, name: &str, user: &str, cache: &Cache) -> Result<Archive> {
+    let content = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let id = key(&[RECIPE.as_bytes(), name.as_bytes(), user.as_bytes(), &content]);
+    let mut image = Image {
+        names: vec![name.to_owned()],
+        entrypoint: vec![format!("/{program}")],
+        user: user.to_owned(),
+        directory: "/".to_owned(),
+        ..Image::default()
+    };
+    let kind = format!("image-{program}");
+    cached(cache, &kind, &id, |dir| {
+        image.tree.insert(program.to_owned(), Item::File(without_debug_info(path, dir), 0o755));
+        Ok(image)
+    })
+}
+
+/// Returns a copy of the program in `dir` without debug information, which is most of its size.
+/// Returns the program itself if `strip` is not available.
+fn without_debug_info(path: &Path, dir: &Path) -> PathBuf {
+    let copy = dir.join("stripped");
+    let mut strip = Command::new("strip");
+    strip.args(["--strip-debug", "-o"]).arg(&copy).arg(path);
+    if succeeds(&mut strip, SHORT) { copy } else { path.to_owned() }
+}
+
+fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archive> {
+    let id = key(&[RECIPE.as_bytes(), ENTRYPOINT.as_bytes(), root.root.as_os_str().as_encoded_bytes()]);
+    cached(cache, &format!("image-valkey-{}", root.line), &id, |_| {
+        let step = progress.step(&format!("image of Valkey {}", root.version));
+        let image =
+            valkey_image(root).with_context(|| format!("cannot make an image of Valkey {}", root.version))?;
+        step.done("");
+        Ok(image)
+    })
+}
+
+fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
+    let mut tree = BTreeMap::new();
+    let busybox = root.program("busybox")?;
+    for applet in run(Command::new(&busybox).arg("--list"), SHORT)?.lines() {
+        tree.insert(format!("bin/{applet}"), Item::Link("busybox".to_owned()));
+    }
+    tree.insert("bin/busybox".to_owned(), Item::File(busybox, 0o755));
+    for program in ["valkey-server", "valkey-cli", "valkey-benchmark"] {
+        tree.insert(format!("usr/local/bin/{program}"), Item::File(root.program(program)?, 0o755));
+        for library in libraries(root, program)? {
+            let name = library.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
+        }
+    }
+    // The path of the dynamic linker is part of every program. The linker searches /usr/lib by
+    // default.
+    let linker = fs::canonicalize(root.linker()?)?;
+    tree.insert(interpreter()?.to_owned(), Item::File(linker, 0o755));
+    let text = |content: &str, mode| Item::Text(content.as_bytes().to_vec(), mode);
+    tree.insert("usr/local/bin/docker-entrypoint.sh".to_owned(), text(ENTRYPOINT, 0o755));
+    let accounts =
+        format!("root:x:0:0:root:/root:/bin/sh\nvalkey:x:{VALKEY_USER}:{VALKEY_USER}::/data:/bin/sh\n");
+    tree.insert("etc/passwd".to_owned(), text(&accounts, 0o644));
+    tree.insert("etc/group".to_owned(), text(&format!("root:x:0:\nvalkey:x:{VALKEY_USER}:\n"), 0o644));
+    tree.insert("data".to_owned(), Item::Directory(0o755, VALKEY_USER));
+    tree.insert("root".to_owned(), Item::Directory(0o700, 0));
+    tree.insert("run".to_owned(), Item::Directory(0o755, 0));
+    tree.insert("tmp".to_owned(), Item::Directory(0o1777, 0));
+    let mut names = vec![format!("{VALKEY}:{}", root.version), format!("{VALKEY}:{}", root.series())];
+    names.dedup();
+    Ok(Image {
+        names,
+        entrypoint: vec!["docker-entrypoint.sh".to_owned()],
+        command: vec!["valkey-server".to_owned()],
+        environment: vec![PATH.to_owned(), format!("VALKEY_VERSION={}", root.version)],
+        // Same as in the public images: root unless the Pod sets another user.
+        user: String::new(),
+        directory: "/data".to_owned(),
+        tree,
+    })
+}
+
+/// Returns the libraries that a program of the root needs, as reported by its own dynamic linker.
+fn libraries(root: &ValkeyRoot, program: &str) -> Result<BTreeSet<PathBuf>> {
+    let mut list = Command::new(root.linker()?);
+    list.arg("--library-path").arg(std::env::join_paths(root.libraries()?)?);
+    list.arg("--list").arg(root.program(program)?);
+    let text = run(&mut list, SHORT)?;
+    let mut found = BTreeSet::new();
+    for line in text.lines() {
+        let Some((name, rest)) = line.trim().split_once(" => ") else { continue };
+        let path = rest.split(" (").next().unwrap_or(rest);
+        if !Path::new(path).starts_with(&root.root) {
+            bail!("{program} needs {name}, which is not among the unpacked packages ({path})");
+        }
+        // Keep the name that the program uses, not the target of the link. Links are followed when
+        // the file is read.
+        found.insert(Path::new(path).to_owned());
+    }
+    Ok(found)
+}
+
+/// Returns the path at which programs of this architecture expect their dynamic linker.
+fn interpreter() -> Result<&'static str> {
+    match std::env::consts::ARCH {
+        "x86_64" => Ok("lib64/ld-linux-x86-64.so.2"),
+        "aarch64" => Ok("lib/ld-linux-aarch64.so.1"),
+        other => bail!("images of Valkey for {other} are not supported: use x86_64 or aarch64"),
+    }
+}
+
+/// The data of an archive, stored beside it.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Facts {
+    names: Vec<String>,
+    digest: String,
+}
+
+/// Returns the archive of an image, and writes it only if it is not in the cache.
+fn cached(
+    cache: &Cache,
+    kind: &str,
+    id: &str,
+    image: impl FnOnce(&Path) -> Result<Image>,
+) -> Result<Archive> {
+    let dir = cache.entry(kind, id, |dir| {
+        let archive = image(dir)?.write(dir)?;
+        let facts = Facts { names: archive.names, digest: archive.digest };
+        // This file was only needed for the archive.
+        match fs::remove_file(dir.join("stripped")) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
+            _ => {}
+        }
+        Ok(fs::write(dir.join("image.json"), serde_json::to_vec(&facts)?)?)
+    })?;
+    let facts: Facts = serde_json::from_slice(&fs::read(dir.join("image.json"))?)?;
+    Ok(Archive { names: facts.names, path: dir.join("image.tar"), digest: facts.digest })
+}
+
+/// Builds both programs and returns the messages of cargo. Both packages are named so that their
+/// dependencies have the same features as for this program. With other features they would be
+/// compiled a second time.
+fn cargo_build(more: &[&str], step: &Step) -> Result<String> {
+    let packages = ["build", "--package", "valkey-cluster-operator", "--package", "e2e"];
+    let programs = ["--bin", "valkey-cluster-operator", "--bin", "ledger"];
+    let mut build = cargo(packages.into_iter().chain(programs));
+    build.arg("--message-format=json-render-diagnostics").args(more);
+    let result = output(&mut build, CARGO, Some(step))?;
+    if !result.status.success() {
+        // The messages for users are on standard error; standard output is for this program.
+        let said = String::from_utf8_lossy(&result.stderr);
+        bail!("`{}` failed:\n{}", shown(&build), tail(&said, COMPILER).join("\n"));
+    }
+    Ok(String::from_utf8_lossy(&result.stdout).into_owned())
+}
+
+/// Returns the path of a program from the messages of cargo.
+///
+/// # Errors
+/// If the messages do not contain it.
+pub fn executable(messages: &str, bin: &str) -> Result<PathBuf> {
+    let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let mut found = messages.filter_map(|message| {
+        let named = message.pointer("/target/name").is_some_and(|name| name == bin);
+        let path = message.get("executable").and_then(Value::as_str);
+        path.filter(|_| named).map(PathBuf::from)
+    });
+    found.next().with_context(|| format!("cargo built {bin} and did not say where"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_program_is_where_cargo_says() {
+        let messages = r#"{"reason":"compiler-artifact","target":{"name":"ledger"},"executable":null}
+{"reason":"compiler-artifact","target":{"name":"other"},"executable":"/t/other"}
+{"reason":"compiler-artifact","target":{"name":"ledger"},"executable":"/t/ledger"}
+{"reason":"build-finished","success":true}"#;
+        assert_eq!(executable(messages, "ledger").unwrap(), PathBuf::from("/t/ledger"));
+        assert!(executable(messages, "operator").is_err());
+    }
+}

@@ -1,0 +1,10 @@
+//! Builds or downloads programs and images.
+
+pub mod crd;
+pub(crate) mod golang;
+pub mod image_archive;
+pub mod images;
+pub(crate) mod kubernetes;
+pub(crate) mod packages;
+pub mod prometheus;
+pub mod valkey_releases;
