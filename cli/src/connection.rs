@@ -93,8 +93,8 @@ impl Connection {
     /// Returns a cluster.
     ///
     /// # Errors
-    /// If there is none of this name, with similar names; if it belongs to another operator; or if a
-    /// right is missing.
+    /// If there is none of this name, with similar names; if it belongs to another operator; or if
+    /// a right is missing.
     pub async fn cluster(&self, name: &str) -> Result<ValkeyCluster> {
         match self.api().get(name).await {
             Ok(object) => read(object),
@@ -125,7 +125,8 @@ impl Connection {
         list.items.into_iter().map(read).collect()
     }
 
-    /// Patches a cluster. With `dry_run` the API server only checks the change, and returns its result.
+    /// Patches a cluster. With `dry_run` the API server only checks the change, and returns its
+    /// result.
     ///
     /// # Errors
     /// If the API server refuses it, with its sentence.
@@ -189,7 +190,8 @@ pub fn lacks_right(status: &Status) -> bool {
     status.is_forbidden() && action.is_some_and(|(_, object)| object.starts_with("resource "))
 }
 
-/// Returns an error of the API server as a short sentence: the right that is missing, or its message.
+/// Returns an error of the API server as a short sentence: the right that is missing, or its
+/// message.
 pub fn sentence(error: &kube::Error, right: &str) -> String {
     match error {
         kube::Error::Api(status) if lacks_right(status) => format!("needs {right}"),

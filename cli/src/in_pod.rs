@@ -1,5 +1,5 @@
-//! Runs `valkey-cli` in the Pod of a member. A password travels as the first line of standard input,
-//! never as an argument, which other processes could read.
+//! Runs `valkey-cli` in the Pod of a member. A password travels as the first line of standard
+//! input, never as an argument, which other processes could read.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -58,8 +58,8 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Selects the user: `default`, or that of the exporter if the spec restricts `default`. For that
-    /// one the Secret of the system users must be readable.
+    /// Selects the user: `default`, or that of the exporter if the spec restricts `default`. For
+    /// that one the Secret of the system users must be readable.
     pub async fn of(connection: &Connection, cluster: &ValkeyCluster) -> Self {
         let pods = connection.pods();
         if users(cluster).iter().all(|user| user.name != "default") {

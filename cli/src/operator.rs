@@ -1,5 +1,5 @@
-//! Finds the operator that manages a namespace. One operator manages all namespaces, or each of several
-//! manages some.
+//! Finds the operator that manages a namespace. One operator manages all namespaces, or each of
+//! several manages some.
 
 use anyhow::{Result, anyhow, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -12,11 +12,12 @@ use valkey_cluster_core::resources::labels;
 
 use crate::connection::{Connection, sentence};
 
-/// Variable of the operator with the namespaces that it manages, separated by commas. Without it, the
-/// operator manages all.
+/// Variable of the operator with the namespaces that it manages, separated by commas. Without it,
+/// the operator manages all.
 const NAMESPACES: &str = "VALKEY_OPERATOR_NAMESPACES";
 
-/// Returns the Deployments of operators in all namespaces. The first release has no label of its own.
+/// Returns the Deployments of operators in all namespaces. The first release has no label of its
+/// own.
 ///
 /// # Errors
 /// If they cannot be listed.
@@ -47,8 +48,8 @@ pub fn managers<'a>(deployments: &'a [Deployment], namespace: &str) -> Vec<&'a D
     deployments.iter().filter(manages).collect()
 }
 
-/// Returns the namespace in which the operator of another namespace runs; if it is not known, the one of
-/// the manifests.
+/// Returns the namespace in which the operator of another namespace runs; if it is not known, the
+/// one of the manifests.
 pub fn home(deployments: &[Deployment], namespace: &str) -> String {
     let found = managers(deployments, namespace).first().and_then(|deployment| deployment.namespace());
     found.unwrap_or_else(|| NAMESPACE.to_owned())

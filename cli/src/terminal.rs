@@ -39,7 +39,8 @@ impl Screen {
         Look { color: !set("NO_COLOR") && !dumb, width, ..plain }
     }
 
-    /// Replaces the lines of the last drawing. Without a terminal, new lines are added if they differ.
+    /// Replaces the lines of the last drawing. Without a terminal, new lines are added if they
+    /// differ.
     pub fn draw(&mut self, lines: &[String]) {
         let Some(terminal) = &self.terminal else {
             if self.written != lines {
@@ -74,7 +75,8 @@ fn length(line: &str) -> usize {
     line.chars().count() - codes.sum::<usize>()
 }
 
-/// Writes a line to standard output. The reader of a pipe may have ended: the rest is not wanted then.
+/// Writes a line to standard output. The reader of a pipe may have ended: the rest is not wanted
+/// then.
 pub fn write(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -196,8 +196,8 @@ fn codes_in_expressions_are_reasons_of_the_operator() {
     assert!(seen > 10, "{seen} codes");
 }
 
-/// Runs the cases in `tests/alerts` with the program `promtool` of Prometheus, if it is installed or
-/// named by the variable `PROMTOOL`. The scenario `alerts` of the sandbox always has it.
+/// Runs the cases in `tests/alerts` with the program `promtool` of Prometheus, if it is installed
+/// or named by the variable `PROMTOOL`. The scenario `alerts` of the sandbox always has it.
 #[test]
 fn alerts_fire_and_end_as_the_cases_say() {
     let program = std::env::var("PROMTOOL").unwrap_or_else(|_| "promtool".to_owned());

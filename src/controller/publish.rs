@@ -33,8 +33,8 @@ use crate::util::parallel;
 const STATUS_TRIES: usize = 3;
 /// Part of the API server's error for a field that the installed CRD lacks.
 const NOT_DECLARED: &str = "field not declared in schema";
-/// Time until the whole status is tried again after such an error, in milliseconds. The CRD may have
-/// been updated.
+/// Time until the whole status is tried again after such an error, in milliseconds. The CRD may
+/// have been updated.
 const WHOLE_AGAIN_MS: i64 = 600_000;
 /// Events that are written at the same time.
 const PARALLEL: usize = 8;

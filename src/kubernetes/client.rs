@@ -4,8 +4,8 @@
 //! missing reply. This is right for watches only, so there is one client for each kind of request.
 //!
 //! A busy API server refuses requests and says after which time to repeat them (`Retry-After`).
-//! Watches and the `api` client wait for that time. The lease does not need to: its attempts are 2 s
-//! apart, and a priority level of its own keeps it from being refused.
+//! Watches and the `api` client wait for that time. The lease does not need to: its attempts are 2
+//! s apart, and a priority level of its own keeps it from being refused.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -29,8 +29,8 @@ const ANSWER: Duration = Duration::from_secs(15);
 pub const WATCH_ROUND: Duration = Duration::from_mins(1);
 /// Time beyond [`WATCH_ROUND`] after which a watch without data loses its connection.
 const WATCH_GRACE: Duration = Duration::from_secs(15);
-/// Total time that a request waits for a busy API server, which usually asks for 1 s. After that the
-/// refusal is an error like any other: a pass must not stand still for long.
+/// Total time that a request waits for a busy API server, which usually asks for 1 s. After that
+/// the refusal is an error like any other: a pass must not stand still for long.
 const BUSY: Duration = Duration::from_secs(5);
 /// Requests that can wait for the rate limit. More than that wait before they are queued.
 const QUEUE: usize = 1024;
@@ -40,8 +40,8 @@ const QUEUE: usize = 1024;
 pub struct Clients {
     /// For watches: with the retries of kube, without a rate limit.
     pub watch: Client,
-    /// For all other requests: a reply within 15 s or an error, with a rate limit. A request is only
-    /// repeated if the API server was too busy for it.
+    /// For all other requests: a reply within 15 s or an error, with a rate limit. A request is
+    /// only repeated if the API server was too busy for it.
     pub api: Client,
     /// For the lease only, so that its renewal never waits behind the requests of a hundred
     /// clusters.

@@ -44,8 +44,8 @@ pub struct CertificateState {
     pub(crate) source: Option<Source>,
     /// Secret with the certificates of the nodes.
     pub(crate) given: Option<Read>,
-    /// CAs that may sign certificates of nodes: those of the Secret that the spec names, when it was
-    /// last usable. The published CAs include those that are for clients only.
+    /// CAs that may sign certificates of nodes: those of the Secret that the spec names, when it
+    /// was last usable. The published CAs include those that are for clients only.
     authorities: BTreeMap<Fingerprint, Authority>,
     /// Certificates from which `wire` was made.
     made_of: Option<(Option<PublishedCertificates>, Option<CertificateSet>)>,

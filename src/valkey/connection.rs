@@ -156,8 +156,8 @@ impl CommandTimeouts {
 
     /// Returns the time limit of this command. A node replies to a change of the cluster's topology
     /// after it has synced `nodes.conf` to its disk, which may be busy (`clusterBeforeSleep` in
-    /// Valkey). `CLUSTER RESET` and `CLUSTER REPLICATE` may flush a dataset, `CLUSTER SETSLOT` waits
-    /// for replicas for up to 2 s, `CONFIG SET maxmemory` may evict keys.
+    /// Valkey). `CLUSTER RESET` and `CLUSTER REPLICATE` may flush a dataset, `CLUSTER SETSLOT`
+    /// waits for replicas for up to 2 s, `CONFIG SET maxmemory` may evict keys.
     pub fn of(&self, argv: &[&str]) -> Duration {
         let word = |i: usize| argv.get(i).copied().unwrap_or_default().to_ascii_uppercase();
         match (word(0).as_str(), word(1).as_str()) {

@@ -65,8 +65,8 @@ pub fn installation(found: &Installation, now: Timestamp) -> Vec<Finding> {
     all
 }
 
-/// Returns how to install or update the operator of the namespace, in the way in which it was installed.
-/// Another way would add a second operator, or conflict with the first.
+/// Returns how to install or update the operator of the namespace, in the way in which it was
+/// installed. Another way would add a second operator, or conflict with the first.
 fn installing(found: &Installation) -> String {
     let Ok(deployments) = &found.deployments else {
         return "update the operator as it was installed, by helm upgrade or kubectl apply".to_owned();

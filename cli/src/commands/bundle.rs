@@ -122,9 +122,9 @@ pub fn yaml(object: impl serde::Serialize) -> Result<String> {
     Ok(serde_saphyr::to_string(&value)?)
 }
 
-/// Removes the values of environment variables and HTTP headers, copies of manifests, and the managers
-/// of fields. Commands and arguments stay in the container of the server only, where the operator
-/// writes them.
+/// Removes the values of environment variables and HTTP headers, copies of manifests, and the
+/// managers of fields. Commands and arguments stay in the container of the server only, where the
+/// operator writes them.
 fn redact(value: &mut Value, in_server: bool) {
     match value {
         Value::Object(fields) => {

@@ -76,7 +76,8 @@ fn stage(cluster: &ValkeyCluster) -> String {
     format!("{state} {}{}", status.reason, operation.unwrap_or_default())
 }
 
-/// Whether the operator has read the newest spec, and the state or a condition of this name is true.
+/// Whether the operator has read the newest spec, and the state or a condition of this name is
+/// true.
 pub fn holds(cluster: &ValkeyCluster, condition: &str) -> bool {
     let Some(status) = &cluster.status else { return false };
     let state = || status.state.is_some_and(|state| state.to_string().eq_ignore_ascii_case(condition));

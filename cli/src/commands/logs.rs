@@ -80,7 +80,8 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
     }
 }
 
-/// Writes the lines of a Pod, or only those with this text. Returns the Pod if its log cannot be opened.
+/// Writes the lines of a Pod, or only those with this text. Returns the Pod if its log cannot be
+/// opened.
 async fn read(
     pods: Api<Pod>,
     pod: String,

@@ -67,8 +67,8 @@ fn manifest(path: &std::path::Path, name: Option<&str>, namespace: Option<&str>)
     selected(&text?, name, namespace)
 }
 
-/// Returns the manifest of the cluster among others. `kubectl apply` refuses another namespace than that
-/// of the manifest, too.
+/// Returns the manifest of the cluster among others. `kubectl apply` refuses another namespace than
+/// that of the manifest, too.
 ///
 /// # Errors
 /// If there is no such manifest, or there are several.

@@ -84,7 +84,8 @@ async fn followed(
     until(connection, name, what, Some(wait.timeout), reached).await
 }
 
-/// Renews the passwords of the system users. The end is an event, because the status has no secrets.
+/// Renews the passwords of the system users. The end is an event, because the status has no
+/// secrets.
 ///
 /// # Errors
 /// If the cluster cannot be changed, or its events cannot be read.

@@ -124,7 +124,8 @@ async fn resize(mut sizes: Sender<TerminalSize>) {
     }
 }
 
-/// The terminal without echo and line editing, which `valkey-cli` does itself. Restored when dropped.
+/// The terminal without echo and line editing, which `valkey-cli` does itself. Restored when
+/// dropped.
 struct RawTerminal {
     before: String,
 }

@@ -65,8 +65,8 @@ pub fn merge(target: &mut Value, patch: &Value) {
     }
 }
 
-/// Returns the patch with the values as `typed` has them: numbers where the schema wants numbers, and
-/// texts where it wants texts.
+/// Returns the patch with the values as `typed` has them: numbers where the schema wants numbers,
+/// and texts where it wants texts.
 pub fn with_types(patch: &Value, typed: &Value) -> Value {
     match patch {
         Value::Object(fields) => {

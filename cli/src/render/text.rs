@@ -45,7 +45,8 @@ pub fn labelled(look: &Look, entries: &[Entry]) -> Vec<String> {
     lines
 }
 
-/// Breaks a sentence between words. A word that is too long, such as a command to copy, stays whole.
+/// Breaks a sentence between words. A word that is too long, such as a command to copy, stays
+/// whole.
 fn wrapped(sentence: &str, space: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in sentence.split(' ') {

@@ -44,7 +44,8 @@ fn expect(name: &str, lines: &[String]) {
     assert!(kept == text, "{name} differs; read it, then set UPDATE_EXPECTED=1\n{text}");
 }
 
-/// Returns the cluster of an expected status. It has as many shards and replicas as the status shows.
+/// Returns the cluster of an expected status. It has as many shards and replicas as the status
+/// shows.
 fn cluster(path: &Path) -> ValkeyCluster {
     let status: Value = serde_saphyr::from_str(&fs::read_to_string(path).unwrap()).unwrap();
     let topology = status["topology"].as_array().cloned().unwrap_or_default();

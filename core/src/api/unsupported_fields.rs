@@ -31,8 +31,8 @@ pub enum Kind {
     List,
     /// A text.
     Text,
-    /// A text with this default, which the other operator has stored in all its objects. The default
-    /// is accepted and has no effect.
+    /// A text with this default, which the other operator has stored in all its objects. The
+    /// default is accepted and has no effect.
     Default(&'static str),
 }
 

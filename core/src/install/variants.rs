@@ -24,8 +24,8 @@ pub fn with_image(mut objects: Vec<Value>, image: &str) -> Vec<Value> {
 }
 
 /// Returns the objects of an operator that runs in the only namespace that it manages. They have
-/// names of their own, so that each namespace can have an operator. All of them share the CRD, which
-/// is not included.
+/// names of their own, so that each namespace can have an operator. All of them share the CRD,
+/// which is not included.
 ///
 /// # Errors
 /// An object that cannot be written as JSON, which does not happen with these types.

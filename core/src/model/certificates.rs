@@ -76,8 +76,8 @@ pub struct Certificates {
     /// The content of the Secret that the spec names, validated; or why it cannot be used, as a
     /// sentence.
     pub wanted: Result<CertificateSet, String>,
-    /// Which host names the wanted certificate lacks although the spec asks for them, as a sentence.
-    /// It can be published, but clients cannot be referred to these names.
+    /// Which host names the wanted certificate lacks although the spec asks for them, as a
+    /// sentence. It can be published, but clients cannot be referred to these names.
     pub without_names: Option<String>,
     /// The certificates that are published to the nodes; `None` before the first publication.
     pub given: Option<PublishedCertificates>,

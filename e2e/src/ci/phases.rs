@@ -8,8 +8,9 @@ use anyhow::Result;
 use crate::harness::results::Count;
 use sandbox::progress::Progress;
 
-/// Seconds that a phase may take on two cores of which each takes [`REFERENCE`] for the measured work. A phase that takes half as much
-/// again fails the run: whatever is added has to save its time elsewhere. Stories and phases that are not listed have [`OTHERS`].
+/// Seconds that a phase may take on two cores of which each takes [`REFERENCE`] for the measured
+/// work. A phase that takes half as much again fails the run: whatever is added has to save its
+/// time elsewhere. Stories and phases that are not listed have [`OTHERS`].
 const BUDGETS: [(&str, u64); 15] = [
     ("formatting", 10),
     ("tests", 900),
@@ -106,7 +107,8 @@ fn too_long(name: &str, took: Duration, slower: f64) -> Option<String> {
     })
 }
 
-/// How many times as long everything takes as on the machine that the budgets are made for; a quicker one is not asked for more.
+/// How many times as long everything takes as on the machine that the budgets are made for; a
+/// quicker one is not asked for more.
 fn pace(work: Duration) -> f64 {
     (work.as_secs_f64() / REFERENCE.as_secs_f64()).max(1.0)
 }

@@ -1,4 +1,5 @@
-//! What every story has at hand: a Kubernetes, a client, and a namespace of its own that is removed afterwards.
+//! What every story has at hand: a Kubernetes, a client, and a namespace of its own that is removed
+//! afterwards.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -85,7 +86,8 @@ impl Stage {
         &self.reach
     }
 
-    /// The sandbox, for a story that needs its powers; `why` ends the sentence "needs the sandbox: it …".
+    /// The sandbox, for a story that needs its powers; `why` ends the sentence "needs the sandbox:
+    /// it …".
     ///
     /// # Errors
     /// [`Skipped`], on any other Kubernetes.
@@ -93,7 +95,8 @@ impl Stage {
         Ok(self.reach.sandbox().ok_or_else(|| Skipped(format!("needs the sandbox: it {why}")))?)
     }
 
-    /// For a story that stops or kills the operator; `why` ends the sentence "not on a cluster …: it …".
+    /// For a story that stops or kills the operator; `why` ends the sentence "not on a cluster …:
+    /// it …".
     ///
     /// # Errors
     /// [`Skipped`], on a cluster whose operator also manages `ValkeyCluster`s of other users.
@@ -151,7 +154,8 @@ impl Stage {
         self.progress.line(format_args!("  {}: {text}", lock(&self.story)));
     }
 
-    /// The bound of a time: the figure itself where medians are judged, ten times as much on a machine that may be busy.
+    /// The bound of a time: the figure itself where medians are judged, ten times as much on a
+    /// machine that may be busy.
     pub fn bound(&self, figure: Duration) -> Duration {
         match self.suite {
             Suite::Ci => figure * 10,
@@ -176,8 +180,9 @@ impl Stage {
         }
     }
 
-    /// The number that the random moments of a story come from, printed: `SEED`. Without it every `ci` run takes the same one, so that a
-    /// change is judged by the faults that the one before was judged by, and the full suite a new one.
+    /// The number that the random moments of a story come from, printed: `SEED`. Without it every
+    /// `ci` run takes the same one, so that a change is judged by the faults that the one before
+    /// was judged by, and the full suite a new one.
     ///
     /// # Errors
     /// If `SEED` is no number.
@@ -230,7 +235,8 @@ impl Stage {
         }
     }
 
-    /// Whether a node of the story's clusters has refused a command to one of the operator's own users.
+    /// Whether a node of the story's clusters has refused a command to one of the operator's own
+    /// users.
     async fn refusals(&self) -> Result<()> {
         let clusters = self.clusters.lock().map(|mut all| std::mem::take(&mut *all)).unwrap_or_default();
         for cluster in &clusters {
@@ -241,10 +247,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Looks for what the story's clusters refused, removes what the story has made, and waits until its Pods are gone.
+    /// Looks for what the story's clusters refused, removes what the story has made, and waits
+    /// until its Pods are gone.
     ///
     /// # Errors
-    /// If a node has refused a command to a user of the operator's, or Pods stay for more than two minutes.
+    /// If a node has refused a command to a user of the operator's, or Pods stay for more than two
+    /// minutes.
     pub async fn clean(&self) -> Result<()> {
         let refused = self.refusals().await;
         self.remove().await?;
@@ -277,8 +285,9 @@ impl Stage {
         }
         for name in &names {
             let pods = Api::<Pod>::namespaced(self.client.clone(), name);
-            // Their data is not wanted any more, so nothing has to be handed over. The first request ends
-            // the processes, for which the second one does not wait: the next story begins meanwhile.
+            // Their data is not wanted any more, so nothing has to be handed over. The first
+            // request ends the processes, for which the second one does not wait: the next story
+            // begins meanwhile.
             for seconds in [1, 0] {
                 let params = DeleteParams::default().grace_period(seconds);
                 pods.delete_collection(&params, &ListParams::default()).await.context("remove Pods")?;
@@ -295,7 +304,8 @@ impl Stage {
         Ok(())
     }
 
-    /// The newest lines of the leading operator, and the events of the story, for a story that failed.
+    /// The newest lines of the leading operator, and the events of the story, for a story that
+    /// failed.
     pub fn what_happened(&self) -> String {
         let mut out = String::new();
         let mut show = |title: &str, arguments: &[&str]| {

@@ -1,6 +1,6 @@
 //! Runs a real Prometheus in the sandbox, with the jobs and the alerts that the repository has for
-//! users. Only the times are shorter, and a file lists the operator's Pods: Debian builds Prometheus
-//! without the discovery of Kubernetes.
+//! users. Only the times are shorter, and a file lists the operator's Pods: Debian builds
+//! Prometheus without the discovery of Kubernetes.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -75,7 +75,8 @@ impl Prometheus {
         Ok(Self { sandbox: sandbox.clone(), child, began: SystemTime::now() })
     }
 
-    /// Makes Prometheus scrape the present Pods of the operator, and waits until it has found a leader.
+    /// Makes Prometheus scrape the present Pods of the operator, and waits until it has found a
+    /// leader.
     ///
     /// # Errors
     /// If they cannot be listed, or none of them leads.

@@ -1,7 +1,8 @@
-//! Stories: what a user would do, on a real Kubernetes, judged by what a user would see. One story a file.
+//! Stories: what a user would do, on a real Kubernetes, judged by what a user would see. One story
+//! a file.
 //!
-//! A story has its own namespace, which is removed at its end. It fails with a sentence; what led there is in the operator's
-//! log, whose tail is shown with it.
+//! A story has its own namespace, which is removed at its end. It fails with a sentence; what led
+//! there is in the operator's log, whose tail is shown with it.
 
 pub(crate) mod configuration;
 pub(crate) mod failures;
@@ -29,7 +30,8 @@ pub use crate::scenarios::lifecycle::demo::demo;
 
 use sandbox::Sandbox;
 
-/// How much of everything: the `ci` suite runs each story once, the `full` suite as often as the figures need.
+/// How much of everything: the `ci` suite runs each story once, the `full` suite as often as the
+/// figures need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Suite {
     /// Counts are exact, times are judged at ten times the figure.
@@ -112,8 +114,8 @@ pub fn all() -> Vec<Story> {
     ]
 }
 
-/// Stories that only the full suite runs, unless they are named. An autoscaler decides in minutes what
-/// `scale` does at once, two builds of an image take minutes, random lives and scripts on real
+/// Stories that only the full suite runs, unless they are named. An autoscaler decides in minutes
+/// what `scale` does at once, two builds of an image take minutes, random lives and scripts on real
 /// processes cover what `chaos`, `rescale` and `kill_scaling` look for, `clients` needs three more
 /// languages, and `at_once` needs the whole machine.
 const FULL_ONLY: [&str; 7] = ["at_once", "hpa", "image", "chaos", "rescale", "kill_scaling", "clients"];

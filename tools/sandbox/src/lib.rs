@@ -165,8 +165,8 @@ impl Sandbox {
         network::inside(&self.instance, Machine::Control, program)
     }
 
-    /// Returns a command that runs in the network of a worker and reaches Pods and Services by name.
-    /// It uses the other files and the process ids of the host.
+    /// Returns a command that runs in the network of a worker and reaches Pods and Services by
+    /// name. It uses the other files and the process ids of the host.
     ///
     /// # Errors
     /// If the configuration of the resolver cannot be written.

@@ -34,8 +34,8 @@ pub struct File {
     pub text: String,
 }
 
-/// Returns the chart of the operator, with this image as default. `monitoring` has manifests for the
-/// Prometheus Operator and dashboards, which are installed if values select them.
+/// Returns the chart of the operator, with this image as default. `monitoring` has manifests for
+/// the Prometheus Operator and dashboards, which are installed if values select them.
 ///
 /// # Errors
 /// An object that cannot be written as a template.

@@ -1,7 +1,7 @@
 //! Writes objects as templates of Helm.
 //!
-//! An object contains marks, and [`ChartTemplate::render`] replaces each mark by its text in the template
-//! language. Everything else of the object is text that Helm leaves as it is.
+//! An object contains marks, and [`ChartTemplate::render`] replaces each mark by its text in the
+//! template language. Everything else of the object is text that Helm leaves as it is.
 
 use anyhow::Result;
 use serde_json::Value;

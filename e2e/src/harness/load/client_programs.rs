@@ -180,7 +180,8 @@ impl Application {
         Ok(sum)
     }
 
-    /// Ends the load, reads all keys once more, and returns what it has noticed since the last call.
+    /// Ends the load, reads all keys once more, and returns what it has noticed since the last
+    /// call.
     ///
     /// # Errors
     /// If it has ended before, or cannot read all keys within a minute.

@@ -26,8 +26,8 @@ pub(crate) fn given() -> Option<PathBuf> {
     std::env::var_os(PROGRAM).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// Returns the program that `EARLIER` names, or else the one of `FIRST_RELEASE`, which is built once and
-/// cached.
+/// Returns the program that `EARLIER` names, or else the one of `FIRST_RELEASE`, which is built
+/// once and cached.
 ///
 /// # Errors
 /// [`Skipped`] if the history is missing, as in a shallow clone; or if the program does not

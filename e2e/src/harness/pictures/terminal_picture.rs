@@ -1,7 +1,7 @@
 //! Draws what a program has shown on a terminal as an animated picture.
 //!
-//! Pure: the same frames give the same picture. All frames are below each other, and the style sheet
-//! moves them up, one after the other. Without animation the first frame is shown.
+//! Pure: the same frames give the same picture. All frames are below each other, and the style
+//! sheet moves them up, one after the other. Without animation the first frame is shown.
 
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -34,8 +34,8 @@ pub(crate) struct Recorded<'a> {
 }
 
 impl Recorded<'_> {
-    /// Awaits some work. If the variable [`RECORD`] is set, the program runs meanwhile and becomes a
-    /// picture.
+    /// Awaits some work. If the variable [`RECORD`] is set, the program runs meanwhile and becomes
+    /// a picture.
     ///
     /// # Errors
     /// That of the work; or if the program ends by itself, or its picture is too large.

@@ -1,8 +1,8 @@
-//! Tests the alerts and dashboards with a real Prometheus, which scrapes the operator as it does for
-//! users. Only the times of the alerts are shorter.
+//! Tests the alerts and dashboards with a real Prometheus, which scrapes the operator as it does
+//! for users. Only the times of the alerts are shorter.
 //!
-//! Healthy clusters raise nothing. Each fault raises its alert and no other, and the alert ends with
-//! the fault. Every query of the dashboards returns data.
+//! Healthy clusters raise nothing. Each fault raises its alert and no other, and the alert ends
+//! with the fault. Every query of the dashboards returns data.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

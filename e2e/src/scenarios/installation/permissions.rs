@@ -27,8 +27,9 @@ pub(crate) const STORY: Story = Story {
 
 /// The operator's service account.
 pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:valkey-cluster-operator";
-/// Rights that never appear in the audit log: the admission plugin OwnerReferencesPermissionEnforcement
-/// asks for them when an object gets an owner. The operator does not use them itself.
+/// Rights that never appear in the audit log: the admission plugin
+/// OwnerReferencesPermissionEnforcement asks for them when an object gets an owner. The operator
+/// does not use them itself.
 const UNSEEN: [&str; 4] = [
     "update valkey.io/valkeyclusters/finalizers",
     "delete /services",

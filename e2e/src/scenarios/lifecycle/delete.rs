@@ -28,13 +28,15 @@ pub(crate) const STORY: Story = Story {
 const GONE: Duration = Duration::from_secs(5);
 /// How much later than an empty namespace one with a cluster is gone.
 const LATER: Duration = Duration::from_secs(1);
-/// The same for a server that has to be killed: 15 s of grace, and what Kubernetes does around them.
+/// The same for a server that has to be killed: 15 s of grace, and what Kubernetes does around
+/// them.
 const KILLED: Duration = Duration::from_secs(20);
 /// Clusters that are deleted while they start.
 const YOUNG: (usize, usize) = (2, 4);
 /// Seconds: a Pod that is not released holds on until 15 s before this.
 const SHORT_GRACE: i64 = 25;
-/// Without the operator, Pods end at the latest with their grace period, and the garbage collector needs a moment more.
+/// Without the operator, Pods end at the latest with their grace period, and the garbage collector
+/// needs a moment more.
 const LEEWAY: Duration = Duration::from_secs(15);
 const LIMIT: Duration = Duration::from_mins(2);
 
@@ -69,7 +71,8 @@ async fn delete(cluster: &Cluster, policy: PropagationPolicy) -> Result<Instant>
     Ok(began)
 }
 
-/// Waits until neither the cluster nor anything that it was made of is left; the time since `began`.
+/// Waits until neither the cluster nor anything that it was made of is left; the time since
+/// `began`.
 async fn gone(stage: &Stage, cluster: &Cluster, began: Instant, limit: Duration) -> Result<Duration> {
     let namespace = &cluster.namespace;
     let services: Api<Service> = Api::namespaced(stage.client.clone(), namespace);
@@ -106,7 +109,8 @@ async fn propagated(stage: &Stage, policy: PropagationPolicy) -> Result<()> {
     Ok(())
 }
 
-/// A new cluster of the same name is another one: it never meets the old one's nodes, and ends whole.
+/// A new cluster of the same name is another one: it never meets the old one's nodes, and ends
+/// whole.
 async fn namesake(stage: &Stage) -> Result<()> {
     let cluster = made(stage).await?;
     let before = ids(&cluster).await?;
@@ -122,7 +126,8 @@ async fn namesake(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// A server that starts does not hear SIGTERM yet, and whoever deletes its Pod then must not have to wait for the grace period.
+/// A server that starts does not hear SIGTERM yet, and whoever deletes its Pod then must not have
+/// to wait for the grace period.
 async fn young(stage: &Stage) -> Result<()> {
     let mut random = StdRng::seed_from_u64(stage.seed()?);
     for _ in 0..stage.times(YOUNG.0, YOUNG.1) {
@@ -187,8 +192,9 @@ async fn controlled_by(cluster: &Cluster) -> Result<Vec<std::net::SocketAddr>> {
     Ok(addresses.into_iter().filter(|(name, _)| pods.get(name).is_some_and(mine)).map(|(_, a)| a).collect())
 }
 
-/// The Pods are gone at once; the namespace itself as soon as an empty one that is deleted at the same moment, which takes Kubernetes five
-/// seconds (its controller gives what is in it so much time before it looks again).
+/// The Pods are gone at once; the namespace itself as soon as an empty one that is deleted at the
+/// same moment, which takes Kubernetes five seconds (its controller gives what is in it so much
+/// time before it looks again).
 async fn namespace(stage: &Stage) -> Result<()> {
     let (cluster, empty) = (made(stage).await?, stage.namespace().await?);
     let pods = async {

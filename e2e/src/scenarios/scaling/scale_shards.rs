@@ -1,4 +1,5 @@
-//! Shards up and down on live data: nothing acknowledged is lost, every write goes on, and the slots end up even.
+//! Shards up and down on live data: nothing acknowledged is lost, every write goes on, and the
+//! slots end up even.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -53,8 +54,8 @@ fn spec(shards: u16, more: &Value) -> Value {
     spec
 }
 
-/// Changes the number of shards from `first` to each of `next`: by `kubectl scale`, or together with
-/// the image, so that slots move between servers of two versions.
+/// Changes the number of shards from `first` to each of `next`: by `kubectl scale`, or together
+/// with the image, so that slots move between servers of two versions.
 async fn change_shards(
     stage: &Stage,
     way: &str,

@@ -117,8 +117,8 @@ impl Truth {
         self.owner_counts().into_iter().filter(|count| *count == 1).count()
     }
 
-    /// Returns for each slot how many nodes report it as their own. The sampler asks for this several
-    /// times in each check.
+    /// Returns for each slot how many nodes report it as their own. The sampler asks for this
+    /// several times in each check.
     fn owner_counts(&self) -> Vec<u16> {
         let mut counts = vec![0; usize::from(SLOTS)];
         for (first, last) in self.owners().flat_map(|(_, me)| &me.slots) {

@@ -1,5 +1,5 @@
-//! Prometheus from Debian, unpacked into the cache. Nothing is installed on the host, and no service
-//! starts.
+//! Prometheus from Debian, unpacked into the cache. Nothing is installed on the host, and no
+//! service starts.
 
 use std::fs;
 use std::path::PathBuf;

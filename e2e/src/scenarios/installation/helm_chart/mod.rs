@@ -1,5 +1,6 @@
-//! Tests an installation with Helm: it takes over from `install.yaml`, upgrades the CRD together with
-//! the operator, and goes back, while an application writes. An uninstall leaves the clusters alone.
+//! Tests an installation with Helm: it takes over from `install.yaml`, upgrades the CRD together
+//! with the operator, and goes back, while an application writes. An uninstall leaves the clusters
+//! alone.
 
 pub(crate) mod charts;
 mod kubeconform;
