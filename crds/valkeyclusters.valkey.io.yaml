@@ -497,8 +497,7 @@ spec:
                       cannot be pulled.
                     type: boolean
                   image:
-                    default: docker.io/oliver006/redis_exporter:v1.80.0
-                    description: Image of the exporter. Default docker.io/oliver006/redis_exporter:v1.80.0.
+                    description: "Image of the exporter. Default: the image of the operator, or docker.io/oliver006/redis_exporter:v1.80.0 if the exporter has arguments or variables."
                     maxLength: 512
                     minLength: 1
                     type: string

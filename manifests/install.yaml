@@ -516,8 +516,7 @@ spec:
                       cannot be pulled.
                     type: boolean
                   image:
-                    default: docker.io/oliver006/redis_exporter:v1.80.0
-                    description: Image of the exporter. Default docker.io/oliver006/redis_exporter:v1.80.0.
+                    description: "Image of the exporter. Default: the image of the operator, or docker.io/oliver006/redis_exporter:v1.80.0 if the exporter has arguments or variables."
                     maxLength: 512
                     minLength: 1
                     type: string
@@ -2185,6 +2184,12 @@ rules:
   - get
   - create
   - update
+- apiGroups:
+  - ""
+  resources:
+  - pods
+  verbs:
+  - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -2313,6 +2318,14 @@ spec:
       - get
       - create
       - update
+    - apiGroups:
+      - ""
+      namespaces:
+      - valkey-operator-system
+      resources:
+      - pods
+      verbs:
+      - get
     subjects:
     - kind: ServiceAccount
       serviceAccount:

@@ -206,6 +206,12 @@ rules:
   - get
   - create
   - update
+- apiGroups:
+  - ""
+  resources:
+  - pods
+  verbs:
+  - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -334,6 +340,14 @@ spec:
       - get
       - create
       - update
+    - apiGroups:
+      - ""
+      namespaces:
+      - my-namespace
+      resources:
+      - pods
+      verbs:
+      - get
     subjects:
     - kind: ServiceAccount
       serviceAccount:

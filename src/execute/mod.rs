@@ -28,7 +28,7 @@ pub async fn execute(
     memory: &Arc<std::sync::Mutex<ClusterMemory>>,
 ) -> Vec<StepResult> {
     let (access, replication, applied, lanes) = {
-        let h = lock(hints);
+        let h = lock(memory);
         let replication = h.credentials.system_users.as_ref().map(|c| c.replication.clone());
         (h.access(), replication, Arc::clone(&h.applied), h.connections.migration.clone())
     };
@@ -81,7 +81,7 @@ impl Executor<'_> {
 
 /// Records the outcomes in the cluster memory. Failures delay the next attempt.
 fn remember(memory: &std::sync::Mutex<ClusterMemory>, s: &Snapshot, plan: &Plan, done: &[StepResult]) {
-    let mut h = lock(hints);
+    let mut h = lock(memory);
     let shards = ShardMembership::new(s.pods.values(), s.desired.copies());
     h.history.sampler.request_full_reports(done.iter().map(|d| &d.proposal.step), &plan.waiting, &shards);
     for d in done {

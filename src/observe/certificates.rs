@@ -232,7 +232,7 @@ async fn authorities(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Revision, Shard, Tls};
+    use crate::model::{Revision, Shard, TlsSettings};
 
     fn pod(name: &str, ip: &str, encrypted: bool) -> (PodName, Pod) {
         let pod = Pod {
@@ -247,7 +247,7 @@ mod tests {
     fn asks_for(tls: bool) -> Desired {
         let mut desired = Desired::default();
         desired.template.tls =
-            tls.then_some(Tls { secret: None, client_auth: crate::model::ClientAuth::Optional });
+            tls.then_some(TlsSettings { secret: None, client_auth: crate::model::ClientAuth::Optional });
         desired
     }
 

@@ -78,17 +78,6 @@ const RETIRED: [&str; 13] = [
     "heir", "heirs", "ghost", "ghosts", "vouch", "vouches", "vouched", "huddle", "anew", "whom", "nobody",
     "somebody", "told",
 ];
-/// Where such a word stays: a file, the only text in it that may contain the word, and why.
-const EXCEPTIONS: [(&str, &str, &str); 8] = [
-    ("testkit/src/plan_world/mod.rs", "//! vouched n1-0", "documents the language of the plan cases"),
-    ("testkit/src/plan_world/mod.rs", "//! ghost dead ip=", "documents the language of the plan cases"),
-    ("testkit/src/plan_world/apply.rs", r#"["vouched", id]"#, "read from the plan cases"),
-    ("testkit/src/plan_world/apply.rs", r#"["ghost", id, rest @ ..]"#, "read from the plan cases"),
-    ("testkit/src/plan_world/accounts.rs", r#""somebody asks""#, "printed in the plan cases"),
-    ("simulation/src/sim/life/script.rs", r#""vouch for the dead""#, "printed in the scenarios"),
-    ("simulation/src/sim/life/script.rs", r#"["vouch", "for", "the", "dead"]"#, "read from the scenarios"),
-    ("core/tests/report/status.rs", r#""17-declared-dead""#, "a file in core/tests/golden"),
-];
 
 /// The source folders of the operator.
 pub(crate) const CRATES: [&str; 2] = ["core/src", "src"];
@@ -120,7 +109,7 @@ fn pure_layers_mention_nothing_that_acts() {
 fn layers_use_lower_layers_alone() {
     let layer: BTreeMap<&str, u8> = LAYERS.into_iter().collect();
     let mut offences = Vec::new();
-    for (module, used) in all_imports() {
+    for (module, used) in all_imports(&CRATES) {
         let Some(from) = module.first() else { continue };
         for other in used.iter().filter(|other| other.first() != Some(from)) {
             let to = other.first().map_or("", String::as_str);
@@ -135,7 +124,10 @@ fn layers_use_lower_layers_alone() {
 
 #[test]
 fn no_files_use_each_other_in_a_circle() {
-    let circles = circles(&all_imports());
+    // Not the simulation, whose files are the methods and the fields of one type.
+    let others = ["cli/src", "e2e/src", "tools/ledger/src", "tools/sandbox/src", "tools/testkit/src"];
+    let crates = others.chunks(1).chain([CRATES.as_slice()]);
+    let circles: Vec<String> = crates.flat_map(|roots| circles(&all_imports(roots))).collect();
     assert!(circles.is_empty(), "{}", circles.join("\n"));
 }
 
@@ -148,7 +140,7 @@ fn no_rule_uses_another_rule() {
         _ => false,
     };
     let mut rules = 0;
-    for (module, used) in all_imports().iter().filter(|(module, _)| is_rule(module)) {
+    for (module, used) in all_imports(&CRATES).iter().filter(|(module, _)| is_rule(module)) {
         rules += 1;
         let other = used.iter().find(|other| is_rule(other));
         assert_eq!(
@@ -164,7 +156,7 @@ fn no_rule_uses_another_rule() {
 #[test]
 fn folders_are_small() {
     let mut count: BTreeMap<PathBuf, usize> = BTreeMap::new();
-    for path in CRATES.into_iter().chain(TESTS).flat_map(sources) {
+    for path in sources("") {
         *count.entry(path.parent().unwrap().to_owned()).or_default() += 1;
     }
     let large = |folder: &Path| !folder.ends_with("model") && !folder.ends_with("api");
@@ -172,14 +164,16 @@ fn folders_are_small() {
     assert!(offences.is_empty(), "more than {FILES} files in a folder: {offences:?}");
 }
 
-fn all_imports() -> BTreeMap<Module, BTreeSet<Module>> {
+fn all_imports(roots: &[&str]) -> BTreeMap<Module, BTreeSet<Module>> {
     let is_test = |path: &Path| {
         within_repository(path).components().any(|part| {
             matches!(part.as_os_str().to_str(), Some("tests" | "tests.rs" | "testing.rs" | "bin"))
         }) || path.to_string_lossy().ends_with("_tests.rs")
     };
-    let files: Vec<PathBuf> = CRATES.into_iter().flat_map(sources).filter(|path| !is_test(path)).collect();
-    imports(&files, &CRATES.map(|root| Path::new(env!("CARGO_MANIFEST_DIR")).join(root)))
+    let files: Vec<PathBuf> = roots.iter().copied().flat_map(sources).filter(|path| !is_test(path)).collect();
+    let roots: Vec<PathBuf> =
+        roots.iter().map(|root| Path::new(env!("CARGO_MANIFEST_DIR")).join(root)).collect();
+    imports(&files, &roots)
 }
 
 #[test]
@@ -207,21 +201,57 @@ fn files_are_small_and_say_what_they_decide() {
     assert!(offences.is_empty(), "{}", offences.join("\n"));
 }
 
+/// Returns the places of the lines of Rust that meet a condition.
+fn lines_where(condition: impl Fn(&Path, &str) -> bool) -> Vec<String> {
+    let mut places = Vec::new();
+    for path in sources("") {
+        let text = fs::read_to_string(&path).unwrap();
+        let found = text.lines().enumerate().filter(|(_, line)| condition(within_repository(&path), line));
+        places.extend(found.map(|(at, _)| format!("{}:{}", path.display(), at + 1)));
+    }
+    places
+}
+
+#[test]
+fn comments_have_at_most_100_columns() {
+    let wide = lines_where(|_, line| line.trim_start().starts_with("//") && line.chars().count() > 100);
+    assert!(wide.is_empty(), "wrap these comments: {wide:#?}");
+}
+
+#[test]
+fn only_the_fuzzers_include_modules_by_path() {
+    let found =
+        lines_where(|path, line| line.trim_start().starts_with("#[path") && !path.starts_with("fuzz"));
+    assert!(found.is_empty(), "move these modules to where their name says: {found:#?}");
+}
+
+#[test]
+fn a_public_type_name_has_one_meaning() {
+    let mut seen = BTreeSet::new();
+    for path in CRATES.into_iter().flat_map(sources) {
+        for (_, line) in code(&fs::read_to_string(&path).unwrap()) {
+            let words: Vec<&str> = line.split([' ', '<', '(', ';']).collect();
+            // `SpreadMode` is the same choice in the spec and in the model.
+            if let ["pub", "struct" | "enum" | "type" | "trait", name, ..] = words[..]
+                && name != "SpreadMode"
+            {
+                assert!(seen.insert(name.to_owned()), "{}: another type is named {name}", path.display());
+            }
+        }
+    }
+}
+
 #[test]
 fn no_retired_words() {
-    let rust =
-        ["cli", "core", "src", "tests", "e2e", "tools", "fuzz", "benches"].into_iter().flat_map(sources);
+    let cases =
+        ["core/tests/planner", "tests/simulation"].into_iter().flat_map(|folder| files(folder, "txt"));
+    let all = sources("").into_iter().chain(cases).chain(files("", "md"));
     let mut offences = Vec::new();
     // This file lists the words.
-    for path in rust.chain(files("", "md")).filter(|path| !path.ends_with("tests/repository/architecture.rs"))
-    {
+    for path in all.filter(|path| !path.ends_with("tests/repository/architecture.rs")) {
         let text = fs::read_to_string(&path).unwrap();
         for (at, line) in text.lines().enumerate() {
-            let mut line = line.to_owned();
-            for (_, allowed, _) in EXCEPTIONS.iter().filter(|(file, ..)| path.ends_with(file)) {
-                line = line.replace(allowed, "");
-            }
-            let line = line.to_lowercase();
+            let line = line.to_lowercase().replace('_', " ");
             let of = RETIRED.iter().filter(|word| mentions(&line, word));
             offences.extend(of.map(|word| format!("{}:{}: {word}", path.display(), at + 1)));
         }

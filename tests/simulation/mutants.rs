@@ -2,7 +2,7 @@
 //! detected by a plan case with another plan, or by a scripted or random life that fails.
 //!
 //! `just mutants` (or `LIVES=<n> cargo test --test simulation mutants -- --ignored --nocapture`)
-//! prints what detects each mutant. `MUTANT=guard` selects those with that text in their names.
+//! prints what first detects each mutant. `MUTANT=guard` selects those with that text in their names.
 
 use simulation::sim::life::live_as;
 use simulation::sim::life::random::script;
@@ -90,9 +90,12 @@ fn every_mutant_is_noticed() {
     let mut wrong = Vec::new();
     let only = std::env::var("MUTANT").unwrap_or_default();
     for mutant in mutants().filter(|m| m.to_string().contains(&only)) {
-        let (cases, life, seed) = (cases(mutant, &worlds), life(mutant, &scripts), seed(mutant, lives));
+        // Each kind of test takes much longer than the one before, and one failure is enough.
+        let cases = cases(mutant, &worlds);
+        let life = if cases == 0 { life(mutant, &scripts) } else { None };
+        let seed = if cases == 0 && life.is_none() { seed(mutant, lives) } else { None };
         let noticed = cases > 0 || life.is_some() || seed.is_some();
-        let none = || format!("none of {lives}");
+        let none = || if noticed { String::new() } else { format!("none of {lives}") };
         println!(
             "| {mutant} | {} | {} | {} |",
             if cases > 0 { cases.to_string() } else { String::new() },

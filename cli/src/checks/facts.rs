@@ -17,7 +17,6 @@ use valkey_cluster_core::model::{Memory, Moment};
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::tls::certificates;
 
-use super::judge::certificate_secret;
 use crate::connection::{Connection, sentence};
 use crate::in_pod::Nodes;
 use crate::operator;
@@ -148,4 +147,10 @@ async fn expiry(connection: &Connection, name: &str) -> Known<Timestamp> {
     let (store, trust) = certificates::wanted(&secret, None, now)?;
     let end = store.expires(&trust).ok_or("the certificate has no end")?;
     Timestamp::from_millisecond(end.0).map_err(|error| error.to_string())
+}
+
+/// Whether a cluster of this name has a certificate to check.
+pub fn certificate_secret(cluster: &ValkeyCluster) -> Option<&str> {
+    let tls = cluster.spec.networking.as_ref()?.tls.as_ref()?;
+    Some(&tls.certificates.server.secret_name)
 }

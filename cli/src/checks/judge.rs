@@ -9,7 +9,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterStatus, crd};
+use valkey_cluster_core::api::{ValkeyClusterStatus, crd};
 use valkey_cluster_core::resources::labels::MANAGED_BY;
 
 use super::facts::{ClusterFacts, Installation, Known};
@@ -266,10 +266,4 @@ fn certificate(name: &str, expires: &Known<Timestamp>, now: Timestamp) -> Findin
             left => Finding::new(name, Level::Ok, format!("the certificate is valid for {}", duration(left))),
         },
     }
-}
-
-/// Whether a cluster of this name has a certificate to check.
-pub fn certificate_secret(cluster: &ValkeyCluster) -> Option<&str> {
-    let tls = cluster.spec.networking.as_ref()?.tls.as_ref()?;
-    Some(&tls.certificates.server.secret_name)
 }

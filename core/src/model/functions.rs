@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sha2::{LibraryDigest as _, Sha256};
+use sha2::{Digest as _, Sha256};
 
 use super::ids::NodeId;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::certificates::PublishedCertificates;
 use super::data_layout::DataLayout;
 use super::functions::LibraryDigest;
-use super::ids::{Fingerprint, NodeId, PodName, PodRef, PodUid, Shard, WorkerName};
+use super::ids::{Fingerprint, NodeId, PodName, PodRef, Shard, WorkerName};
 use super::placement::PlacementConstraints;
 use super::slots::Slots;
 use super::tls_mode::TlsMode;
@@ -200,7 +200,7 @@ pub enum Step {
         name: String,
         /// Digest of the node's library of this name at the time of planning; `None` if there was
         /// none.
-        was: Option<Digest>,
+        was: Option<LibraryDigest>,
         /// The node that has the wanted version; `None` deletes the library.
         from: Option<Target>,
     },

@@ -34,7 +34,7 @@ const SEARCHES: [&str; 8] = [
     "mutants::a_plan_without_one_of_the_rules",
     "large_clusters::",
 ];
-/// A test that takes an hour on a slow machine and is started by hand: `just mutants`.
+/// A test that takes minutes and is started by hand: `just mutants`.
 const BY_HAND: &str = "every_mutant_is_noticed";
 /// Limit for a build from nothing on two slow cores, beside the scenarios.
 const CARGO: Duration = Duration::from_mins(80);

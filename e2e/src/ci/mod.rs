@@ -14,10 +14,11 @@ use tokio::task::block_in_place;
 
 use crate::ci::phases::Phases;
 use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::results::Count;
 use crate::harness::setup::{self, Target};
 use crate::scenarios::installation::helm_chart::charts;
-use crate::scenarios::{self, Account, Outcome, Suite};
+use crate::scenarios::{self, Account, Outcome};
 use sandbox::background::Background;
 use sandbox::progress::Progress;
 

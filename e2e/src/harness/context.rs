@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
@@ -12,23 +12,20 @@ use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use sandbox::Sandbox;
 use sandbox::progress::Progress;
-use serde_json::json;
+use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::util::mutex::lock;
 
 use crate::harness::denied_commands;
 use crate::harness::environment::Way;
+use crate::harness::results::Skipped;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Suite;
+use crate::harness::wait::eventually;
 
 /// Namespaces of stories begin with this.
 const PREFIX: &str = "story-";
 /// Sets the random moments of a story, so that a run can be repeated.
 const SEED: &str = "SEED";
-/// A poll of a story: fine enough for the figures, and it costs the machine little.
-pub(crate) const TICK: Duration = Duration::from_millis(50);
-/// The same in a long wait.
-const SLOWEST_TICK: Duration = Duration::from_millis(500);
 
 /// Number of namespaces so far. Files are named after them, so it counts those of all stages.
 static NAMESPACES: AtomicUsize = AtomicUsize::new(0);
@@ -52,11 +49,6 @@ pub struct Stage {
     /// The audit logs of all sandboxes, once the whole suite has run on them.
     pub(crate) suite_audit_logs: OnceLock<Vec<PathBuf>>,
 }
-
-/// Why a story cannot run on this stage. It is no failure.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Skipped(pub String);
 
 impl Stage {
     /// A stage on a Kubernetes that the operator runs on.
@@ -223,9 +215,32 @@ impl Stage {
     ///
     /// # Errors
     /// If the API server refuses it.
-    pub async fn cluster(&self, spec: serde_json::Value) -> Result<Cluster> {
+    pub async fn cluster(&self, spec: Value) -> Result<Cluster> {
         let namespace = self.namespace().await?;
-        Cluster::apply(self, &namespace, "demo", spec).await
+        self.apply(&namespace, "demo", spec).await
+    }
+
+    /// Applies a spec under this name, with TLS if the whole run uses it.
+    ///
+    /// # Errors
+    /// If the API server refuses the request.
+    pub async fn apply(&self, namespace: &str, name: &str, spec: Value) -> Result<Cluster> {
+        self.create(namespace, name, spec, self.tls).await
+    }
+
+    /// Like [`Stage::apply`], always with TLS.
+    pub(crate) async fn apply_tls(&self, namespace: &str, name: &str, spec: Value) -> Result<Cluster> {
+        self.create(namespace, name, spec, true).await
+    }
+
+    async fn create(&self, namespace: &str, name: &str, spec: Value, tls: bool) -> Result<Cluster> {
+        let mut cluster = Cluster::existing(&self.reach, &self.client, namespace, name);
+        if tls {
+            cluster.certify().await?;
+        }
+        cluster.change(spec).await?;
+        self.note(&cluster);
+        Ok(cluster)
     }
 
     /// Notes a cluster that the story has made.
@@ -335,24 +350,12 @@ impl Stage {
     }
 }
 
-/// Tries until it succeeds; when time is up the last error says what was missing.
-///
-/// # Errors
-/// The last error, with what was waited for.
-pub(crate) async fn eventually<T>(
-    what: &str,
-    limit: Duration,
-    mut attempt: impl AsyncFnMut() -> Result<T>,
-) -> Result<T> {
-    let began = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(value) => return Ok(value),
-            Err(error) if began.elapsed() > limit => {
-                return Err(error).with_context(|| format!("waited {:.1} s for {what}", limit.as_secs_f64()));
-            }
-            // The longer the wait, the less often: two percent are exact enough for a figure.
-            Err(_) => tokio::time::sleep((began.elapsed() / 50).clamp(TICK, SLOWEST_TICK)).await,
-        }
-    }
+/// How much of everything: the `ci` suite runs each story once, the `full` suite as often as the
+/// figures need.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Suite {
+    /// Counts are exact, times are judged at ten times the figure.
+    Ci,
+    /// Repetitions as the figures need; medians are judged.
+    Full,
 }

@@ -10,15 +10,22 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, LocalBoxFuture};
 
 use crate::external_cluster::{LedgerPod, Stranger};
-use crate::harness::context::Skipped;
-use crate::harness::valkey_cluster::{Cluster, connector};
-use ledger::resp::Access;
+use crate::harness::results::Skipped;
+use ledger::resp::{Access, plain};
 use ledger::{Ledger, LedgerHandle, LedgerReport, Options, client_lanes};
 use sandbox::Sandbox;
 use sandbox::command::{checked, output};
 
 /// Limit for a kubectl command of a story.
 const KUBECTL: Duration = Duration::from_mins(5);
+
+/// How an application connects to a Valkey cluster.
+pub struct Application {
+    pub(crate) namespace: String,
+    pub(crate) access: Access,
+    pub(crate) address_map: Option<ledger::AddressMap>,
+    pub(crate) uses_tls: bool,
+}
 
 /// Access to a Kubernetes cluster.
 pub trait Reach: Send + Sync {
@@ -35,7 +42,7 @@ pub trait Reach: Send + Sync {
     /// library cannot confirm that, and write only if `copies` is 0.
     fn ledger<'a>(
         &'a self,
-        cluster: &'a Cluster,
+        client: Application,
         nodes: &'a [SocketAddr],
         copies: u16,
     ) -> BoxFuture<'a, Result<Box<dyn Writes>>>;
@@ -83,14 +90,14 @@ impl Reach for Sandbox {
 
     fn ledger<'a>(
         &'a self,
-        cluster: &'a Cluster,
+        client: Application,
         nodes: &'a [SocketAddr],
         copies: u16,
     ) -> BoxFuture<'a, Result<Box<dyn Writes>>> {
         async move {
             let mut options = Options::new(nodes.iter().map(ToString::to_string).collect());
-            options.access = cluster.open_access();
-            options.address_map.clone_from(&cluster.address_map);
+            options.access = client.access;
+            options.address_map = client.address_map;
             options.client_lanes = client_lanes(copies);
             options.copies = copies;
             Ok(Box::new(Ledger::start(options).await?) as Box<dyn Writes>)
@@ -119,16 +126,16 @@ impl Reach for Stranger {
 
     fn ledger<'a>(
         &'a self,
-        cluster: &'a Cluster,
+        client: Application,
         nodes: &'a [SocketAddr],
         copies: u16,
     ) -> BoxFuture<'a, Result<Box<dyn Writes>>> {
         async move {
-            if cluster.pki.is_some() || cluster.login.user.is_some() {
+            if client.uses_tls || client.access.credentials.user.is_some() {
                 let why = "needs the sandbox: the ledger in a Pod speaks plain text and does not log in";
                 bail!(Skipped(why.to_owned()));
             }
-            Ok(Box::new(LedgerPod::start(self, &cluster.namespace, nodes, copies).await?) as Box<dyn Writes>)
+            Ok(Box::new(LedgerPod::start(self, &client.namespace, nodes, copies).await?) as Box<dyn Writes>)
         }
         .boxed()
     }
@@ -168,3 +175,12 @@ impl Writes for LedgerPod {
 
 /// Access to a Kubernetes cluster, shared by everything that a story uses.
 pub type Way = Arc<dyn Reach>;
+
+/// Returns a connector from inside the sandbox.
+pub(crate) fn connector(sandbox: &Sandbox) -> ledger::resp::Connector {
+    let sandbox = sandbox.clone();
+    std::sync::Arc::new(move |addr| {
+        let sandbox = sandbox.clone();
+        Box::pin(async move { sandbox.connect(addr).await.map(plain).map_err(std::io::Error::other) })
+    })
+}

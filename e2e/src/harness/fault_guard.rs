@@ -155,7 +155,7 @@ pub(crate) fn deafen(sandbox: &Sandbox, on: &str, pod: std::net::IpAddr) -> Resu
 /// Returns the running server of a member, for a signal at a later time.
 ///
 /// # Errors
-/// [`crate::harness::context::Skipped`] outside the sandbox; or if the server does not run.
+/// [`crate::harness::results::Skipped`] outside the sandbox; or if the server does not run.
 pub(crate) async fn server(stage: &Stage, cluster: &Cluster, pod: &str) -> Result<Running> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
     stage.sandbox("it kills processes on the workers")?.find(&container).await
@@ -164,7 +164,7 @@ pub(crate) async fn server(stage: &Stage, cluster: &Cluster, pod: &str) -> Resul
 /// Kills a server (SIGKILL).
 ///
 /// # Errors
-/// [`crate::harness::context::Skipped`] outside the sandbox; or if the server does not run.
+/// [`crate::harness::results::Skipped`] outside the sandbox; or if the server does not run.
 pub(crate) async fn kill(stage: &Stage, cluster: &Cluster, pod: &str) -> Result<()> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
     stage.sandbox("it kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
@@ -174,7 +174,7 @@ pub(crate) async fn kill(stage: &Stage, cluster: &Cluster, pod: &str) -> Result<
 /// it.
 ///
 /// # Errors
-/// [`crate::harness::context::Skipped`] outside the sandbox; or if the process does not run.
+/// [`crate::harness::results::Skipped`] outside the sandbox; or if the process does not run.
 pub(crate) async fn kill_operator(stage: &Stage, pod: &str) -> Result<()> {
     let container =
         Container { namespace: operator_install::NAMESPACE, pod, name: operator_install::CONTAINER };

@@ -14,3 +14,4 @@ pub(crate) mod prometheus;
 pub(crate) mod results;
 pub(crate) mod setup;
 pub(crate) mod valkey_cluster;
+pub(crate) mod wait;

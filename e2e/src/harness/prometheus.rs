@@ -21,8 +21,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_operator::install::metadata::HTTP_PORT;
 use valkey_cluster_operator::install::monitoring::{rule_groups, scrape};
 
-use crate::harness::context::eventually;
 use crate::harness::operator::operator_install;
+use crate::harness::wait::eventually;
 
 /// Where it listens, in the network of the control plane.
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9090);

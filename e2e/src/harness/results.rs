@@ -99,6 +99,11 @@ impl fmt::Display for Count {
     }
 }
 
+/// Why a story cannot run on this stage. It is no failure.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Skipped(pub String);
+
 #[cfg(test)]
 mod tests {
     use super::*;

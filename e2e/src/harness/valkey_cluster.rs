@@ -12,8 +12,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use ledger::AddressMap;
 use ledger::cluster_check::{Expected, Looker, Truth};
-use ledger::resp::{Access, Credentials, plain};
-use sandbox::Sandbox;
+use ledger::resp::{Access, Credentials};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use valkey_cluster_operator::api::ValkeyCluster;
@@ -22,8 +21,8 @@ use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
 use crate::harness::certificates::Pki;
-use crate::harness::context::{Stage, eventually};
-use crate::harness::environment::Way;
+use crate::harness::environment::{Application, Way};
+use crate::harness::wait::eventually;
 
 /// The client port of Valkey.
 pub(crate) const CLIENT_PORT: u16 = 6379;
@@ -57,39 +56,13 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Applies a spec under this name, with TLS if the whole run uses it.
-    ///
-    /// # Errors
-    /// If the API server refuses the request.
-    pub async fn apply(stage: &Stage, namespace: &str, name: &str, spec: Value) -> Result<Self> {
-        let mut this = Self::existing(stage.reach(), &stage.client, namespace, name);
-        if stage.tls {
-            this.certify(stage).await?;
-        }
-        this.change(spec).await?;
-        stage.note(&this);
-        Ok(this)
-    }
-
-    /// Like [`Cluster::apply`], always with TLS.
-    ///
-    /// # Errors
-    /// If the API server refuses the request.
-    pub(crate) async fn apply_tls(stage: &Stage, namespace: &str, name: &str, spec: Value) -> Result<Self> {
-        let mut this = Self::existing(stage.reach(), &stage.client, namespace, name);
-        this.certify(stage).await?;
-        this.change(spec).await?;
-        stage.note(&this);
-        Ok(this)
-    }
-
     /// Issues a certificate, and uses TLS from the next change on.
     ///
     /// # Errors
     /// If the API server refuses the request.
-    pub(crate) async fn certify(&mut self, stage: &Stage) -> Result<()> {
+    pub(crate) async fn certify(&mut self) -> Result<()> {
         let pki = Pki::new(&self.namespace, &self.name)?;
-        pki.issue(&stage.client, pki.first()).await?;
+        pki.issue(&self.client, pki.first()).await?;
         self.pki = Some(Arc::new(pki));
         Ok(())
     }
@@ -255,6 +228,16 @@ impl Cluster {
         self.encrypted(self.plain_access()).with_login(self.login.clone())
     }
 
+    /// Returns how a write load connects to it.
+    pub(crate) fn application(&self) -> Application {
+        Application {
+            namespace: self.namespace.clone(),
+            access: self.open_access(),
+            address_map: self.address_map.clone(),
+            uses_tls: self.pki.is_some(),
+        }
+    }
+
     /// Adds TLS, if the cluster uses it.
     pub(crate) fn encrypted(&self, access: Access) -> Access {
         match &self.pki {
@@ -368,13 +351,4 @@ impl Cluster {
             .with_context(|| format!("delete {name}"))?;
         Ok(())
     }
-}
-
-/// Returns a connector from inside the sandbox.
-pub(crate) fn connector(sandbox: &Sandbox) -> ledger::resp::Connector {
-    let sandbox = sandbox.clone();
-    std::sync::Arc::new(move |addr| {
-        let sandbox = sandbox.clone();
-        Box::pin(async move { sandbox.connect(addr).await.map(plain).map_err(std::io::Error::other) })
-    })
 }

@@ -12,6 +12,7 @@ pub(crate) mod operator;
 pub(crate) mod plugin;
 pub(crate) mod rollout;
 pub(crate) mod scaling;
+mod story;
 pub(crate) mod tls;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,35 +20,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use futures::FutureExt;
-use futures::future::LocalBoxFuture;
 
-pub use crate::harness::context::{Skipped, Stage};
+pub use crate::harness::context::Stage;
 pub use crate::harness::environment::{Reach, Way, Writes};
 pub use crate::harness::results::Count;
+pub use crate::harness::results::Skipped;
 pub use crate::harness::setup::Target;
 pub use crate::scenarios::failures::chaos::{Play, command as chaos};
 pub use crate::scenarios::lifecycle::demo::demo;
 
+pub use crate::harness::context::Suite;
+use crate::scenarios::story::Story;
 use sandbox::Sandbox;
-
-/// How much of everything: the `ci` suite runs each story once, the `full` suite as often as the
-/// figures need.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum Suite {
-    /// Counts are exact, times are judged at ten times the figure.
-    Ci,
-    /// Repetitions as the figures need; medians are judged.
-    Full,
-}
-
-/// One story.
-pub struct Story {
-    /// Its name, as given on the command line.
-    pub name: &'static str,
-    /// What it shows, in a sentence.
-    pub about: &'static str,
-    run: fn(&Stage) -> LocalBoxFuture<'_, Result<()>>,
-}
 
 /// All stories in the order in which they begin.
 pub fn all() -> Vec<Story> {

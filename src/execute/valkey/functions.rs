@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::outcome::{Done, StepError, refused, stale};
 use super::{Target, ValkeyExecutor, guard};
-use crate::model::functions::{Digest, digest};
+use crate::model::functions::{LibraryDigest, digest};
 use crate::valkey::connection::Connection;
 use crate::valkey::functions::{self, Sources};
 use crate::valkey::protocol::Flag;
@@ -62,7 +62,7 @@ impl ValkeyExecutor {
         &self,
         on: &Target,
         name: &str,
-        was: Option<&Digest>,
+        was: Option<&LibraryDigest>,
         from: Option<&Target>,
     ) -> Done {
         let (node, facts) = self.facts(on).await?;

@@ -10,9 +10,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::lane_result::Account;
+use crate::milliseconds::ms;
 use crate::options::{Lane, LaneKind, Options};
 use crate::progress_counters::{Book, Glance, LaneGlance, LiveLane};
-use crate::report::{EndedLane, LaneReport, LedgerReport, Mark, ms, totals};
+use crate::report::{EndedLane, LaneReport, LedgerReport, Mark, totals};
 use crate::scheduling_delay;
 use crate::scheduling_delay::Control;
 use crate::topology::{Directory, Topology};

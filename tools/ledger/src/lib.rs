@@ -29,6 +29,7 @@ pub mod cli;
 mod errors;
 mod handle;
 mod lane_result;
+mod milliseconds;
 mod options;
 mod progress_counters;
 mod report;

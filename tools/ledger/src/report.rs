@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::errors::Errors;
 use crate::lane_result::{Account, Balance, Gap, Regression};
+use crate::milliseconds::{from_ms, ms};
 use crate::options::{Lane, LaneKind, Limits};
 use crate::scheduling_delay::Control;
 
@@ -312,21 +313,12 @@ impl Latency {
     }
 }
 
-/// Returns the duration in milliseconds, rounded to a microsecond.
-pub(crate) fn ms(duration: Duration) -> f64 {
-    (duration.as_secs_f64() * 1_000_000.0).round() / 1000.0
-}
-
-fn from_ms(ms: f64) -> Duration {
-    Duration::try_from_secs_f64(ms / 1000.0).unwrap_or_default()
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use std::collections::BTreeMap;
 
+    use super::*;
     use crate::errors::ErrorKind;
-    use crate::*;
 
     pub(crate) fn sample() -> LedgerReport {
         let millis = Duration::from_millis;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::report::ms;
+use crate::milliseconds::ms;
 
 /// How many stalls are kept individually.
 const MAX_STALLS: usize = 1000;

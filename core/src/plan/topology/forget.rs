@@ -40,7 +40,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
                 "its Pod no longer exists",
             )),
             Some(what) => {
-                plan.wait(None, Stage::Agreeing, format!("Waiting to forget node {}: {what}", short(id)))
+                plan.wait(None, Stage::Agreeing, format!("Waiting to forget node {}: {what}", short(id)));
             }
         }
     }

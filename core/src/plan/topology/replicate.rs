@@ -21,7 +21,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
                 plan.waiting.extend(syncing(v, shard, primary));
             }
             None if v.snapshot.formation_complete && served => {
-                plan.wait(Some(shard), Stage::Electing, format!("Shard {shard} has no available primary"))
+                plan.wait(Some(shard), Stage::Electing, format!("Shard {shard} has no available primary"));
             }
             None => {}
         }

@@ -15,7 +15,8 @@ use sandbox::progress::Progress;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 
-use crate::harness::context::{Skipped, eventually};
+use crate::harness::results::Skipped;
+use crate::harness::wait::eventually;
 
 /// Limit for the version of an interpreter.
 const CHECK: Duration = Duration::from_secs(20);

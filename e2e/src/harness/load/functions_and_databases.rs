@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use ledger::resp::{Connection, Reply, tag_for};
 
-use crate::harness::context::TICK;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::TICK;
 
 /// Limit for a reply.
 const ASK: Duration = Duration::from_secs(1);

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 use ledger::LedgerReport;
 use ledger::cluster_check::History;
 

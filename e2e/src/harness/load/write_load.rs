@@ -10,9 +10,9 @@ use ledger::{LaneKind, LedgerReport, Totals};
 use valkey_cluster_operator::model::Slots;
 
 use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::environment::Writes;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Suite;
 
 /// The longest time that a write may wait for a planned change of roles.
 pub(crate) const GAP: Duration = Duration::from_millis(250);
@@ -59,7 +59,7 @@ impl Load {
 
     async fn with(stage: &Stage, cluster: &Cluster, access: Access, copies: u16) -> Result<Self> {
         let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
-        let ledger = stage.reach().ledger(cluster, &nodes, copies).await?;
+        let ledger = stage.reach().ledger(cluster.application(), &nodes, copies).await?;
         let sampler = Sampler::start(access, nodes, Some(Sampler::as_announced()));
         ledger.flowing().await?;
         Ok(Self { ledger, sampler })

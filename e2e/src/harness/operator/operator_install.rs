@@ -17,7 +17,7 @@ use serde_json::json;
 use valkey_cluster_operator::api::{ValkeyCluster, crd};
 
 use crate::external_cluster::{Pull, Stranger};
-use crate::harness::context::{TICK, eventually};
+use crate::harness::wait::{TICK, eventually};
 
 /// The namespace of the operator.
 pub(crate) const NAMESPACE: &str = "valkey-operator-system";

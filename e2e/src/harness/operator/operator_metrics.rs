@@ -8,11 +8,15 @@ use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
+use ledger::resp::Connector;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_operator::install::metadata::HTTP_PORT;
 
 use crate::harness::context::Stage;
 use crate::harness::operator::operator_install;
-use crate::scenarios::configuration::exporter::get;
+
+/// Limit for reading a page.
+const ASK: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Returns a page of each Pod of the operator, by the name of the Pod.
 ///
@@ -81,6 +85,19 @@ fn failed(line: &str) -> Option<(&str, u64)> {
     let pass = series.starts_with("valkey_operator_reconcile_errors_total{")
         && !series.contains(r#"reason="not_leading""#);
     (step || pass).then_some((series, count.trim().parse().ok()?))
+}
+
+/// Returns a page that a program serves at this address.
+///
+/// # Errors
+/// If it does not reply as it should.
+pub(crate) async fn get(way: &Connector, at: SocketAddr, path: &str) -> Result<String> {
+    let mut socket = way(at).await?;
+    socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
+    let mut text = String::new();
+    tokio::time::timeout(ASK, socket.read_to_string(&mut text)).await.context("it does not end")??;
+    ensure!(text.starts_with("HTTP/1.0 200"), "it answers {text:?}");
+    Ok(text)
 }
 
 #[cfg(test)]

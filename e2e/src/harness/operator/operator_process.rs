@@ -56,7 +56,7 @@ impl<'a> Victim<'a> {
 /// restored at the end. `why` completes the sentence "needs the sandbox: it …".
 ///
 /// # Errors
-/// Those of the story; [`crate::harness::context::Skipped`] outside the sandbox.
+/// Those of the story; [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn with_victim(
     stage: &Stage,
     why: &str,

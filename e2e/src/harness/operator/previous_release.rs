@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::harness::context::{Skipped, Stage};
+use crate::harness::context::Stage;
+use crate::harness::results::Skipped;
 use sandbox::build_cache::Cache;
 use sandbox::command::{cargo, run_shown, succeeds};
 

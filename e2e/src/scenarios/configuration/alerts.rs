@@ -13,7 +13,7 @@ use ledger::resp::Connection;
 use serde_json::{Value, json};
 use valkey_cluster_operator::install::monitoring::dashboards;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::kill;
 use crate::harness::load::test_data::{application, fill};
 use crate::harness::operator::operator_install;
@@ -21,7 +21,8 @@ use crate::harness::pictures::dashboard_picture::{Answers, draw};
 use crate::harness::pictures::svg;
 use crate::harness::prometheus::{Firing, Prometheus};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "alerts",
@@ -62,9 +63,9 @@ const EXPECTED: [(&str, &str); 6] = [
 async fn run(stage: &Stage) -> Result<()> {
     let sandbox = stage.sandbox("it runs Prometheus next to the control plane")?;
     let namespace = stage.namespace().await?;
-    let starved = Cluster::apply(stage, &namespace, STARVED, json!({ "shards": 3 })).await?;
-    let full = Cluster::apply(stage, &namespace, FULL, limited("32mb")).await?;
-    let expiring = Cluster::apply_tls(stage, &namespace, EXPIRING, json!({ "shards": 1 })).await?;
+    let starved = stage.apply(&namespace, STARVED, json!({ "shards": 3 })).await?;
+    let full = stage.apply(&namespace, FULL, limited("32mb")).await?;
+    let expiring = stage.apply_tls(&namespace, EXPIRING, json!({ "shards": 1 })).await?;
     let prometheus = tokio::task::block_in_place(|| Prometheus::start(sandbox, SPEED, &stage.progress))?;
     prometheus.scrape_operator(&stage.client).await?;
     for cluster in [&starved, &full, &expiring] {

@@ -14,15 +14,16 @@ use futures::FutureExt;
 use ledger::resp::Connector;
 use sandbox::images::VALKEY;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_operator::resources::pod::sidecars::METRICS_PORT;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_metrics;
+use crate::harness::operator::operator_metrics::get;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 use crate::harness::{denied_commands, fault_guard};
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "exporter",
@@ -68,8 +69,8 @@ fn spec(exporter: &Value) -> Value {
 
 async fn run(stage: &Stage) -> Result<()> {
     let (namespace, image) = (stage.namespace().await?, format!("{VALKEY}:9.1.2"));
-    let plain = Cluster::apply(stage, &namespace, "plain", spec(&exporter(&image))).await?;
-    let secured = Cluster::apply_tls(stage, &namespace, "secured", spec(&exporter(&image))).await?;
+    let plain = stage.apply(&namespace, "plain", spec(&exporter(&image))).await?;
+    let secured = stage.apply_tls(&namespace, "secured", spec(&exporter(&image))).await?;
     for cluster in [&plain, &secured] {
         cluster.ready(cluster.applied, LIMIT).await?;
         let took = scraped(cluster).await.with_context(|| format!("cluster {}", cluster.name))?;
@@ -87,7 +88,7 @@ async fn run(stage: &Stage) -> Result<()> {
 /// Tests the default exporter, which is the operator's own image, by TLS.
 async fn own_program(stage: &Stage, namespace: &str) -> Result<()> {
     let spec = json!({ "shards": 1, "replicas": 1, "exporter": { "enabled": true } });
-    let cluster = Cluster::apply_tls(stage, namespace, "own", spec).await?;
+    let cluster = stage.apply_tls(namespace, "own", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     for (pod, at) in cluster.addresses().await? {
         let at = SocketAddr::new(at.ip(), u16::try_from(METRICS_PORT)?);
@@ -171,19 +172,6 @@ async fn scraped(cluster: &Cluster) -> Result<Duration> {
 /// If it does not reply as it should.
 pub(crate) async fn scrape(way: &Connector, at: SocketAddr) -> Result<String> {
     get(way, at, "/metrics").await
-}
-
-/// Returns a page that a program serves at this address.
-///
-/// # Errors
-/// If it does not reply as it should.
-pub(crate) async fn get(way: &Connector, at: SocketAddr, path: &str) -> Result<String> {
-    let mut socket = way(at).await?;
-    socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
-    let mut text = String::new();
-    tokio::time::timeout(ASK, socket.read_to_string(&mut text)).await.context("it does not end")??;
-    ensure!(text.starts_with("HTTP/1.0 200"), "it answers {text:?}");
-    Ok(text)
 }
 
 /// Tests an image that cannot be pulled: the first new Pod shows it, and no running server is

@@ -9,9 +9,10 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "bad_input",
@@ -29,7 +30,7 @@ async fn run(stage: &Stage) -> Result<()> {
     let namespace = stage.namespace().await?;
     let refused = refused();
     for (what, spec, sentence) in &refused {
-        let applied = Cluster::apply(stage, &namespace, "bad", spec.clone()).await;
+        let applied = stage.apply(&namespace, "bad", spec.clone()).await;
         let Err(error) = applied else { bail!("{what} was accepted") };
         let text = format!("{error:#}");
         ensure!(text.contains(sentence), "{what} is refused without {sentence:?}: {text}");

@@ -15,10 +15,11 @@ use ledger::resp::{Connection, Reply};
 use serde_json::json;
 use valkey_cluster_operator::api::{ValkeyCluster, ValkeyClusterStatus};
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::test_data::fill;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "live",
@@ -116,7 +117,7 @@ async fn limited(stage: &Stage) -> Result<()> {
     Api::<LimitRange>::namespaced(stage.client.clone(), &namespace)
         .create(&PostParams::default(), &range)
         .await?;
-    let cluster = Cluster::apply(stage, &namespace, "demo", json!({ "shards": 1, "replicas": 1 })).await?;
+    let cluster = stage.apply(&namespace, "demo", json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let (uids, share) = (cluster.uids().await?, ((64_u64 << 20) * 65 / 100).to_string());
     let maxmemory = shown(&cluster, "maxmemory").await?;

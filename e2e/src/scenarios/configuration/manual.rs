@@ -11,8 +11,8 @@ use futures::FutureExt;
 use crate::harness::context::Stage;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
 use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "manual",

@@ -13,10 +13,12 @@ use kube::api::PostParams;
 use serde_json::{Value, json};
 use valkey_cluster_operator::{api, resources};
 
-use crate::harness::context::{Skipped, Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::BUS_PORT;
+use crate::harness::results::Skipped;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "network",

@@ -16,13 +16,14 @@ use valkey_cluster_operator::api::annotations;
 use valkey_cluster_operator::resources::system_users::{EXPORTER_USER, OPERATOR_USER, REPLICATION_USER};
 use valkey_cluster_operator::resources::{Credentials, labels};
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::denied_commands;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
 use crate::scenarios::operator::secrets;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "rotation",

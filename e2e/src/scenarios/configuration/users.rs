@@ -14,12 +14,13 @@ use ledger::resp::{Access, Connection, Reply};
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
 use crate::scenarios::operator::secrets;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "users",

@@ -8,7 +8,7 @@ use futures::FutureExt;
 
 use crate::harness::context::Stage;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "manifests",

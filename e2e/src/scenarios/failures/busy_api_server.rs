@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::harness::context::Stage;
 use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "busy_api",

@@ -10,13 +10,15 @@ use sandbox::Sandbox;
 use serde_json::json;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::fault_guard::{hang, kill, kill_operator, server};
 use crate::harness::load::outage_report::{self, LIMIT, median, succeeded};
 use crate::harness::load::write_load::Load;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::{Story, Suite};
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "control_plane",

@@ -23,7 +23,7 @@ use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::test_data::fill;
 use crate::harness::load::write_load::{GAP, Load, gap_outside};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "sick",

@@ -7,12 +7,13 @@ use futures::FutureExt;
 use kube::ResourceExt;
 use serde_json::json;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::kill;
 use crate::harness::load::outage_report;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "heal",

@@ -7,3 +7,4 @@ pub(crate) mod degraded_servers;
 pub(crate) mod lost_member;
 pub(crate) mod process_crash;
 pub(crate) mod worker_failure;
+pub(crate) mod workers;

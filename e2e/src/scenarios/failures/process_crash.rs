@@ -13,13 +13,15 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::fault_guard::kill;
 use crate::harness::load::functions_and_databases;
 use crate::harness::load::outage_report::{self, Aftermath, LIMIT, median, succeeded};
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::{Story, Suite};
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "crash",

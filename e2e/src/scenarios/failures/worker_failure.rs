@@ -8,19 +8,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::{Api, ResourceExt};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 use sandbox::Sandbox;
-use serde_json::json;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::fault_guard::{Mend, cut, power_off};
 use crate::harness::load::outage_report::{self, LIMIT, median, succeeded};
 use crate::harness::load::write_load;
-use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::{Story, Suite};
+use crate::scenarios::failures::workers::{formed, primary_on, ready, worker_of_leader};
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "worker",
@@ -176,13 +176,6 @@ fn break_it(sandbox: &Sandbox, loss: Loss, worker: &str) -> Result<Mend> {
     }
 }
 
-async fn formed(stage: &Stage, replicas: usize) -> Result<Cluster> {
-    let cluster = stage.cluster(json!({ "shards": 3, "replicas": replicas })).await?;
-    cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(3, replicas, LIMIT).await?;
-    Ok(cluster)
-}
-
 /// A Pod that is not terminating.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Kept {
@@ -213,45 +206,6 @@ fn unexplained(before: &BTreeMap<String, Kept>, after: &BTreeMap<String, Kept>) 
     });
     let gone = gone.map(|(uid, pod)| format!("{} ({uid}) is gone", pod.name));
     gone.chain(new.map(|(uid, pod)| format!("{} ({uid}) is new", pod.name))).collect()
-}
-
-/// Returns a shard whose primary is on a worker like this, with that primary and that worker.
-pub(crate) async fn primary_on(
-    cluster: &Cluster,
-    like: impl Fn(&str) -> bool,
-) -> Result<(u16, String, String)> {
-    let workers = cluster.workers().await?;
-    for shard in 0..3 {
-        let primary = cluster.primary_of(shard).await?;
-        if let Some(worker) = workers.get(&primary).filter(|w| like(w)) {
-            return Ok((shard, primary.clone(), worker.clone()));
-        }
-    }
-    anyhow::bail!("no primary is on such a worker")
-}
-
-/// Returns the worker of the leading operator.
-pub(crate) async fn worker_of_leader(stage: &Stage) -> Result<String> {
-    eventually("a leading operator", LIMIT, async || {
-        let leader = operator_install::leader(&stage.client).await?;
-        let pods: Api<Pod> = Api::namespaced(stage.client.clone(), operator_install::NAMESPACE);
-        let pod = pods.get(&leader).await?;
-        pod.spec.and_then(|s| s.node_name).with_context(|| format!("{leader} is on no worker"))
-    })
-    .await
-}
-
-/// Waits until a worker is Ready in Kubernetes.
-pub(crate) async fn ready(stage: &Stage, worker: &str) -> Result<()> {
-    let nodes: Api<Node> = Api::all(stage.client.clone());
-    eventually("the worker to be Ready", LIMIT, async || {
-        let status = nodes.get(worker).await?.status.unwrap_or_default();
-        let ready =
-            status.conditions.iter().flatten().find(|c| c.type_ == "Ready").map(|c| c.status.as_str());
-        ensure!(ready == Some("True"), "{worker} is {ready:?}");
-        Ok(())
-    })
-    .await
 }
 
 #[cfg(test)]

@@ -15,10 +15,10 @@ use valkey_cluster_operator::install::{self, rbac};
 use valkey_cluster_operator::resources::labels;
 
 use super::permissions::{self, Seen};
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::operator::operator_install;
-use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "namespaced",
@@ -53,8 +53,8 @@ async fn live(stage: &Stage, sandbox: &Sandbox, here: &str, elsewhere: &str) -> 
     operator_install::scale(&stage.client, 2).await.context("with rights in one namespace")?;
     stage.say(format_args!("installed for {here} in {:.1} s", began.elapsed().as_secs_f64()));
     let spec = || json!({ "shards": 1, "replicas": 1 });
-    let waiting = Cluster::apply(stage, elsewhere, "demo", spec()).await?;
-    let cluster = Cluster::apply(stage, here, "demo", spec()).await?;
+    let waiting = stage.apply(elsewhere, "demo", spec()).await?;
+    let cluster = stage.apply(here, "demo", spec()).await?;
     let ready = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.whole(1, 1, LIMIT).await?;
     stage.say(format_args!("Ready after {:.2} s", ready.as_secs_f64()));

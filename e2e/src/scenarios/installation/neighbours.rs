@@ -15,10 +15,11 @@ use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::relabel;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "neighbours",
@@ -64,7 +65,7 @@ async fn beside_a_backup(stage: &Stage, namespace: &str) -> Result<Cluster> {
     services.create(&PostParams::default(), &serde_json::from_value(restored)?).await?;
     let apart = json!({ "node": { "spread": { "shard": { "mode": "Required" } } } });
     let spec = json!({ "shards": 2, "replicas": 1, "scheduling": apart });
-    let cluster = Cluster::apply(stage, namespace, "demo", spec).await?;
+    let cluster = stage.apply(namespace, "demo", spec).await?;
     let took = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.whole(2, 1, LIMIT).await?;
     let uid = cluster.get().await?.uid();

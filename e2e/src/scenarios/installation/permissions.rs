@@ -16,8 +16,9 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::install::rbac;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, eventually};
-use crate::scenarios::Story;
+use crate::harness::context::Stage;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "rights",
@@ -28,7 +29,7 @@ pub(crate) const STORY: Story = Story {
 /// The operator's service account.
 pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:valkey-cluster-operator";
 /// Rights that never appear in the audit log: the admission plugin
-/// OwnerReferencesPermissionEnforcement asks for them when an object gets an owner. The operator
+/// `OwnerReferencesPermissionEnforcement` asks for them when an object gets an owner. The operator
 /// does not use them itself.
 const UNSEEN: [&str; 4] = [
     "update valkey.io/valkeyclusters/finalizers",

@@ -5,7 +5,8 @@ use anyhow::{Result, ensure};
 use futures::FutureExt;
 
 use crate::harness::context::Stage;
-use crate::scenarios::{Story, Suite};
+use crate::harness::context::Suite;
+use crate::scenarios::story::Story;
 use sandbox::images;
 use sandbox::progress::Progress;
 

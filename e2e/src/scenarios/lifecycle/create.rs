@@ -16,10 +16,11 @@ use serde_json::json;
 use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, TICK, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::outage_report;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::{TICK, eventually};
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "create",

@@ -12,11 +12,12 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::{pause, server};
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "delete",
@@ -115,9 +116,7 @@ async fn namesake(stage: &Stage) -> Result<()> {
     let cluster = made(stage).await?;
     let before = ids(&cluster).await?;
     delete(&cluster, PropagationPolicy::Background).await?;
-    let next =
-        Cluster::apply(stage, &cluster.namespace, &cluster.name, json!({ "shards": 3, "replicas": 1 }))
-            .await?;
+    let next = stage.apply(&cluster.namespace, &cluster.name, json!({ "shards": 3, "replicas": 1 })).await?;
     let took = next.ready(next.applied, LIMIT).await?;
     next.whole(3, 1, LIMIT).await?;
     let after = ids(&next).await?;
@@ -169,9 +168,7 @@ async fn orphaned(stage: &Stage) -> Result<()> {
     .await?;
     let left = cluster.uids().await?;
     ensure!(uids.is_subset(&left), "Pods were removed: {} of {} are left", left.len(), uids.len());
-    let next =
-        Cluster::apply(stage, &cluster.namespace, &cluster.name, json!({ "shards": 3, "replicas": 1 }))
-            .await?;
+    let next = stage.apply(&cluster.namespace, &cluster.name, json!({ "shards": 3, "replicas": 1 })).await?;
     next.ready(next.applied, LIMIT).await?;
     let mine = controlled_by(&next).await?;
     let truth = next.look(&mine).await?;

@@ -8,11 +8,11 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use kube::api::PostParams;
 
-use crate::harness::context::eventually;
 use crate::harness::operator::operator_install;
 use crate::harness::setup;
 use crate::harness::setup::{Ground, Target};
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 use sandbox::progress::Progress;
 
 /// The file of the sample cluster, and its name.

@@ -35,7 +35,7 @@ use valkey_cluster_operator::view::ClusterView;
 
 use crate::harness::context::Stage;
 use crate::local_nodes::{Config, PORT, Processes};
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "formation",

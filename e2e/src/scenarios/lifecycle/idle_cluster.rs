@@ -12,11 +12,12 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::operator::operator_install;
 use crate::harness::operator::operator_metrics::pages;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::installation::permissions::ACCOUNT;
-use crate::scenarios::{Story, Suite};
+use crate::scenarios::story::Story;
 use sandbox::Sandbox;
 
 pub(crate) const STORY: Story = Story {
@@ -62,7 +63,7 @@ async fn run(stage: &Stage) -> Result<()> {
 async fn scraped(stage: &Stage, sandbox: &Sandbox, first: &Cluster) -> Result<()> {
     for n in 1..CLUSTERS {
         let spec = json!({ "shards": 3 });
-        let cluster = Cluster::apply(stage, &first.namespace, &format!("more-{n}"), spec).await?;
+        let cluster = stage.apply(&first.namespace, &format!("more-{n}"), spec).await?;
         cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     }
     for (what, paths) in [("idle", &[][..]), ("scraped", &["/metrics", "/metrics/nodes"][..])] {

@@ -12,11 +12,12 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use crate::harness::context::{Stage, TICK, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::test_data::application;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::{TICK, eventually};
+use crate::scenarios::story::Story;
 use ledger::cluster_check::Truth;
 use ledger::resp::{Connection, Credentials};
 use sandbox::Sandbox;
@@ -83,7 +84,7 @@ async fn run(stage: &Stage) -> Result<()> {
 async fn apply(stage: &Stage, namespace: &str, name: &str) -> Result<Cluster> {
     let spec = json!({ "shards": 3, "replicas": 1, "users": [{ "name": USER, "permissions": "~* &* +@all",
         "passwordSecret": { "name": LOGIN, "keys": [USER] } }] });
-    let mut cluster = Cluster::apply(stage, namespace, name, spec).await?;
+    let mut cluster = stage.apply(namespace, name, spec).await?;
     cluster.login = Credentials { user: Some(USER.to_owned()), password: Some(password(namespace)) };
     Ok(cluster)
 }

@@ -15,8 +15,7 @@ use valkey_cluster_operator::api::{DEFAULT_IMAGE, ValkeyCluster};
 
 use crate::harness::context::Stage;
 use crate::harness::load::outage_report::{LIMIT, median};
-use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "at_once",
@@ -76,8 +75,7 @@ async fn clusters(stage: &Stage) -> Result<(Duration, Duration)> {
     let names: Vec<String> = (0..CLUSTERS).map(|number| format!("c{number}")).collect();
     let began = Instant::now();
     let spec = json!({ "shards": 3, "replicas": 1 });
-    let all =
-        try_join_all(names.iter().map(|name| Cluster::apply(stage, &namespace, name, spec.clone()))).await?;
+    let all = try_join_all(names.iter().map(|name| stage.apply(&namespace, name, spec.clone()))).await?;
     let is_formed = |cluster: &ValkeyCluster| cluster.status.as_ref().is_some_and(|status| status.formed);
     watch_until(Api::namespaced(stage.client.clone(), &namespace), CLUSTERS, is_formed).await?;
     let formed = began.elapsed();
@@ -92,10 +90,10 @@ async fn watch_until<K>(api: Api<K>, count: usize, condition: impl Fn(&K) -> boo
 where
     K: Resource + Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + 'static,
 {
-    let mut changes = std::pin::pin!(watcher(api, watcher::Config::default()).applied_objects());
+    let mut watch = std::pin::pin!(watcher(api, watcher::Config::default()).applied_objects());
     let mut met = std::collections::BTreeSet::new();
     while met.len() < count {
-        let changed = tokio::time::timeout(LIMIT, changes.try_next()).await??;
+        let changed = tokio::time::timeout(LIMIT, watch.try_next()).await??;
         met.extend(changed.filter(&condition).map(|object| object.name_any()));
     }
     Ok(())

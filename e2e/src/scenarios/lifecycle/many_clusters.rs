@@ -9,10 +9,11 @@ use futures::future::try_join_all;
 use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::fault_guard::{isolate, kill, pause, server};
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::{Story, Suite};
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "many",
@@ -31,7 +32,7 @@ async fn run(stage: &Stage) -> Result<()> {
     let sandbox = stage.sandbox("breaks servers on workers")?;
     let names: Vec<String> = (0..stage.times(5, 19)).map(|n| format!("c{n}")).collect();
     let namespace = stage.namespace().await?;
-    let applied = names.iter().map(|name| Cluster::apply(stage, &namespace, name, spec("noeviction")));
+    let applied = names.iter().map(|name| stage.apply(&namespace, name, spec("noeviction")));
     let clusters = try_join_all(applied).await?;
     for cluster in &clusters {
         cluster.ready(cluster.applied, LIMIT).await.with_context(|| cluster.name.clone())?;

@@ -9,10 +9,11 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use crate::external_cluster::{LedgerPod, Options, Stranger};
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::{Load, never_below};
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
 use crate::scenarios::lifecycle::create;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "stranger",

@@ -7,11 +7,12 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use serde_json::{Value, json};
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_process::{Victim, with_victim};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "kill_changes",

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::harness::context::Stage;
 use crate::harness::operator::operator_process::{Victim, with_victim};
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "kill_operator",

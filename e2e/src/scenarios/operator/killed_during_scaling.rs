@@ -13,11 +13,11 @@ use crate::harness::load::test_data::{fill, keys};
 use crate::harness::load::write_load::Load;
 use crate::harness::operator::operator_process::{Victim, with_victim};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
 use crate::scenarios::scaling::migration_interrupted;
 use crate::scenarios::scaling::migration_interrupted::End;
+use crate::scenarios::scaling::scale_shards::scale;
 use crate::scenarios::scaling::scale_shards::{LIMIT, OLD_IMAGE, even};
-use crate::scenarios::scaling::scale_under_load::scale;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "kill_scaling",

@@ -8,10 +8,11 @@ use futures::FutureExt;
 use kube::api::EvictParams;
 use serde_json::json;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::Load;
 use crate::harness::operator::operator_install;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "alone",

@@ -16,14 +16,16 @@ use serde_json::json;
 use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_process::OperatorProcess;
 use crate::harness::operator::{operator_install, previous_release};
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scaling::scale_shards::scale;
 use crate::scenarios::scaling::scale_shards::{even, one_pod_a_shard};
-use crate::scenarios::scaling::scale_under_load;
-use crate::scenarios::{Story, Suite};
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "operator_upgrade",
@@ -97,7 +99,7 @@ async fn taken_over(stage: &Stage, sandbox: &Sandbox, program: &std::path::Path)
     same_pods(&cluster, &before, began).await?;
     stage.say(format_args!("taken over from an earlier build within {:.1} s", began.elapsed().as_secs_f64()));
     let began = Instant::now();
-    scale_under_load::scale(stage, &cluster, 4).await?;
+    scale(stage, &cluster, 4).await?;
     cluster.whole(4, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     even(&cluster, 4).await?;

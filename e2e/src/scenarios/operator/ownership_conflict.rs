@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "foreign",
@@ -55,7 +55,7 @@ async fn service(stage: &Stage) -> Result<()> {
     let api: Api<Service> = Api::namespaced(stage.client.clone(), &namespace);
     let object = json!({ "metadata": metadata("valkey-demo"), "spec": { "ports": [{ "port": 80 }] } });
     let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
-    let cluster = Cluster::apply(stage, &namespace, "demo", json!({ "shards": 1 })).await?;
+    let cluster = stage.apply(&namespace, "demo", json!({ "shards": 1 })).await?;
     blocked(&cluster).await?;
     let after = api.get("valkey-demo").await?;
     ensure!(after.resource_version() == made.resource_version(), "the Service was changed");
@@ -71,7 +71,7 @@ async fn config_map(stage: &Stage) -> Result<()> {
     let api: Api<ConfigMap> = Api::namespaced(stage.client.clone(), &namespace);
     let object = json!({ "metadata": metadata("valkey-demo"), "data": { "theirs": "yes" } });
     let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
-    let cluster = Cluster::apply(stage, &namespace, "demo", json!({ "shards": 1 })).await?;
+    let cluster = stage.apply(&namespace, "demo", json!({ "shards": 1 })).await?;
     blocked(&cluster).await?;
     ensure!(api.get("valkey-demo").await?.resource_version() == made.resource_version(), "it was changed");
     Ok(())
@@ -87,7 +87,7 @@ async fn pod(stage: &Stage) -> Result<()> {
         "securityContext": { "runAsNonRoot": true, "runAsUser": 65532, "seccompProfile": { "type": "RuntimeDefault" } } });
     let object = json!({ "metadata": metadata("valkey-demo-0-0"), "spec": spec });
     let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
-    let cluster = Cluster::apply(stage, &namespace, "demo", json!({ "shards": 3 })).await?;
+    let cluster = stage.apply(&namespace, "demo", json!({ "shards": 3 })).await?;
     let took = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.whole(3, 0, LIMIT).await?;
     ensure!(api.get("valkey-demo-0-0").await?.uid() == made.uid(), "the foreign Pod was replaced");

@@ -12,12 +12,13 @@ use sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use super::program::Plugin;
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::isolate;
 use crate::harness::load::test_data::fill;
 use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "check",
@@ -51,7 +52,7 @@ const CHANGES: [(&[&str], &str); 5] = [
 async fn run(stage: &Stage) -> Result<()> {
     let sandbox = stage.sandbox("breaks the installation of the operator")?;
     let namespace = stage.namespace().await?;
-    let cluster = Cluster::apply_tls(stage, &namespace, "demo", spec("32mb")).await?;
+    let cluster = stage.apply_tls(&namespace, "demo", spec("32mb")).await?;
     let plugin = Plugin::new(stage, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, FOUND).await?;
     let healthy = findings(&plugin)?;

@@ -12,11 +12,12 @@ use serde_json::json;
 
 use super::forecasts::costs;
 use super::program::{ACCOUNT, Plugin};
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "plugin",

@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::model::Slots;
 
 use super::program::Plugin;
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::test_data::{fill, keys};
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 
 /// Changes, each as an argument of `plan --set`, and the shards and replicas that it leads to. The
 /// CI suite makes those that cost least time.
@@ -34,7 +35,7 @@ pub(super) async fn costs(stage: &Stage, plugin: &Plugin, cluster: &Cluster) -> 
     let mut spec = json!({ "shards": 3, "replicas": 1 });
     for (change, shards, replicas) in CHANGES.into_iter().take(stage.times(4, CHANGES.len())) {
         if change.contains("tls") && cluster.pki.is_none() {
-            cluster.certify(stage).await?;
+            cluster.certify().await?;
         }
         let began = Instant::now();
         let making = made(plugin, &cluster, &mut spec, change, (shards, replicas));

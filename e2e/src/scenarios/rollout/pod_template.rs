@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::api::status::HandOverState;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "template",

@@ -13,11 +13,12 @@ use sandbox::images;
 use serde_json::{Value, json};
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::{Stage, TICK, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::outage_report;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::{TICK, eventually};
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "upgrade",

@@ -10,15 +10,16 @@ use futures::FutureExt;
 use kube::ResourceExt;
 use serde_json::json;
 
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::{Mend, power_off, taint};
 use crate::harness::load::outage_report;
 use crate::harness::load::outage_report::{LIMIT, succeeded};
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
-use crate::scenarios::failures::worker_failure::{primary_on, ready, worker_of_leader};
-use crate::scenarios::scaling::scale_under_load;
+use crate::harness::wait::eventually;
+use crate::scenarios::failures::workers::{primary_on, ready, worker_of_leader};
+use crate::scenarios::scaling::scale_shards::scale;
+use crate::scenarios::story::Story;
 use sandbox::Sandbox;
 
 pub(crate) const STORY: Story = Story {
@@ -60,7 +61,7 @@ async fn candidate(stage: &Stage, cluster: &Cluster) -> Result<()> {
     let (worker, before) = on.iter().min_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
     let tainted = taint(stage, worker, CANDIDATE).await?;
     let began = Instant::now();
-    scale_under_load::scale(stage, cluster, 3).await?;
+    scale(stage, cluster, 3).await?;
     cluster.whole(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let after = by_worker(stage, cluster).await?;

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::harness::context::Stage;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 use sandbox::{Sandbox, Worker};
 
 pub(crate) const STORY: Story = Story {

@@ -15,12 +15,14 @@ use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use super::scale_shards::{LIMIT, even, one_pod_a_shard};
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::kubectl_watch::Watching;
 use crate::harness::load::cpu_load::Burn;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::{Story, Suite};
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "hpa",

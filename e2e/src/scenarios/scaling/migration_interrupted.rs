@@ -10,10 +10,11 @@ use ledger::resp::{Connection, Reply};
 use valkey_cluster_operator::resources::labels;
 
 use super::scale_shards::LIMIT;
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::server;
 use crate::harness::load::test_data::application;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 
 /// Runs for as many seconds of processor time as its argument says.
 const SCRIPT: &str = "local t = os.clock() while os.clock() - t < tonumber(ARGV[1]) do end return 1";

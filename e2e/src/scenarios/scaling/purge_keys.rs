@@ -11,11 +11,12 @@ use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use super::scale_shards::{LIMIT, even, one_pod_a_shard};
-use super::scale_under_load::scale;
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::test_data::{fill, keys};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::scaling::scale_shards::scale;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "purge",

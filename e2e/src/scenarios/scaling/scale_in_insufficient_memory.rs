@@ -15,7 +15,7 @@ use super::scale_shards::{LIMIT, even};
 use crate::harness::context::Stage;
 use crate::harness::load::test_data::{fill, keys};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "full",

@@ -11,13 +11,15 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use super::scale_shards::{LIMIT, OLD_IMAGE, even};
-use super::scale_under_load::scale;
-use crate::harness::context::{Stage, TICK, eventually};
+use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::kubectl_watch::Watching;
 use crate::harness::load::test_data::{fill, keys};
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::{Story, Suite};
+use crate::harness::wait::{TICK, eventually};
+use crate::scenarios::scaling::scale_shards::scale;
+use crate::scenarios::story::Story;
 use ledger::resp::{Access, Connection, Reply, SLOTS};
 
 pub(crate) const STORY: Story = Story {

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::harness::context::Stage;
 use crate::harness::load::write_load::Load;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "replicas",

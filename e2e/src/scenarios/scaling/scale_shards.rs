@@ -11,12 +11,12 @@ use kube::api::ListParams;
 use serde_json::{Value, json};
 use valkey_cluster_operator::model::SLOTS;
 
-use super::scale_under_load;
-use crate::harness::context::{Stage, TICK, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::functions_and_databases;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::{TICK, eventually};
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "scale",
@@ -80,7 +80,7 @@ async fn change_shards(
         let changed = async {
             match new_image {
                 Some(image) => upgraded(&cluster, shards, image).await?,
-                None => scale_under_load::scale(stage, &cluster, shards).await?,
+                None => scale(stage, &cluster, shards).await?,
             }
             let whole = cluster.whole(usize::from(shards), 1, LIMIT).await;
             whole.with_context(|| format!("{way}: to {shards} shards"))
@@ -179,4 +179,12 @@ pub(crate) async fn one_pod_a_shard(cluster: &Cluster, shards: u16) -> Result<()
         Ok(())
     })
     .await
+}
+
+/// Runs `kubectl scale vkc/NAME --replicas=N`.
+pub(crate) async fn scale(stage: &Stage, cluster: &Cluster, shards: u16) -> Result<()> {
+    let (what, count) = (format!("vkc/{}", cluster.name), format!("--replicas={shards}"));
+    let output = stage.kubectl(&["scale", "-n", &cluster.namespace, &what, &count]).await?;
+    ensure!(output.contains("scaled"), "kubectl scale says {output:?}");
+    Ok(())
 }

@@ -9,11 +9,13 @@ use futures::FutureExt;
 use serde_json::{Value, json};
 
 use super::scale_shards::{LIMIT, even, one_pod_a_shard};
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::kubectl_watch::Watching;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::scaling::scale_shards::scale;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "rescale",
@@ -57,14 +59,6 @@ async fn by_kubectl(stage: &Stage, cluster: &Cluster, load: &Load, shards: u16) 
     let began = Instant::now();
     scale(stage, cluster, shards).await?;
     settled(stage, cluster, load, (shards, 1), began).await
-}
-
-/// Runs `kubectl scale vkc/NAME --replicas=N`.
-pub(crate) async fn scale(stage: &Stage, cluster: &Cluster, shards: u16) -> Result<()> {
-    let (what, count) = (format!("vkc/{}", cluster.name), format!("--replicas={shards}"));
-    let output = stage.kubectl(&["scale", "-n", &cluster.namespace, &what, &count]).await?;
-    ensure!(output.contains("scaled"), "kubectl scale says {output:?}");
-    Ok(())
 }
 
 /// Waits until the cluster has this shape, according to its nodes and to its status.

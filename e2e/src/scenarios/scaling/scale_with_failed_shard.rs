@@ -10,13 +10,14 @@ use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::model::Slots;
 
+use super::scale_shards::scale;
 use super::scale_shards::{LIMIT, even};
-use super::scale_under_load;
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::{pause, server};
 use crate::harness::load::write_load::{Load, gap_outside};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "leaderless",
@@ -46,7 +47,7 @@ async fn run(stage: &Stage) -> Result<()> {
     cluster.says("the status to say that a shard has no primary", LIMIT, lost).await?;
     load.mark("a shard more");
     let began = Instant::now();
-    scale_under_load::scale(stage, &cluster, 4).await?;
+    scale(stage, &cluster, 4).await?;
     moved(&cluster).await?;
     let others = began.elapsed();
     load.mark("it goes on");

@@ -14,8 +14,8 @@ use crate::harness::certificates::Pki;
 use crate::harness::context::Stage;
 use crate::harness::load::client_programs::{Application, LIBRARIES, Noticed};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
 use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "clients",

@@ -23,11 +23,12 @@ use tokio::task::JoinHandle;
 
 use super::encryption::replaced;
 use crate::harness::certificates::Pki;
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
 use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "tls-names",

@@ -21,10 +21,11 @@ use valkey_cluster_operator::resources::pod::CERTIFICATES;
 
 use super::encryption::nothing_in_plain_text;
 use crate::harness::certificates::Pki;
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
-use crate::scenarios::Story;
+use crate::harness::wait::eventually;
 use crate::scenarios::operator::secrets;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "tls-switch",

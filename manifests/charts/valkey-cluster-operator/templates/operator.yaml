@@ -43,6 +43,14 @@ spec:
       - get
       - create
       - update
+    - apiGroups:
+      - ""
+      namespaces:
+      - {{ $.Release.Namespace | quote }}
+      resources:
+      - pods
+      verbs:
+      - get
     subjects:
     - kind: ServiceAccount
       serviceAccount:

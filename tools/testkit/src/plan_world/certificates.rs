@@ -2,21 +2,14 @@
 
 use valkey_cluster_core::model::certificates::CertificateLogin;
 use valkey_cluster_core::model::{
-    CertificateSet, Certificates, ClientAuth, Fingerprint, NodeReport, Observed, PodUid,
-    PublishedCertificates, Snapshot, Tls, TlsMode, Version,
+    Certificates, ClientAuth, Observed, PodUid, PublishedCertificates, Snapshot, TlsSettings, Version,
 };
 
-use super::apply::{node, pair};
+use crate::plan_world::nodes::node;
+use crate::plan_world::nodes::{speaks, trust};
+use crate::plan_world::words::pair;
 
 type Done = Result<(), String>;
-
-pub(super) fn trust(text: &str) -> Result<CertificateSet, String> {
-    let (authorities, leaf) = text.split_once('/').ok_or("<ca>+<ca>/<certificate>")?;
-    Ok(CertificateSet {
-        authorities: authorities.split('+').map(Fingerprint::from).collect(),
-        leaf: leaf.into(),
-    })
-}
 
 /// Applies one word of a `tls` line. Every node uses the given certificates, unless a `node` line
 /// changes it.
@@ -24,7 +17,7 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
     s.desired
         .template
         .tls
-        .get_or_insert(Tls { secret: Some("certs".into()), client_auth: ClientAuth::Optional });
+        .get_or_insert(TlsSettings { secret: Some("certs".into()), client_auth: ClientAuth::Optional });
     if s.certificates.is_none() {
         s.pods.values_mut().for_each(|p| p.has_certificates = true);
         for node in s.nodes.values_mut() {
@@ -77,20 +70,6 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
             }
         }
         _ => return Err(format!("unknown word {word:?}")),
-    }
-    Ok(())
-}
-
-/// Sets whether clients, replication and the cluster bus use TLS; with `half` the bus does not.
-pub(super) fn speaks(n: &mut NodeReport, what: &str) -> Done {
-    let mode = match what {
-        "plain" => TlsMode::Plain,
-        "tls" | "half" => TlsMode::Tls,
-        _ => return Err("plain, tls or half".to_owned()),
-    };
-    n.config.extend(mode.settings().map(|(key, value)| (key.to_owned(), value)));
-    if what == "half" {
-        n.config.insert("tls-cluster".into(), "no".into());
     }
     Ok(())
 }

@@ -30,7 +30,7 @@
 //! node 1-0 takes=old,new login=new         # passwords of the system users
 //! passwords new                  # the current ones of the system users; former, asked
 //! unpodded 1-0                   # the Pod object is gone, the process still replies
-//! names used                     # asked, announced, used (by all nodes), off (removed from the spec)
+//! names used                     # asked, announced, used (by all nodes), off (not in the spec)
 //! node 0-0 refers=addresses      # or names, announced: it has a name that the others do not know
 //! pod 0-0 nameless               # created by an earlier release
 //! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago
@@ -47,7 +47,9 @@ mod certificates;
 mod functions;
 mod host_names;
 mod memory;
+mod nodes;
 mod places;
+mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

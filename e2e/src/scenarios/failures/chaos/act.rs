@@ -12,14 +12,15 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt};
 use sandbox::Sandbox;
+use serde_json::json;
 
-use super::schedule::{Fault, Round, Who};
-use super::spec;
+use super::schedule::{Fault, Round, Size, Who};
 use super::survivable::{near_side_decides, survives};
-use crate::harness::context::{Stage, eventually};
+use crate::harness::context::Stage;
 use crate::harness::fault_guard::{self, Mend};
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 
 /// Limit until the workers are Ready and the API server replies after a repair.
 const MENDED: Duration = Duration::from_mins(2);
@@ -289,4 +290,14 @@ impl Scene {
 
 fn not_found(target: Who) -> String {
     format!("{target} cannot be found now")
+}
+
+/// Returns the spec of a size. A new value of `restart` requests the replacement of all members.
+pub(super) fn spec(size: Size, restart: u64) -> serde_json::Value {
+    let mut spec = json!({ "shards": size.shards, "replicas": size.replicas });
+    if let Some(fields) = spec.as_object_mut().filter(|_| restart > 0) {
+        let at = format!("2026-01-01T00:{:02}:{:02}Z", restart / 60 % 60, restart % 60);
+        fields.insert("restartedAt".to_owned(), json!(at));
+    }
+    spec
 }

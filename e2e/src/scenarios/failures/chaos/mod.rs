@@ -22,17 +22,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use serde_json::json;
 
 use super::chaos::act::Actor;
 use super::chaos::schedule::{Round, Schedule, Size};
 use crate::harness::context::Stage;
+use crate::harness::context::Suite;
 use crate::harness::operator::operator_install;
 use crate::harness::results::Count;
 use crate::harness::setup;
 use crate::harness::setup::Target;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::{Story, Suite};
+use crate::scenarios::failures::chaos::act::spec;
+use crate::scenarios::story::Story;
 use ledger::{LaneKind, Ledger, LedgerHandle, LedgerReport, Options};
 use sandbox::Sandbox;
 use sandbox::progress::Progress;
@@ -144,21 +145,11 @@ async fn run_rounds(stage: &Stage, play: Play) -> Result<usize> {
     Ok(rounds)
 }
 
-/// Returns the spec of a size. A new value of `restart` requests the replacement of all members.
-fn spec(size: Size, restart: u64) -> serde_json::Value {
-    let mut spec = json!({ "shards": size.shards, "replicas": size.replicas });
-    if let Some(fields) = spec.as_object_mut().filter(|_| restart > 0) {
-        let at = format!("2026-01-01T00:{:02}:{:02}Z", restart / 60 % 60, restart % 60);
-        fields.insert("restartedAt".to_owned(), json!(at));
-    }
-    spec
-}
-
 /// Starts a ledger whose writes count only when a replica has them as well.
 async fn writes(sandbox: &Sandbox, cluster: &Cluster) -> Result<LedgerHandle> {
     let nodes: BTreeSet<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let mut options = Options::new(nodes.iter().map(ToString::to_string).collect());
-    options.access = ledger::resp::Access::through(crate::harness::valkey_cluster::connector(sandbox));
+    options.access = ledger::resp::Access::through(crate::harness::environment::connector(sandbox));
     options.copies = 1;
     options.rate = 50.0;
     options.read_back_within = READ_BACK;

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures::future::{join_all, try_join_all};
 
-use super::{formed, primary_on, ready, worker_of_leader};
 use crate::harness::context::Stage;
 use crate::harness::environment::Writes;
 use crate::harness::fault_guard::cut;
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::write_load::GAP;
 use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::failures::workers::{formed, primary_on, ready, worker_of_leader};
 use ledger::LedgerReport;
 use sandbox::Sandbox;
 
@@ -72,7 +72,7 @@ async fn one(stage: &Stage, sandbox: &Sandbox, clusters: &[Cluster]) -> Result<V
     for cluster in clusters {
         primary_on(cluster, |w| w == worker).await?;
         let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
-        ledgers.push(stage.reach().ledger(cluster, &nodes, 0).await?);
+        ledgers.push(stage.reach().ledger(cluster.application(), &nodes, 0).await?);
     }
     try_join_all(ledgers.iter().map(|ledger| ledger.flowing())).await?;
     let mend = cut(sandbox, &worker)?;

@@ -22,12 +22,13 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
 
 use self::charts::{CLUSTER, Helm, OPERATOR};
-use crate::harness::context::{Skipped, Stage};
+use crate::harness::context::Stage;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
 use crate::harness::operator::previous_release::FIRST_RELEASE;
+use crate::harness::results::Skipped;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::Story;
+use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "helm",

@@ -8,7 +8,7 @@ use rand::Rng;
 use valkey_cluster_operator::model::certificates::{CA_FILE, CERT_FILE};
 use valkey_cluster_operator::model::{
     CertificateSet, Certificates, ClientAuth, Desired, Fingerprint, Pod, PodName, PodUid,
-    PublishedCertificates, Target, Tls, TlsMode,
+    PublishedCertificates, Target, TlsMode, TlsSettings,
 };
 use valkey_cluster_operator::resources::tls::secret;
 
@@ -76,7 +76,7 @@ impl World {
             Ok(CertificateSet { authorities: set, leaf: Fingerprint::new(format!("{leaf}@{first}")) })
         };
         self.resource.desired.template.tls =
-            Some(Tls { secret: Some("certs".into()), client_auth: ClientAuth::Optional });
+            Some(TlsSettings { secret: Some("certs".into()), client_auth: ClientAuth::Optional });
         let secrets = &mut self.kube.secrets;
         match &mut secrets.certificates {
             Some(there) => there.wanted = wanted,

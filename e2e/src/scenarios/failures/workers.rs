@@ -1,0 +1,58 @@
+//! What the stories about failing workers share.
+
+use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::Api;
+use serde_json::json;
+
+use crate::harness::context::Stage;
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::operator::operator_install;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+
+pub(super) async fn formed(stage: &Stage, replicas: usize) -> Result<Cluster> {
+    let cluster = stage.cluster(json!({ "shards": 3, "replicas": replicas })).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    cluster.whole(3, replicas, LIMIT).await?;
+    Ok(cluster)
+}
+
+/// Returns a shard whose primary is on a worker like this, with that primary and that worker.
+pub(crate) async fn primary_on(
+    cluster: &Cluster,
+    like: impl Fn(&str) -> bool,
+) -> Result<(u16, String, String)> {
+    let workers = cluster.workers().await?;
+    for shard in 0..3 {
+        let primary = cluster.primary_of(shard).await?;
+        if let Some(worker) = workers.get(&primary).filter(|w| like(w)) {
+            return Ok((shard, primary.clone(), worker.clone()));
+        }
+    }
+    anyhow::bail!("no primary is on such a worker")
+}
+
+/// Waits until a worker is Ready in Kubernetes.
+pub(crate) async fn ready(stage: &Stage, worker: &str) -> Result<()> {
+    let nodes: Api<Node> = Api::all(stage.client.clone());
+    eventually("the worker to be Ready", LIMIT, async || {
+        let status = nodes.get(worker).await?.status.unwrap_or_default();
+        let ready =
+            status.conditions.iter().flatten().find(|c| c.type_ == "Ready").map(|c| c.status.as_str());
+        ensure!(ready == Some("True"), "{worker} is {ready:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Returns the worker of the leading operator.
+pub(crate) async fn worker_of_leader(stage: &Stage) -> Result<String> {
+    eventually("a leading operator", LIMIT, async || {
+        let leader = operator_install::leader(&stage.client).await?;
+        let pods: Api<Pod> = Api::namespaced(stage.client.clone(), operator_install::NAMESPACE);
+        let pod = pods.get(&leader).await?;
+        pod.spec.and_then(|s| s.node_name).with_context(|| format!("{leader} is on no worker"))
+    })
+    .await
+}

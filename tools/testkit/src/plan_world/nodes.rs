@@ -1,0 +1,156 @@
+//! Applies the words of a plan case that describe one node.
+
+use valkey_cluster_core::model::{
+    CertificateSet, Fingerprint, JobState, NodeId, NodeReport, Observed, PodUid, ProbeFailure,
+    ReplicationLink, Role, SlotMigration, Slots, Snapshot, TlsMode,
+};
+use valkey_cluster_core::resources::tls::secret as files;
+
+use crate::plan_world::accounts::node_users;
+use crate::plan_world::host_names::refers;
+use crate::plan_world::words::{Done, pair, parse, place};
+use crate::plan_world::{acquaint, node_id};
+
+pub(super) fn silence(text: &str) -> Result<ProbeFailure, String> {
+    Ok(match text {
+        "Refused" => ProbeFailure::Refused,
+        "Timeout" => ProbeFailure::Timeout,
+        "Auth" => ProbeFailure::Auth,
+        "Busy" => ProbeFailure::Busy,
+        _ => return Err(format!("unknown silence {text:?}")),
+    })
+}
+
+pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
+    let (key, value) = pair(word);
+    if key == "silent" {
+        s.nodes.insert(uid.clone(), Observed::Unreachable(silence(value)?));
+        return Ok(());
+    }
+    if key == "known" {
+        acquaint(s);
+        return Ok(());
+    }
+    if key == "refers" {
+        return refers(s, uid, value);
+    }
+    let Some(Observed::Reported(n)) = s.nodes.get_mut(uid) else {
+        return Err("no such node answers".to_owned());
+    };
+    if key == "says" {
+        let own = std::mem::replace(&mut n.id, NodeId::new(value));
+        // A probe that expects the real id finds another node at this address.
+        s.podless_nodes.insert(own, Observed::Unreachable(ProbeFailure::Refused));
+        return Ok(());
+    }
+    match key {
+        "primary" => n.role = Role::Primary { slots: value.replace(',', " ").parse::<Slots>()? },
+        "replica" => {
+            let (shard, index) = place(value)?;
+            n.role = Role::Replica {
+                of: node_id(shard, index),
+                link: ReplicationLink { up: true, syncing: false, offset: 1, idle_seconds: 0 },
+            };
+        }
+        "follows" => {
+            n.role = Role::Replica {
+                of: NodeId::new(value),
+                link: ReplicationLink { up: false, syncing: false, offset: 1, idle_seconds: 0 },
+            };
+        }
+        "link" => link(n, value)?,
+        "offset" | "idle" => match &mut n.role {
+            Role::Replica { link, .. } if key == "idle" => link.idle_seconds = parse(value)?,
+            Role::Replica { link, .. } => link.offset = parse(value)?,
+            Role::Primary { .. } => return Err("it is no replica".to_owned()),
+        },
+        "epoch" => n.epoch = parse(value)?,
+        "uptime" => n.uptime_ms = parse(value)?,
+        "tls" => {
+            n.config.extend(files::settings(&trust(value)?));
+            n.config.insert("tls-auth-clients".into(), "optional".into());
+        }
+        "speaks" => speaks(n, value)?,
+        "keys" => n.keys = parse(value)?,
+        "isolated" => n.peers.lines_mut().clear(),
+        "admitted" => {
+            n.replication_enabled = parse(value)?;
+            n.users = Some(super::shown(&["old"], n.version, n.replication_enabled));
+        }
+        "state" => n.state_ok = value == "ok",
+        "loading" => n.loading = true,
+        "data" => n.memory.get_or_insert_default().data = parse(value)?,
+        "used" => n.memory.get_or_insert_default().used = parse(value)?,
+        "limit" => n.memory.get_or_insert_default().limit = parse(value)?,
+        "out" => drop(n.open_slots.outgoing.insert(far_end(value)?.0, far_end(value)?.1)),
+        "in" => drop(n.open_slots.incoming.insert(far_end(value)?.0, far_end(value)?.1)),
+        "job" | "incoming" => {
+            let (other, slots) = far_end(value)?;
+            let failed = value.ends_with(":failed");
+            let state = if failed { JobState::Failed } else { JobState::Running };
+            let message = if failed { "it says why".to_owned() } else { String::new() };
+            n.slot_migrations.push(SlotMigration {
+                incoming: key == "incoming",
+                slots,
+                other: Some(other),
+                state,
+                message,
+                age_ms: 200,
+            });
+        }
+        "version" => {
+            n.version = value.parse()?;
+            n.users = Some(super::shown(&["old"], n.version, n.replication_enabled));
+        }
+        "online" => {
+            n.online_replicas =
+                value.split(',').filter(|t| !t.is_empty()).map(parse).collect::<Result<_, _>>()?;
+        }
+        _ => match key.strip_prefix("config.") {
+            Some(k) if value.is_empty() => drop(n.config.remove(k)),
+            Some(k) => drop(n.config.insert(k.to_owned(), value.to_owned())),
+            None => node_users(n, key, value)?,
+        },
+    }
+    Ok(())
+}
+
+/// Parses `<shard>-<index>:<slots>`: the node at the other end of a migration, and its slots.
+fn far_end(value: &str) -> Result<(NodeId, Slots), String> {
+    let mut parts = value.split(':');
+    let (shard, index) = place(parts.next().unwrap_or_default())?;
+    Ok((node_id(shard, index), parts.next().unwrap_or_default().replace(',', " ").parse()?))
+}
+
+pub(super) fn link(n: &mut NodeReport, value: &str) -> Done {
+    let Role::Replica { link, .. } = &mut n.role else { return Err("it is no replica".to_owned()) };
+    *link = match value {
+        "up" => ReplicationLink { up: true, syncing: false, ..*link },
+        "down" => ReplicationLink { up: false, syncing: false, ..*link },
+        "syncing" => ReplicationLink { up: false, syncing: true, ..*link },
+        _ => return Err(format!("unknown link {value:?}")),
+    };
+    Ok(())
+}
+
+/// Sets whether clients, replication and the cluster bus use TLS; with `half` the bus does not.
+pub(super) fn speaks(n: &mut NodeReport, what: &str) -> Done {
+    let mode = match what {
+        "plain" => TlsMode::Plain,
+        "tls" | "half" => TlsMode::Tls,
+        _ => return Err("plain, tls or half".to_owned()),
+    };
+    n.config.extend(mode.settings().map(|(key, value)| (key.to_owned(), value)));
+    if what == "half" {
+        n.config.insert("tls-cluster".into(), "no".into());
+    }
+    Ok(())
+}
+
+pub(super) fn trust(text: &str) -> Result<CertificateSet, String> {
+    let (authorities, leaf) = text.split_once('/').ok_or("<ca>+<ca>/<certificate>")?;
+    Ok(CertificateSet {
+        authorities: authorities.split('+').map(Fingerprint::from).collect(),
+        leaf: leaf.into(),
+    })
+}
