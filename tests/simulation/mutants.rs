@@ -2,7 +2,7 @@
 //! detected by a plan case with another plan, or by a scripted or random life that fails.
 //!
 //! `just mutants` (or `LIVES=<n> cargo test --test simulation mutants -- --ignored --nocapture`)
-//! prints what first detects each mutant. `MUTANT=guard` selects those with that text in their names.
+//! prints what first detects each mutant. `MUTANT=guard` selects by a part of the name.
 
 use simulation::sim::life::live_as;
 use simulation::sim::life::random::script;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use tokio::time::{Instant, sleep};
 
-use super::Shape;
+use super::shape::Shape;
 use ledger::cluster_check::{Expected, Truth};
 use ledger::resp::{Access, Connection, Reply};
 

@@ -4,7 +4,7 @@ use valkey_cluster_core::model::acl::{Passwords, User, described};
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::users;
 
-use super::NOW;
+use super::base::NOW;
 
 type Done = Result<(), String>;
 
@@ -33,7 +33,7 @@ pub(super) fn passwords(s: &mut Snapshot, word: &str) {
         "former" => known.former = true,
         "asked" => known.renew = Some("a user asks".into()),
         "exporters-since" => known.exporter_since = Moment(NOW),
-        generation => *known = super::accounts(generation),
+        generation => *known = super::base::accounts(generation),
     }
 }
 
@@ -47,7 +47,7 @@ pub(super) fn node_users(n: &mut NodeReport, key: &str, value: &str) -> Done {
         "has" => drop(shown.insert(value.into(), "on nopass resetchannels -@all".into())),
         "takes" => {
             let generations: Vec<&str> = value.split(',').collect();
-            shown.extend(super::shown(&generations, version, admitted));
+            shown.extend(super::base::shown(&generations, version, admitted));
         }
         "login" => n.primary_password = Some(format!("replication-{value}")),
         "users" => n.users = None,

@@ -7,14 +7,14 @@ use valkey_cluster_core::model::{
 };
 
 use super::accounts::{passwords, user};
+use super::base::{NOW, State, acquaint, ip, listed, member, node_id, one_more, pod_name, worker};
 use super::certificates::tls;
 use super::functions::functions;
 use super::host_names::names;
 use super::memory::{past, refused, suspected};
+use super::nodes::{node, silence};
 use super::places::{request, spread};
-use super::{NOW, State, acquaint, ip, listed, member, node_id, one_more, pod_name, worker};
-use crate::plan_world::nodes::{node, silence};
-use crate::plan_world::words::{Done, pair, parse, place};
+use super::words::{Done, pair, parse, place};
 
 pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
     let words: Vec<&str> = line.split_whitespace().collect();

@@ -5,9 +5,8 @@ use valkey_cluster_core::model::{
     Certificates, ClientAuth, Observed, PodUid, PublishedCertificates, Snapshot, TlsSettings, Version,
 };
 
-use crate::plan_world::nodes::node;
-use crate::plan_world::nodes::{speaks, trust};
-use crate::plan_world::words::pair;
+use super::nodes::{node, speaks, trust};
+use super::words::pair;
 
 type Done = Result<(), String>;
 

@@ -4,8 +4,8 @@
 use valkey_cluster_core::model::Snapshot;
 use valkey_cluster_core::model::functions::{Held, Libraries};
 
-use super::node_id;
-use crate::plan_world::words::{pair, place};
+use super::base::node_id;
+use super::words::{pair, place};
 
 pub(super) fn functions(s: &mut Snapshot, whose: &str, words: &[&str]) -> Result<(), String> {
     let named = words.iter().filter(|w| w.contains('=')).map(|w| pair(w));

@@ -4,7 +4,7 @@ use valkey_cluster_core::model::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use valkey_cluster_core::model::{Observed, PodUid, Snapshot};
 use valkey_cluster_core::resources::labels;
 
-use super::acquaint;
+use super::base::acquaint;
 
 /// Sets how far a cluster is on its way to host names.
 pub(super) fn names(s: &mut Snapshot, state: &str) -> Result<(), String> {

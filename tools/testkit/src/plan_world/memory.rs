@@ -5,8 +5,8 @@ use valkey_cluster_core::model::{
     Moment, NodeId, ObservationHistory, Observed, PodName, PodUid, Shard, Snapshot, WorkerName, acl,
 };
 
-use super::{NOW, node_id};
-use crate::plan_world::words::{parse, place};
+use super::base::{NOW, node_id};
+use super::words::{parse, place};
 
 type Done = Result<(), String>;
 

@@ -6,10 +6,10 @@ use valkey_cluster_core::model::{
 };
 use valkey_cluster_core::resources::tls::secret as files;
 
-use crate::plan_world::accounts::node_users;
-use crate::plan_world::host_names::refers;
-use crate::plan_world::words::{Done, pair, parse, place};
-use crate::plan_world::{acquaint, node_id};
+use super::accounts::node_users;
+use super::base::{acquaint, node_id};
+use super::host_names::refers;
+use super::words::{Done, pair, parse, place};
 
 pub(super) fn silence(text: &str) -> Result<ProbeFailure, String> {
     Ok(match text {
@@ -75,7 +75,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
         "isolated" => n.peers.lines_mut().clear(),
         "admitted" => {
             n.replication_enabled = parse(value)?;
-            n.users = Some(super::shown(&["old"], n.version, n.replication_enabled));
+            n.users = Some(super::base::shown(&["old"], n.version, n.replication_enabled));
         }
         "state" => n.state_ok = value == "ok",
         "loading" => n.loading = true,
@@ -100,7 +100,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
         }
         "version" => {
             n.version = value.parse()?;
-            n.users = Some(super::shown(&["old"], n.version, n.replication_enabled));
+            n.users = Some(super::base::shown(&["old"], n.version, n.replication_enabled));
         }
         "online" => {
             n.online_replicas =

@@ -2,8 +2,8 @@
 
 use valkey_cluster_core::model::{HandOverRequest, Snapshot, SpreadMode, Zone};
 
-use super::pod_name;
-use crate::plan_world::words::{pair, place};
+use super::base::pod_name;
+use super::words::{pair, place};
 
 type Done = Result<(), String>;
 

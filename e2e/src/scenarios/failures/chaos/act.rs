@@ -191,7 +191,7 @@ impl<'a> Actor<'a> {
         let live = self.cluster.get().await?.spec;
         let size = match fault {
             Fault::Resize(size) => size,
-            _ => super::Size { shards: u16::try_from(live.shards)?, replicas: u16::try_from(live.replicas)? },
+            _ => Size { shards: u16::try_from(live.shards)?, replicas: u16::try_from(live.replicas)? },
         };
         if fault == Fault::Restart {
             self.restarts += 1;

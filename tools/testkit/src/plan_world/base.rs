@@ -1,0 +1,240 @@
+//! The healthy cluster that a plan case begins with, and the names of its parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, described};
+use valkey_cluster_core::model::announcement::HOST_NAME;
+use valkey_cluster_core::model::{
+    Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer, Peers, Phase, Pod, PodName,
+    PodUid, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, Version, Worker, WorkerName,
+    valkey_config,
+};
+use valkey_cluster_core::plan::configuration::users;
+use valkey_cluster_core::view::history::record_snapshot;
+
+use crate::defaults;
+
+/// The time of every case, in milliseconds.
+pub(super) const NOW: i64 = 1_000_000;
+
+/// The initial state of the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum State {
+    New,
+    Pending,
+    Fresh,
+    Latched,
+    Healthy,
+}
+
+pub(super) fn cluster(line: &str) -> Result<Snapshot, String> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let ["cluster", size, state] = words.as_slice() else {
+        return Err(format!("cluster <shards>x<replicas> <state>, not {line:?}"));
+    };
+    let (shards, replicas) = size.split_once('x').ok_or("<shards>x<replicas>")?;
+    let count = |t: &str| t.parse::<u16>().map_err(|_| format!("not a number: {t:?}"));
+    let state = match *state {
+        "new" => State::New,
+        "pending" => State::Pending,
+        "fresh" => State::Fresh,
+        "latched" => State::Latched,
+        "healthy" => State::Healthy,
+        other => return Err(format!("unknown state {other:?}")),
+    };
+    let mut s = empty(count(shards)?, count(replicas)?);
+    s.formation_started = state >= State::Latched;
+    s.formation_complete = state == State::Healthy;
+    s.shards_with_slots = if s.formation_complete { s.desired.shards().collect() } else { BTreeSet::new() };
+    if state > State::New {
+        let all: Vec<(Shard, u16)> =
+            s.desired.shards().flat_map(|sh| (0..=s.desired.replicas).map(move |i| (sh, i))).collect();
+        for (shard, index) in all {
+            member(&mut s, shard, index, state);
+        }
+    }
+    if state == State::Healthy {
+        acquaint(&mut s);
+        let mut past = ObservationHistory::default();
+        record_snapshot(&mut past, &s);
+        s.history = past;
+    }
+    Ok(s)
+}
+
+fn empty(shards: u16, replicas: u16) -> Snapshot {
+    Snapshot {
+        now: Moment(NOW),
+        desired: defaults::desired(shards, replicas),
+        revision: Revision::new("now"),
+        formation_started: false,
+        formation_complete: false,
+        shards_with_slots: BTreeSet::new(),
+        shape: None,
+        outdated_objects: BTreeSet::new(),
+        conflicting_manager: None,
+        credentials_known: true,
+        odd_passwords: BTreeSet::new(),
+        certificates: None,
+        accounts: Some(accounts("old")),
+        passwords: BTreeMap::new(),
+        pods: BTreeMap::new(),
+        unavailable_pod_names: BTreeSet::new(),
+        workers: (1..=3).map(|i| worker(&format!("w{i}"))).collect(),
+        nodes: BTreeMap::new(),
+        podless_nodes: BTreeMap::new(),
+        low_timeout_budget: 40,
+        applied: BTreeMap::new(),
+        request: None,
+        declared_dead: BTreeSet::new(),
+        functions: valkey_cluster_core::model::Functions::default(),
+        history: ObservationHistory::default(),
+    }
+}
+
+/// Returns the password hashes of the system users; `generation` is their suffix.
+pub(super) fn accounts(generation: &str) -> SystemUserHashes {
+    SystemUserHashes {
+        operator: format!("operator-{generation}"),
+        replication: format!("replication-{generation}"),
+        exporter: format!("exporter-{generation}"),
+        ..SystemUserHashes::default()
+    }
+}
+
+/// Returns the users of a node that accepts these passwords.
+pub(super) fn shown(generations: &[&str], version: Version, admitted: bool) -> AclList {
+    let mut shown = users::of_file(&accounts("old"));
+    for user in ["operator", "replication", "exporter"] {
+        let digests: Vec<String> = generations.iter().map(|g| format!("{user}-{g}")).collect();
+        let digests: Vec<&str> = digests.iter().map(String::as_str).collect();
+        let imports = user == "replication" && admitted && version >= valkey_config::JOBS_SINCE;
+        let user = format!("_{user}");
+        let rules = users::system_rules(&user, user != "_replication" || admitted, imports, &digests);
+        shown.insert(user, described(&rules).unwrap());
+    }
+    shown
+}
+
+pub(super) fn worker(name: &str) -> (WorkerName, Worker) {
+    (WorkerName::new(name), defaults::worker(name, None))
+}
+
+pub(super) fn ip(shard: Shard, index: u16) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(10, 0, u8::try_from(shard.0).unwrap_or(255), u8::try_from(index).unwrap_or(255)))
+}
+
+pub(super) fn node_id(shard: Shard, index: u16) -> NodeId {
+    NodeId::new(format!("n{shard}-{index}"))
+}
+
+pub(super) fn pod_name(shard: Shard, index: u16) -> PodName {
+    PodName::new(format!("valkey-c-{shard}-{index}"))
+}
+
+/// Adds a Pod on its usual worker: the copies of a shard are on consecutive workers.
+pub(super) fn member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
+    let started = state > State::Pending;
+    let pod = Pod {
+        worker: Some(WorkerName::new(format!("w{}", 1 + (shard.0 + index) % 3))),
+        ip: started.then(|| ip(shard, index)),
+        phase: if started { Phase::Running } else { Phase::Pending },
+        gate: (state == State::Healthy).then_some(true),
+        has_exporter: true,
+        labelled_primary: state == State::Healthy && index == 0,
+        created: Moment(NOW - 5000),
+        ..Pod::new(
+            pod_name(shard, index),
+            PodUid::new(format!("u{shard}-{index}")),
+            (shard, index),
+            s.revision.clone(),
+        )
+    };
+    if started {
+        s.nodes.insert(pod.uid.clone(), Observed::Reported(report(s, shard, index, state)));
+    }
+    s.pods.insert(pod.name.clone(), pod);
+}
+
+/// Adds a replica in sync that all nodes know.
+pub(super) fn one_more(s: &mut Snapshot, (shard, index): (Shard, u16)) {
+    member(s, shard, index, State::Healthy);
+    let primary = PodUid::new(format!("u{shard}-0"));
+    if let Some(Observed::Reported(node)) = s.nodes.get_mut(&primary) {
+        node.online_replicas.insert(ip(shard, index));
+    }
+    acquaint(s);
+}
+
+fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
+    let healthy = state == State::Healthy;
+    let role = match (healthy, index) {
+        (true, 0) => Role::Primary { slots: Slots::share(shard.0, s.desired.shards) },
+        (true, _) => Role::Replica {
+            of: node_id(shard, 0),
+            link: ReplicationLink { up: true, syncing: false, offset: 100, idle_seconds: 0 },
+        },
+        (false, _) => Role::Primary { slots: Slots::none() },
+    };
+    let version = Version::new(9, 1, 2);
+    let timeout =
+        if state == State::Latched { valkey_config::FORMING_TIMEOUT_MS } else { s.desired.node_timeout_ms() };
+    let mut config = valkey_config::managed(version, timeout);
+    config.insert("cluster-replica-no-failover".into(), "no".into());
+    config.insert("maxmemory-policy".into(), "noeviction".into());
+    config.insert("maxmemory".into(), "0".into());
+    NodeReport {
+        id: node_id(shard, index),
+        version,
+        uptime_ms: 5000,
+        role,
+        open_slots: OpenSlots::default(),
+        slot_migrations: Vec::new(),
+        memory: None,
+        state_ok: healthy,
+        epoch: if healthy { u64::from(shard.0) + 1 } else { 0 },
+        peers: Peers::default(),
+        online_replicas: if healthy && index == 0 {
+            (1..=s.desired.replicas).map(|i| ip(shard, i)).collect()
+        } else {
+            BTreeSet::new()
+        },
+        keys: if healthy { 10 } else { 0 },
+        loading: false,
+        replication_enabled: state >= State::Latched,
+        users: Some(shown(&["old"], version, state >= State::Latched)),
+        primary_password: Some("replication-old".into()),
+        config,
+    }
+}
+
+/// Makes all nodes list each other with the state that each one reports.
+pub(super) fn acquaint(s: &mut Snapshot) {
+    let reports: Vec<(IpAddr, NodeReport)> =
+        s.pods.values().filter_map(|p| Some((p.ip?, s.nodes.get(&p.uid)?.now()?.clone()))).collect();
+    for seen in s.nodes.values_mut() {
+        let Observed::Reported(node) = seen else { continue };
+        let others = reports.iter().filter(|(_, r)| r.id != node.id);
+        node.peers = others.map(|(ip, r)| (r.id.clone(), listed(*ip, r))).collect();
+    }
+}
+
+pub(super) fn listed(ip: IpAddr, r: &NodeReport) -> Peer {
+    let replica_of = match &r.role {
+        Role::Replica { of, .. } => Some(of.clone()),
+        Role::Primary { .. } => None,
+    };
+    Peer {
+        ip: Some(ip),
+        replica_of,
+        slots: r.slots().clone(),
+        epoch: r.epoch,
+        handshake: false,
+        failed: false,
+        suspected: false,
+        connected: true,
+        answers: true,
+        named: r.config.get(HOST_NAME).is_some_and(|name| !name.is_empty()),
+    }
+}
