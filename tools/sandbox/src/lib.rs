@@ -180,11 +180,7 @@ impl Sandbox {
     /// # Errors
     /// If the address does not answer within five seconds.
     pub async fn connect(&self, address: SocketAddr) -> Result<tokio::net::TcpStream> {
-        let instance = self.instance.clone();
-        let stream =
-            tokio::task::spawn_blocking(move || relay::connect(&instance, address, CONNECT)).await??;
-        stream.set_nonblocking(true)?;
-        Ok(tokio::net::TcpStream::from_std(stream)?)
+        relay::connect(self.instance.clone(), address, CONNECT).await
     }
 
     /// Assigns this address to the next Pod of the worker, if it is free.

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use tokio::net::TcpSocket;
 
 use crate::host::{machine, network, procfs};
 use crate::instance::{Instance, Machine, Shape};
@@ -94,12 +95,17 @@ pub(crate) fn run(instance: &Instance) -> Result<()> {
 ///
 /// # Errors
 /// If the address does not answer within `limit`.
-pub(crate) fn connect(
-    instance: &Instance,
+pub(crate) async fn connect(
+    instance: Instance,
     address: SocketAddr,
     limit: Duration,
-) -> Result<std::net::TcpStream> {
-    let open = || std::net::TcpStream::connect_timeout(&address, limit);
-    let stream = network::on_thread_inside(instance, Machine::Control, open)?;
+) -> Result<tokio::net::TcpStream> {
+    // A socket stays in the network in which it was created. No thread waits for the connection:
+    // attempts to reach deleted Pods would use up all of them.
+    let create = if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
+    let inside = move || network::on_thread_inside(&instance, Machine::Control, create);
+    let socket = tokio::task::spawn_blocking(inside).await???;
+    let stream =
+        tokio::time::timeout(limit, socket.connect(address)).await.unwrap_or_else(|late| Err(late.into()));
     stream.with_context(|| format!("cannot connect to {address} from inside the sandbox"))
 }
