@@ -24,8 +24,8 @@ use sandbox::progress::Progress;
 
 pub use crate::ci::checks::{CRD, crd};
 
-/// Number of sandboxes of `cargo ci`. Stories mostly wait, and this many keep two cores busy.
-const SANDBOXES: u8 = 3;
+/// Number of sandboxes of `cargo ci`. Two keep two cores busy; a third only slows them down.
+const SANDBOXES: u8 = 2;
 
 /// Returns the names of this many sandboxes, the first of which has this name.
 pub fn sandboxes(name: &str, count: u8) -> impl Iterator<Item = String> {

@@ -316,7 +316,7 @@ impl Stage {
             })
             .await?;
         }
-        Ok(())
+        self.reach.sandbox().map_or(Ok(()), Sandbox::kill_deleted_pods)
     }
 
     /// The newest lines of the leading operator, and the events of the story, for a story that

@@ -336,6 +336,21 @@ impl Sandbox {
         cgroup::pod_cpu_seconds(&self.instance, self.known(worker)?, uid)
     }
 
+    /// Kills the containers of Pods that no longer exist. After a forced deletion, a kubelet lets
+    /// them run for the grace period with which it has begun.
+    ///
+    /// # Errors
+    /// If the Pods cannot be listed, or a process survives.
+    pub fn kill_deleted_pods(&self) -> Result<()> {
+        // First, so that the list has every Pod that is created meanwhile.
+        let running: Vec<_> = Worker::first(self.shape.workers)
+            .flat_map(|worker| cgroup::pods(&self.instance, worker))
+            .collect();
+        let existing =
+            self.kubectl(["get", "pods", "--all-namespaces", "-ojsonpath={.items[*].metadata.uid}"])?;
+        running.iter().filter(|(uid, _)| !existing.contains(uid)).try_for_each(|(_, dir)| cgroup::kill(dir))
+    }
+
     /// Returns the state of all parts of the sandbox.
     pub fn status(&self) -> Status {
         status::status(&self.instance, &self.shape)

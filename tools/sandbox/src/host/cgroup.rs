@@ -8,13 +8,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 
 use crate::address::Worker;
+use crate::host::procfs;
 use crate::instance::{CGROUP, Instance};
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// The share of processor time for all Pods together, with cgroup v2 and v1: 16 times the default.
-/// With the default, all Valkey nodes together count as much as one machine that starts containers,
-/// and miss their node timeout. On real workers they have processors of their own.
-const WEIGHTS: [(&str, &str); 2] = [("cpu.weight", "1600"), ("cpu.shares", "16384")];
+/// Limit for the end of processes after SIGKILL.
+const END: Duration = Duration::from_secs(20);
 
 /// Creates the cgroup of a worker: in every hierarchy with cgroup v1, or once with all controllers
 /// enabled with v2.
@@ -33,12 +32,6 @@ pub(crate) fn ensure(instance: &Instance, worker: Worker) -> Result<()> {
                 inherit_cpuset(&dir)?;
             }
             hand_down(&dir)?;
-        }
-        for (name, weight) in WEIGHTS {
-            let file = hierarchy.join(CGROUP).join(name);
-            if file.exists() {
-                fs::write(&file, weight).with_context(|| format!("cannot write {}", file.display()))?;
-            }
         }
     }
     Ok(())
@@ -84,6 +77,27 @@ pub(crate) fn processes(instance: &Instance) -> Vec<i32> {
     found
 }
 
+/// Returns the cgroup of each Pod on a worker, with the UID of the Pod.
+pub(crate) fn pods(instance: &Instance, worker: Worker) -> Vec<(String, PathBuf)> {
+    let below = instance.cgroup().join(worker.to_string()).join("kubepods");
+    let classes = |root: PathBuf| ["burstable", "besteffort", ""].map(|class| root.join(&below).join(class));
+    let groups = hierarchies().into_iter().flat_map(classes).flat_map(|class| children(&class));
+    groups.filter_map(|dir| Some((dir.file_name()?.to_str()?.strip_prefix("pod")?.to_owned(), dir))).collect()
+}
+
+/// Kills all processes in a cgroup and below it.
+///
+/// # Errors
+/// If one survives.
+pub(crate) fn kill(dir: &Path) -> Result<()> {
+    let find = || {
+        let mut found = Vec::new();
+        collect(dir, &mut found);
+        found
+    };
+    procfs::kill_all("a deleted Pod", END, find).map(drop)
+}
+
 fn collect(dir: &Path, found: &mut Vec<i32>) {
     let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     found.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()));
@@ -114,18 +128,14 @@ fn remove_tree(dir: &Path) -> Result<usize> {
 /// # Errors
 /// If the Pod has no cgroup on this worker.
 pub(crate) fn pod_cpu_seconds(instance: &Instance, worker: Worker, uid: &str) -> Result<f64> {
-    let below = instance.cgroup().join(worker.to_string()).join("kubepods");
-    for root in hierarchies() {
-        for class in ["burstable", "besteffort", ""] {
-            let pod = root.join(&below).join(class).join(format!("pod{uid}"));
-            let used = |file: &str| fs::read_to_string(pod.join(file)).ok();
-            if let Some(ns) = used("cpuacct.usage") {
-                return Ok(Duration::from_nanos(ns.trim().parse()?).as_secs_f64());
-            }
-            let stat = used("cpu.stat").unwrap_or_default();
-            if let Some(us) = stat.lines().find_map(|line| line.strip_prefix("usage_usec ")) {
-                return Ok(Duration::from_micros(us.trim().parse()?).as_secs_f64());
-            }
+    for (_, pod) in pods(instance, worker).into_iter().filter(|(found, _)| found == uid) {
+        let used = |file: &str| fs::read_to_string(pod.join(file)).ok();
+        if let Some(ns) = used("cpuacct.usage") {
+            return Ok(Duration::from_nanos(ns.trim().parse()?).as_secs_f64());
+        }
+        let stat = used("cpu.stat").unwrap_or_default();
+        if let Some(us) = stat.lines().find_map(|line| line.strip_prefix("usage_usec ")) {
+            return Ok(Duration::from_micros(us.trim().parse()?).as_secs_f64());
         }
     }
     bail!("Pod {uid} has no cgroup on {worker}")

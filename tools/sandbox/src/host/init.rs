@@ -33,6 +33,9 @@ pub fn run(file: &Path) -> Result<()> {
     let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let description: Description = serde_json::from_slice(&text)?;
     prepare(&description)?;
+    // Kubernetes itself yields to Valkey nodes and to the write load, which in a real cluster have
+    // processors of their own. This is the niceness of this session, if the kernel has one.
+    let _ = fs::write("/proc/self/autogroup", "6");
     let mut due: BTreeMap<usize, Instant> =
         (0..description.services.len()).map(|index| (index, Instant::now())).collect();
     let mut running: BTreeMap<i32, usize> = BTreeMap::new();
