@@ -176,6 +176,18 @@ pub const FIELDS: &[Refused] = &[
     ),
     Refused {
         within: NETWORKING,
+        field: "preferredEndpointType",
+        kind: Kind::Text,
+        sentence: "preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType",
+    },
+    Refused {
+        within: &["spec", "scheduling", "node", "spread"],
+        field: "shards",
+        kind: Kind::Object,
+        sentence: "shards is called shard here: write spec.scheduling.node.spread.shard",
+    },
+    Refused {
+        within: NETWORKING,
         field: "perNodeServices",
         kind: Kind::Object,
         sentence: "perNodeServices are not supported: clients reach each node at the address of its pod; remove spec.networking.perNodeServices",

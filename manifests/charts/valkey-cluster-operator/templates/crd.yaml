@@ -655,6 +655,9 @@ spec:
                     description: "Always refused: perNodeServices are not supported: clients reach each node at the address of its pod; remove spec.networking.perNodeServices."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  preferredEndpointType:
+                    description: "Always refused: preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType."
+                    type: string
                   tls:
                     description: "TLS for clients, replication and the cluster bus; the port for plain text is closed then. Default: none (plain text). Can be switched on and off on a running cluster."
                     nullable: true
@@ -746,6 +749,9 @@ spec:
                       rule: "!has(self.serverName)"
                 type: object
                 x-kubernetes-validations:
+                - fieldPath: .preferredEndpointType
+                  message: "preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType"
+                  rule: "!has(self.preferredEndpointType)"
                 - fieldPath: .perNodeServices
                   message: "perNodeServices are not supported: clients reach each node at the address of its pod; remove spec.networking.perNodeServices"
                   rule: "!has(self.perNodeServices)"
@@ -1170,7 +1176,15 @@ spec:
                                 nullable: true
                                 type: string
                             type: object
+                          shards:
+                            description: "Always refused: shards is called shard here: write spec.scheduling.node.spread.shard."
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
                         type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .shards
+                          message: "shards is called shard here: write spec.scheduling.node.spread.shard"
+                          rule: "!has(self.shards)"
                     type: object
                   nodeSelector:
                     additionalProperties:
