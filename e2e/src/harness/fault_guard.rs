@@ -91,23 +91,6 @@ pub(crate) async fn taint(stage: &Stage, worker: &str, taint: &str) -> Result<Me
     }))
 }
 
-/// Changes a label of a worker from the first value to the second.
-///
-/// # Errors
-/// If there is no such worker.
-pub(crate) async fn relabel(
-    stage: &Stage,
-    worker: &str,
-    key: &str,
-    (from, to): (&str, &str),
-) -> Result<Mend> {
-    let (back, node, reach) = (format!("{key}={from}"), worker.to_owned(), stage.reach().clone());
-    stage.kubectl(&["label", "node", worker, &format!("{key}={to}"), "--overwrite"]).await?;
-    Ok(Mend::new(format!("the label {key} of {worker}"), move || {
-        reach.kubectl(&["label", "node", &node, &back, "--overwrite"]).map(drop)
-    }))
-}
-
 /// Suspends a component of the control plane.
 ///
 /// # Errors

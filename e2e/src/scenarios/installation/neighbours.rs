@@ -10,13 +10,12 @@ use futures::FutureExt;
 use k8s_openapi::api::admissionregistration::v1::{
     ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
 };
-use k8s_openapi::api::core::v1::{Namespace, Pod, Service};
+use k8s_openapi::api::core::v1::{Namespace, Node, Pod, Service};
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
-use crate::harness::fault_guard::relabel;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::story::Story;
@@ -32,26 +31,52 @@ const LIMIT: Duration = Duration::from_mins(1);
 const IDS: (i64, i64) = (1_000_650_000, 10_000);
 /// Name of the admission policy that plays OpenShift's part.
 const POLICY: &str = "story-neighbours";
+/// Name of the worker with Windows.
+const WINDOWS: &str = "story-windows";
 
 async fn run(stage: &Stage) -> Result<()> {
-    stage.sandbox("labels workers, and drains one with whatever else runs there")?;
+    stage.sandbox("adds a worker, and drains one with whatever else runs there")?;
     let workers = stage.workers().await?;
-    let [draining, .., windows] = workers.as_slice() else { bail!("fewer than two workers") };
-    let other_system = relabel(stage, windows, "kubernetes.io/os", ("linux", "windows")).await?;
+    let draining = workers.first().context("there is no worker")?;
     let namespace = stage.namespace().await?;
     let admitted = openshift(stage, &namespace).await;
     let lived = async {
         admitted?;
+        add_windows_worker(stage).await?;
         let cluster = beside_a_backup(stage, &namespace).await?;
-        let on = cluster.workers().await?;
-        ensure!(on.values().all(|w| w != windows), "members are on {windows}, which runs Windows: {on:?}");
+        for (name, pod) in cluster.pods().await? {
+            ensure!(!json!(pod.spec).to_string().contains(WINDOWS), "{name} prefers or has {WINDOWS}");
+        }
         all_get_along(&cluster).await.context("after the creation")?;
-        other_system.now()?;
+        remove_windows_worker(stage).await?;
         drained(stage, &cluster, draining).await
     };
     let lived = lived.await;
+    remove_windows_worker(stage).await?;
     remove_policy(stage).await?;
     lived
+}
+
+/// Registers a large and empty worker with Windows. It has no kubelet, which would set the label
+/// back to `linux`, and counts as Ready for the next 40 s.
+async fn add_windows_worker(stage: &Stage) -> Result<()> {
+    remove_windows_worker(stage).await?;
+    let room = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });
+    let labels = json!({ "kubernetes.io/os": "windows", "kubernetes.io/hostname": WINDOWS });
+    let status = json!({ "capacity": room, "allocatable": room, "conditions": [{ "type": "Ready", "status": "True" }] });
+    let node = json!({ "metadata": { "name": WINDOWS, "labels": labels }, "status": status });
+    let nodes = Api::<Node>::all(stage.client.clone());
+    nodes.create(&PostParams::default(), &serde_json::from_value(node)?).await?;
+    eventually("the new worker to accept Pods", LIMIT, async || {
+        let taints = nodes.get(WINDOWS).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
+        ensure!(taints.is_empty(), "it has {taints:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn remove_windows_worker(stage: &Stage) -> Result<()> {
+    stage.kubectl(&["delete", "node", WINDOWS, "--ignore-not-found"]).await.map(drop)
 }
 
 /// Creates a cluster whose copies must not share a worker, where Velero has restored the Service of

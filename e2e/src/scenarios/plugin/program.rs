@@ -125,7 +125,7 @@ impl Plugin {
     /// # Errors
     /// If one of its commands fails.
     pub(crate) fn shell(&self, script: &str) -> Result<String> {
-        let mut command = Command::new("bash");
+        let mut command = self.sandbox.command_in_control("bash");
         command.args(["-e", "-o", "pipefail", "-c", script]).current_dir(crate::root());
         command.env("PATH", &self.path).env("KUBECONFIG", &self.administrator);
         tokio::task::block_in_place(|| run(&mut command, LIMIT))

@@ -46,6 +46,7 @@ spec:
       dnsPolicy: Default
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 2
+      nodeSelector: {kubernetes.io/os: linux}
       containers:
       - name: coredns
         image: localhost/coredns:1.15.0
