@@ -93,7 +93,7 @@ enum Action {
         /// Use TLS in every cluster of every story.
         #[arg(long)]
         tls: bool,
-        /// Run this many stories at a time, each on a sandbox of its own: NAME, NAME-2, …
+        /// Run up to this many stories at a time, each on a sandbox of its own: NAME, NAME-2, …
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
         jobs: u8,
         #[command(flatten)]

@@ -59,7 +59,8 @@ async fn stages(targets: &[Target], suite: Suite, tls: bool, progress: &Progress
         for (phase, took) in &times {
             progress.line(format_args!("{phase}: {:.1} s", took.as_secs_f64()));
         }
-        let stage = Stage::new(ground.reach, ground.client, suite, progress.clone()).encrypted(tls);
+        let mut stage = Stage::new(ground.reach, ground.client, suite, progress.clone()).encrypted(tls);
+        stage.shares_machine = targets.len() > 1;
         stage.sweep().await?;
         stages.push(stage);
     }

@@ -39,6 +39,8 @@ pub struct Stage {
     pub suite: Suite,
     /// Every cluster speaks TLS.
     pub tls: bool,
+    /// Whether other stages run stories at the same time.
+    pub shares_machine: bool,
     /// For what takes longer than a second.
     pub progress: Progress,
     namespaces: Mutex<Vec<String>>,
@@ -58,6 +60,7 @@ impl Stage {
             client,
             suite,
             tls: false,
+            shares_machine: false,
             progress,
             namespaces: Mutex::default(),
             clusters: Mutex::default(),

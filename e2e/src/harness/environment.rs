@@ -25,6 +25,8 @@ pub struct Application {
     pub(crate) access: Access,
     pub(crate) address_map: Option<ledger::AddressMap>,
     pub(crate) uses_tls: bool,
+    /// Writes a second of each connection on the sandbox; `None` for the default of the ledger.
+    pub(crate) rate: Option<f64>,
 }
 
 /// Access to a Kubernetes cluster.
@@ -100,6 +102,7 @@ impl Reach for Sandbox {
             options.address_map = client.address_map;
             options.client_lanes = client_lanes(copies);
             options.copies = copies;
+            options.rate = client.rate.unwrap_or(options.rate);
             Ok(Box::new(Ledger::start(options).await?) as Box<dyn Writes>)
         }
         .boxed()

@@ -235,6 +235,7 @@ impl Cluster {
             access: self.open_access(),
             address_map: self.address_map.clone(),
             uses_tls: self.pki.is_some(),
+            rate: None,
         }
     }
 

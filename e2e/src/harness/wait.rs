@@ -26,8 +26,8 @@ pub(crate) async fn eventually<T>(
             Err(error) if began.elapsed() > limit => {
                 return Err(error).with_context(|| format!("waited {:.1} s for {what}", limit.as_secs_f64()));
             }
-            // The longer the wait, the less often: two percent are exact enough for a figure.
-            Err(_) => tokio::time::sleep((began.elapsed() / 50).clamp(TICK, SLOWEST_TICK)).await,
+            // The longer the wait, the less often: four percent are exact enough for a figure.
+            Err(_) => tokio::time::sleep((began.elapsed() / 25).clamp(TICK, SLOWEST_TICK)).await,
         }
     }
 }

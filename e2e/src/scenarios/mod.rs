@@ -15,7 +15,8 @@ pub(crate) mod scaling;
 mod story;
 pub(crate) mod tls;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -32,8 +33,9 @@ pub use crate::scenarios::lifecycle::demo::demo;
 pub use crate::harness::context::Suite;
 use crate::scenarios::story::Story;
 use sandbox::Sandbox;
+use valkey_cluster_operator::util::mutex::lock;
 
-/// All stories in the order in which they begin.
+/// Returns all stories.
 pub fn all() -> Vec<Story> {
     vec![
         failures::worker_failure::STORY,
@@ -103,6 +105,35 @@ pub fn all() -> Vec<Story> {
 /// processes cover what `chaos`, `rescale` and `kill_scaling` look for, `clients` needs three more
 /// languages, and `at_once` needs the whole machine.
 const FULL_ONLY: [&str; 7] = ["at_once", "hpa", "image", "chaos", "rescale", "kill_scaling", "clients"];
+
+/// Stories that mostly wait, and can run beside any other. The rest start Pods or move data all the
+/// time, and need [`CORES`] each.
+const WAITING: [&str; 22] = [
+    "alerts",
+    "alone",
+    "bad_input",
+    "busy_api",
+    "check",
+    "control_plane",
+    "delete",
+    "exporter",
+    "foreign",
+    "gitops",
+    "helm",
+    "kill_operator",
+    "manifests",
+    "many",
+    "namespaced",
+    "neighbours",
+    "network",
+    "operator_upgrade",
+    "settled",
+    "sick",
+    "takeover",
+    "worker",
+];
+/// With two busy stories on this many cores, healthy nodes reply too late for the checks.
+const CORES: usize = 2;
 
 /// Whether a story runs: those that are named, or those of the suite.
 fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
@@ -189,16 +220,24 @@ pub fn run(names: &[String], stages: &[Stage]) -> Vec<Account> {
     accounts
 }
 
-/// Runs each story on the first stage that is free. A stage has a thread of its own, since stories
-/// block theirs while they run other programs.
+/// Runs each story on a free stage: busy ones first, on as many stages as the machine has cores
+/// for. A stage has a thread of its own, since stories block theirs while they run other programs.
 fn side_by_side(stories: &[Story], stages: &[Stage]) -> Vec<Account> {
-    let (runtime, begun) = (tokio::runtime::Handle::current(), AtomicUsize::new(0));
-    let work = |stage: &Stage| -> Vec<Account> {
-        let taken = std::iter::from_fn(|| stories.get(begun.fetch_add(1, Ordering::Relaxed)));
-        taken.map(|story| runtime.block_on(run_story(story, stage))).collect()
+    let (waiting, busy): (VecDeque<_>, VecDeque<_>) =
+        stories.iter().partition(|story| WAITING.contains(&story.name));
+    let (waiting, busy) = (Mutex::new(waiting), Mutex::new(busy));
+    let busy_stages = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES).max(1));
+    let next = |number: usize| {
+        let story = if number < busy_stages { lock(&busy).pop_front() } else { None };
+        story.or_else(|| lock(&waiting).pop_front())
+    };
+    let runtime = tokio::runtime::Handle::current();
+    let work = |(number, stage): (usize, &Stage)| -> Vec<Account> {
+        std::iter::from_fn(|| next(number)).map(|story| runtime.block_on(run_story(story, stage))).collect()
     };
     std::thread::scope(|scope| {
-        let threads: Vec<_> = stages.iter().map(|stage| scope.spawn(|| work(stage))).collect();
+        let threads: Vec<_> =
+            stages.iter().enumerate().map(|stage| scope.spawn(move || work(stage))).collect();
         let joined = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
         joined
             .flat_map(|accounts| accounts.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -235,4 +274,15 @@ async fn run_story(story: &Story, stage: &Stage) -> Account {
         (outcome, _) => outcome,
     };
     Account { story: story.name, outcome, took, cleaned: began.elapsed().saturating_sub(took) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lists_name_stories() {
+        let names: Vec<String> = WAITING.into_iter().chain(FULL_ONLY).map(str::to_owned).collect();
+        known(&names).unwrap();
+    }
 }

@@ -26,6 +26,13 @@ const BLINK: Duration = Duration::from_millis(250);
 /// and a round of gossip.
 const BUSY_BLINK: Duration = Duration::from_secs(2);
 
+/// Writes a second of each connection beside another story. Two loads at the usual 250 take most of
+/// a core.
+const SHARED_RATE: f64 = 100.0;
+/// Further time for a reply to the sampler beside another story. After a time-out it connects
+/// again, and with TLS that delays the next replies as well.
+const SHARED_SLACK: Duration = Duration::from_millis(500);
+
 /// A write ledger on all slots, as an application writes, and a sampler of the redundancy.
 pub(crate) struct Load {
     ledger: Box<dyn Writes>,
@@ -57,9 +64,14 @@ impl Load {
         Self::with(stage, cluster, cluster.access().await?, 1).await
     }
 
-    async fn with(stage: &Stage, cluster: &Cluster, access: Access, copies: u16) -> Result<Self> {
+    async fn with(stage: &Stage, cluster: &Cluster, mut access: Access, copies: u16) -> Result<Self> {
         let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
-        let ledger = stage.reach().ledger(cluster.application(), &nodes, copies).await?;
+        let mut application = cluster.application();
+        if stage.shares_machine {
+            application.rate = Some(SHARED_RATE);
+            access.slack += SHARED_SLACK;
+        }
+        let ledger = stage.reach().ledger(application, &nodes, copies).await?;
         let sampler = Sampler::start(access, nodes, Some(Sampler::as_announced()));
         ledger.flowing().await?;
         Ok(Self { ledger, sampler })

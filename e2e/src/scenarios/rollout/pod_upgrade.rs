@@ -230,7 +230,8 @@ async fn no_shell(stage: &Stage, cluster: &Cluster) -> Result<()> {
     };
     let said = cluster.says("that the container does not start", LIMIT, named).await?;
     let mut seen = cluster.uids().await?;
-    while began.elapsed() < WATCHED {
+    while began.elapsed() < WATCHED || seen.difference(&before).count() < 2 {
+        ensure!(began.elapsed() < LIMIT, "the Pod that failed is not followed by another");
         tokio::time::sleep(TICK).await;
         let now = cluster.uids().await?;
         // The replacement with the previous wrong image is removed.
@@ -238,9 +239,12 @@ async fn no_shell(stage: &Stage, cluster: &Cluster) -> Result<()> {
         ensure!(left >= 6, "{left} of the members are left");
         seen.extend(now);
     }
-    let tried = seen.difference(&before).count();
-    ensure!((2..=4).contains(&tried), "{tried} Pods in {WATCHED:?}: at once, and then after 10 s");
-    stage.say(format_args!("no shell: named after {:.1} s, {tried} Pods in {WATCHED:?}", said.as_secs_f64()));
+    let (tried, watched) = (seen.difference(&before).count(), began.elapsed());
+    ensure!(tried <= 4, "{tried} Pods in {watched:.0?}: at once, and then after 10 s");
+    stage.say(format_args!(
+        "no shell: named after {:.1} s, {tried} Pods in {watched:.0?}",
+        said.as_secs_f64()
+    ));
     Ok(())
 }
 
