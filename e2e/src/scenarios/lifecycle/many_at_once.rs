@@ -19,15 +19,15 @@ use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "at_once",
-    about: "ten clusters that are applied together take little longer than their Pods alone",
+    about: "ten clusters that are applied together take at most twice as long as their Pods alone",
     run: |stage| run(stage).boxed_local(),
 };
 
 const CLUSTERS: usize = 10;
 /// Pods of three shards with one replica each.
 const MEMBERS: usize = 6;
-/// Limit for the median time until all clusters are formed, on two cores.
-const FORMED: Duration = Duration::from_secs(14);
+/// Limit for the time until all clusters are formed, as a multiple of that of the bare Pods.
+const SLOWER: u32 = 2;
 /// Time for the workers to remove the containers of a round, which would slow down the next one.
 const REST: Duration = Duration::from_secs(15);
 
@@ -41,10 +41,14 @@ async fn run(stage: &Stage) -> Result<()> {
         stage.say(format_args!(
             "bare Pods run after {bare:.1?}; formed after {formed:.1?}, Ready after {ready:.1?}"
         ));
-        times.push(formed);
+        times.push((bare, formed));
     }
-    let formed = median(times);
-    ensure!(formed <= stage.bound(FORMED), "formed after {formed:.1?} in the median");
+    let (bare, formed) = times.into_iter().unzip();
+    let (bare, formed) = (median(bare), median(formed));
+    ensure!(
+        formed <= stage.bound(bare * SLOWER),
+        "medians: formed after {formed:.1?}, bare Pods after {bare:.1?}"
+    );
     Ok(())
 }
 
