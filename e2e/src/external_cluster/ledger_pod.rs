@@ -2,7 +2,7 @@
 //! cluster sees.
 //!
 //! Creates and deletes its own Pod, writes to its standard input, and reads its report from its
-//! log.
+//! output.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -44,6 +44,8 @@ pub struct LedgerPod {
     image: String,
     commands: mpsc::UnboundedSender<String>,
     said: Mutex<mpsc::UnboundedReceiver<String>>,
+    /// The lines of its standard output.
+    printed: mpsc::UnboundedReceiver<String>,
     asked: AtomicUsize,
 }
 
@@ -65,11 +67,13 @@ impl LedgerPod {
         pods.create(&PostParams::default(), &pod(&name, stranger.ledger_image(), nodes, copies)?).await?;
         let (commands, written) = mpsc::unbounded_channel();
         let (lines, said) = mpsc::unbounded_channel();
+        let (output, printed) = mpsc::unbounded_channel();
         let image = stranger.ledger_image().to_owned();
-        let this = Self { pods, name, image, commands, said: Mutex::new(said), asked: AtomicUsize::new(0) };
+        let this =
+            Self { pods, name, image, commands, said: Mutex::new(said), printed, asked: AtomicUsize::new(0) };
         let listening = async {
             this.running(stranger).await?;
-            this.attach(written, lines).await
+            this.attach(written, output, lines).await
         };
         if let Err(error) = listening.await {
             this.remove().await;
@@ -107,16 +111,15 @@ impl LedgerPod {
     async fn attach(
         &self,
         mut written: mpsc::UnboundedReceiver<String>,
+        output: mpsc::UnboundedSender<String>,
         lines: mpsc::UnboundedSender<String>,
     ) -> Result<()> {
         let how = AttachParams::default().container(CONTAINER).stdin(true).stdout(true).stderr(true);
         let mut attached = self.pods.attach(&self.name, &how).await.context("attach to the ledger's Pod")?;
         let mut stdin = attached.stdin().context("no standard input")?;
         let (stdout, stderr) = (attached.stdout(), attached.stderr());
-        // The report is read from the log. The output is still drained here, because a full buffer
-        // would block the other streams.
-        tokio::spawn(listen(stdout.context("no standard output")?, None));
-        tokio::spawn(listen(stderr.context("no standard error")?, Some(lines)));
+        tokio::spawn(listen(stdout.context("no standard output")?, output));
+        tokio::spawn(listen(stderr.context("no standard error")?, lines));
         tokio::spawn(async move {
             while let Some(command) = written.recv().await {
                 if write_line(&mut stdin, &command).await.is_err() {
@@ -166,15 +169,15 @@ impl LedgerPod {
     /// Stops the ledger and returns its report.
     ///
     /// # Errors
-    /// If it does not end, fails, or leaves no report in its log.
-    pub async fn stop(self) -> Result<LedgerReport> {
+    /// If it does not end, fails, or leaves no report.
+    pub async fn stop(mut self) -> Result<LedgerReport> {
         self.send("stop".to_owned());
         let report = self.report().await;
         self.remove().await;
         report
     }
 
-    async fn report(&self) -> Result<LedgerReport> {
+    async fn report(&mut self) -> Result<LedgerReport> {
         let ended = timeout(ENDED, self.ended())
             .await
             .with_context(|| format!("the ledger's Pod did not end within {} s", ENDED.as_secs()))??;
@@ -185,6 +188,12 @@ impl LedgerPod {
             ended.exit_code,
             tail(&log, SHOWN).join("; ")
         );
+        // In the log, lines of standard error can land between the pieces of 16 KiB of a long line.
+        // It serves only if the connection has ended before the report.
+        let printed = timeout(ENDED, self.printed.recv()).await.ok().flatten();
+        if let Some(Ok(report)) = printed.as_deref().map(serde_json::from_str) {
+            return Ok(report);
+        }
         let line = log.lines().rev().find(|line| line.starts_with('{'));
         let line =
             line.with_context(|| format!("no report in the ledger's log: {}", tail(&log, SHOWN).join("; ")))?;
@@ -248,13 +257,11 @@ async fn write_line(stdin: &mut (impl AsyncWrite + Unpin), command: &str) -> std
     stdin.flush().await
 }
 
-async fn listen(stream: impl AsyncRead + Unpin, lines: Option<mpsc::UnboundedSender<String>>) {
+async fn listen(stream: impl AsyncRead + Unpin, lines: mpsc::UnboundedSender<String>) {
     let mut stream = BufReader::new(stream).lines();
     while let Ok(Some(line)) = stream.next_line().await {
-        if let Some(lines) = &lines {
-            // The receiver is gone when no more replies are expected.
-            let _ = lines.send(line);
-        }
+        // The receiver is gone when no more replies are expected.
+        let _ = lines.send(line);
     }
 }
 

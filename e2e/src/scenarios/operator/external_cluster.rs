@@ -49,7 +49,7 @@ async fn check(guest: &Stage, lost: &Stranger) -> Result<()> {
     unpullable(guest, lost).await.context("an image that does not exist")
 }
 
-/// Replaces a replica while the ledger's Pod writes, and reads its report from its log.
+/// Replaces a replica while the ledger's Pod writes, and reads its report.
 async fn replaced(guest: &Stage) -> Result<()> {
     let cluster = guest.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
