@@ -15,6 +15,7 @@ use sandbox::progress::Progress;
 use sandbox::{Sandbox, images};
 use serde_json::json;
 use valkey_cluster_operator::api::{ValkeyCluster, crd};
+pub(crate) use valkey_cluster_operator::install::metadata::CONTAINER;
 
 use crate::external_cluster::{Pull, Stranger};
 use crate::harness::wait::{TICK, eventually};
@@ -25,8 +26,6 @@ pub(crate) const NAMESPACE: &str = "valkey-operator-system";
 pub(crate) const DEPLOYMENT: &str = "valkey-cluster-operator";
 /// The label selector of its Pods.
 pub(crate) const SELECTOR: &str = "app.kubernetes.io/name=valkey-cluster-operator";
-/// The container of the operator in its Pods.
-pub(crate) const CONTAINER: &str = "operator";
 /// The name of its lease.
 pub(crate) const LEASE: &str = "valkey-cluster-operator";
 /// The manifest that installs the operator.

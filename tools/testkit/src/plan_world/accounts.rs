@@ -5,8 +5,7 @@ use valkey_cluster_core::model::{Moment, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::users;
 
 use super::base::NOW;
-
-type Done = Result<(), String>;
+use super::words::Done;
 
 /// Adds a user to the spec and to every node. With `missing` its passwords cannot be found.
 pub(super) fn user(s: &mut Snapshot, name: &str, words: &[&str]) {

@@ -6,9 +6,7 @@ use valkey_cluster_core::model::{
 };
 
 use super::nodes::{node, speaks, trust};
-use super::words::pair;
-
-type Done = Result<(), String>;
+use super::words::{Done, pair};
 
 /// Applies one word of a `tls` line. Every node uses the given certificates, unless a `node` line
 /// changes it.

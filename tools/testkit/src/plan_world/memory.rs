@@ -6,9 +6,7 @@ use valkey_cluster_core::model::{
 };
 
 use super::base::{NOW, node_id};
-use super::words::{parse, place};
-
-type Done = Result<(), String>;
+use super::words::{Done, parse, place};
 
 /// Changes the cluster memory: `lost`, `refused w1`, `home 1-0 w2`, `headless <ms ago>`, `flight
 /// <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`, `name <pod> <ms ago>`.

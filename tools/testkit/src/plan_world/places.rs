@@ -3,9 +3,7 @@
 use valkey_cluster_core::model::{HandOverRequest, Snapshot, SpreadMode, Zone};
 
 use super::base::pod_name;
-use super::words::{pair, place};
-
-type Done = Result<(), String>;
+use super::words::{Done, pair, place};
 
 pub(super) fn request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> Done {
     let mut request = HandOverRequest { wanted: wanted.to_owned(), from: None, done: false };
