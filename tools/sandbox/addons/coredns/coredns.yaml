@@ -1,3 +1,19 @@
+# Before the first workload. To check an owner reference, the API server reads all kinds and keeps
+# them for 30 s; objects of a CRD that comes later cannot be owners until then. This right spares
+# the controllers of Kubernetes that check. It still applies to the operator.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: sandbox-finalizers}
+rules:
+- {apiGroups: ["*"], resources: ["*/finalizers"], verbs: [update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: sandbox-finalizers}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: sandbox-finalizers}
+subjects:
+- {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts:kube-system"}
+---
 # The DNS server of the sandbox. It resolves the names of Services and Pods, but no external names.
 apiVersion: v1
 kind: ServiceAccount
