@@ -113,6 +113,7 @@ fn remove(names: impl Iterator<Item = String>, progress: &Progress) -> Result<Co
 /// run leaves its faults in them, and are removed at the end.
 pub async fn ci(name: &str, progress: &Progress) -> Count {
     let mut phases = Phases::new(progress);
+    phases.add("programs compiled", progress.compile_time(), Count::default());
     let names = || sandboxes(name, SANDBOXES);
     phases.run("sandbox", || remove(names(), progress));
     phases.run("formatting", || checks::formatting(progress));

@@ -11,7 +11,8 @@ use sandbox::progress::Progress;
 /// Seconds that a phase may take on two cores of which each takes [`REFERENCE`] for the measured
 /// work. A phase that takes half as much again fails the run: whatever is added has to save its
 /// time elsewhere. Stories and phases that are not listed have [`OTHERS`].
-const BUDGETS: [(&str, u64); 15] = [
+const BUDGETS: [(&str, u64); 16] = [
+    ("programs compiled", 800),
     ("formatting", 10),
     ("tests", 900),
     ("the CRD on every Kubernetes", 600),
@@ -77,6 +78,8 @@ impl Phases {
         for (name, took) in self.times.iter().filter(|(_, took)| *took >= WORTH_A_LINE) {
             self.progress.line(format_args!("{:6.0} s  {name}", took.as_secs_f64()));
         }
+        self.progress
+            .line(format_args!("{:6.0} s  the whole command", self.progress.elapsed().as_secs_f64()));
         self.count
     }
 

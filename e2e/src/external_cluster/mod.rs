@@ -182,9 +182,8 @@ fn kubectl_program(progress: &Progress) -> Result<Vec<PathBuf>> {
     if succeeds(Command::new("kubectl").args(["version", "--client"]), SHORT) {
         return Ok(vec!["kubectl".into()]);
     }
-    let kubernetes = sandbox::kubernetes_program(&Cache::open()?, progress)
-        .context("there is no kubectl on the PATH, and the sandbox's own cannot be had")?;
-    Ok(vec![kubernetes, "kubectl".into()])
+    sandbox::kubectl_program(&Cache::open()?, progress)
+        .context("there is no kubectl on the PATH, and the sandbox's own cannot be had")
 }
 
 #[cfg(test)]

@@ -369,13 +369,13 @@ impl Sandbox {
     }
 }
 
-/// Returns the path of the program that contains all of Kubernetes, and builds it if it is not in
-/// the cache. Its first argument selects the component, such as `kubectl`.
+/// Returns the program and the first arguments that run the kubectl of the sandbox, which is
+/// downloaded or built if it is not in the cache.
 ///
 /// # Errors
 /// If Go is missing or the build fails.
-pub fn kubernetes_program(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
-    golang::build(Kubernetes::default().program(), cache, progress)
+pub fn kubectl_program(cache: &Cache, progress: &Progress) -> Result<Vec<PathBuf>> {
+    Ok(Kubernetes::default().programs(cache, progress)?.kubectl())
 }
 
 /// Returns the path of Helm, and builds it if it is not in the cache.

@@ -24,6 +24,7 @@ pub struct Progress {
 
 struct Inner {
     started: Instant,
+    compiled: Duration,
     quiet: bool,
     terminal: Option<MultiProgress>,
     done: Mutex<Vec<(String, Duration)>>,
@@ -49,7 +50,13 @@ impl Progress {
     }
 
     fn with(terminal: Option<MultiProgress>, quiet: bool) -> Self {
-        let inner = Inner { started: Instant::now(), quiet, terminal, done: Mutex::default() };
+        let inner = Inner {
+            started: Instant::now(),
+            compiled: start::compile_time(),
+            quiet,
+            terminal,
+            done: Mutex::default(),
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -80,13 +87,18 @@ impl Progress {
         match &self.inner.terminal {
             _ if self.inner.quiet => {}
             Some(all) => all.suspend(|| eprintln!("{text}")),
-            None => eprintln!("[{:6.1}s] {text}", self.inner.started.elapsed().as_secs_f64()),
+            None => eprintln!("[{:6.1}s] {text}", self.elapsed().as_secs_f64()),
         }
     }
 
-    /// Returns the time since the start of the command.
+    /// Returns how long the command has compiled before this program started.
+    pub fn compile_time(&self) -> Duration {
+        self.inner.compiled
+    }
+
+    /// Returns the time since the start of the command, with the time to compile.
     pub fn elapsed(&self) -> Duration {
-        self.inner.started.elapsed()
+        self.inner.compiled + self.inner.started.elapsed()
     }
 
     /// Returns the finished steps with their durations, in the order in which they ended.

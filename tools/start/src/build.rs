@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::kubernetes::Kubernetes;
+use crate::go::Compilation;
 use crate::line::{Line, time};
 
 /// The refresh interval of the progress line.
@@ -22,12 +22,12 @@ const EARLY: u32 = 10;
 ///
 /// # Errors
 /// The output of the compiler.
-pub(crate) fn sandbox(optimised: bool, kubernetes: Option<&Kubernetes>) -> Result<String, String> {
+pub(crate) fn sandbox(optimised: bool, go: Option<&Compilation>) -> Result<String, String> {
     let mut child =
         command(optimised).spawn().map_err(|error| format!("error: cannot run cargo: {error}"))?;
     let said = child.stderr.take().map(BufReader::new);
     let messages = child.stdout.take().map(BufReader::new);
-    let progress = Mutex::new(Progress::new(kubernetes));
+    let progress = Mutex::new(Progress::new(go));
     let program = std::thread::scope(|scope| {
         scope.spawn(|| said.map(|said| follow(said, &progress)));
         // cargo prints nothing while a large crate is compiled: update the elapsed time. The thread
@@ -95,7 +95,7 @@ fn follow(mut said: impl Read, progress: &Mutex<Progress>) {
 
 struct Progress<'a> {
     line: Line,
-    kubernetes: Option<&'a Kubernetes>,
+    go: Option<&'a Compilation>,
     /// Whether nearly nothing was compiled before. Only then can the total time be estimated from
     /// the number of crates.
     whole: Option<bool>,
@@ -106,10 +106,10 @@ struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    fn new(kubernetes: Option<&'a Kubernetes>) -> Self {
+    fn new(go: Option<&'a Compilation>) -> Self {
         Self {
             line: Line::new(),
-            kubernetes,
+            go,
             whole: None,
             now: Now::Other(String::new()),
             diagnostics: String::new(),
@@ -122,7 +122,7 @@ impl<'a> Progress<'a> {
             Now::Other(text) if text.is_empty() => "cargo looks for what has to be built".to_owned(),
             Now::Other(text) => text.clone(),
         };
-        let also = self.kubernetes.map(Kubernetes::sentence).unwrap_or_default();
+        let also = self.go.map(|go| format!("; {}", go.progress())).unwrap_or_default();
         self.line.show(&(what + &also));
     }
 

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 /// Returns the root of this repository: the folder with `Cargo.lock` above the package that cargo
 /// runs. The path at build time is not enough, because several clones with a shared target folder
@@ -43,6 +44,23 @@ pub fn cargo_for(optimised: bool) -> Command {
     command
 }
 
+/// Variable in which the `start` program passes on how long it has compiled, in milliseconds.
+pub const COMPILE_MS: &str = "VALKEY_SANDBOX_COMPILE_MS";
+
+/// Returns how long the command has compiled before this program started; zero if it is not known.
+pub fn compile_time() -> Duration {
+    Duration::from_millis(std::env::var(COMPILE_MS).ok().and_then(|text| text.parse().ok()).unwrap_or(0))
+}
+
+/// Returns the path of micromamba if it is on the `PATH`. With it, Kubernetes is downloaded instead
+/// of compiled.
+pub fn micromamba() -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|folder| folder.join("micromamba")).find(|file| file.is_file())
+}
+
+/// The Go package of the program etcd.
+pub const ETCD_PACKAGE: &str = "go.etcd.io/etcd/server/v3";
 /// Arguments of every Go build. Builds share compiled packages only if these are equal. Debug
 /// information is left out, since the linker drops it.
 pub const GO_BUILD: [&str; 3] = ["build", "-trimpath", "-gcflags=all=-dwarf=false"];

@@ -31,11 +31,12 @@ const PAIR: (&str, &str) = ("greeting", "written-through-one-node-and-read-throu
 /// # Errors
 /// If something fails, with where to look.
 pub async fn demo(target: &Target, progress: &Progress) -> Result<()> {
-    let mut times: Vec<(&str, Duration)> = Vec::new();
+    let mut times = vec![("programs compiled", progress.compile_time())];
     let ground = setup::ground(target, progress, &mut times).await?;
     let cluster = apply(&ground, progress, &mut times).await?;
     let output = tokio::task::block_in_place(|| show(&ground, &cluster))?;
     println!("{output}");
+    times.push(("the whole command", progress.elapsed()));
     println!("{:<42}{:>8}", "PHASE", "SECONDS");
     for (phase, took) in &times {
         println!("{phase:<42}{:>8.2}", took.as_secs_f64());

@@ -80,7 +80,11 @@ async fn clusters(stage: &Stage) -> Result<(Duration, Duration)> {
     let began = Instant::now();
     let spec = json!({ "shards": 3, "replicas": 1 });
     let all = try_join_all(names.iter().map(|name| stage.apply(&namespace, name, spec.clone()))).await?;
-    let is_formed = |cluster: &ValkeyCluster| cluster.status.as_ref().is_some_and(|status| status.formed);
+    // Not `status.formed`, which is set when the formation begins.
+    let is_formed = |cluster: &ValkeyCluster| {
+        let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+        conditions.any(|c| c.type_ == "ClusterFormed" && c.status == "True")
+    };
     watch_until(Api::namespaced(stage.client.clone(), &namespace), CLUSTERS, is_formed).await?;
     let formed = began.elapsed();
     for cluster in &all {

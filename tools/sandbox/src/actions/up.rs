@@ -3,8 +3,6 @@
 
 use std::fmt::Display;
 use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
@@ -17,21 +15,10 @@ use crate::components::{
 use crate::host::{cgroup, machine, network, sysctl};
 use crate::instance::{Instance, Machine, Shape};
 use crate::programs::image_archive::Archive;
-use crate::programs::kubernetes::Kubernetes;
+use crate::programs::kubernetes::{Kubernetes, Programs};
 use crate::programs::valkey_releases::valkey_roots;
-use crate::programs::{golang, images, packages};
+use crate::programs::{images, packages};
 use crate::progress::Progress;
-
-/// The names of all components. One program contains them and selects the component by its name.
-const COMPONENTS: [&str; 7] = [
-    "etcd",
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-scheduler",
-    "kubelet",
-    "kube-proxy",
-    "kubectl",
-];
 
 /// The options of `up`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -59,7 +46,7 @@ pub(crate) fn up(instance: &Instance, options: UpOptions, progress: &Progress) -
     let kube = kubernetes(shape.kubernetes, &cache, progress)?;
     sysctl::save(instance)?;
     instance.set_shape(&shape)?;
-    link_components(instance, &kube)?;
+    kube.link(&instance.path("bin"))?;
     certificates::ensure(instance, &shape)?;
     kubeconfig::write_all(instance, &shape)?;
     let step = progress.step("network");
@@ -88,10 +75,10 @@ pub(crate) fn up(instance: &Instance, options: UpOptions, progress: &Progress) -
 
 /// Builds Kubernetes, and downloads the packages of Valkey at the same time: one needs the
 /// processor, the other the network.
-fn kubernetes(version: Kubernetes, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+fn kubernetes(version: Kubernetes, cache: &Cache, progress: &Progress) -> Result<Programs> {
     std::thread::scope(|scope| {
         let fetched = scope.spawn(|| valkey_roots(cache, progress));
-        let kube = golang::build(version.program(), cache, progress)?;
+        let kube = version.programs(cache, progress)?;
         fetched.join().unwrap_or_else(|_| bail!("the thread that fetches Valkey died"))?;
         Ok(kube)
     })
@@ -138,23 +125,6 @@ fn unchanged<T: Copy + Default + PartialEq + Display>(
         );
     }
     Ok(existing.or(wanted).unwrap_or_default())
-}
-
-fn link_components(instance: &Instance, kube: &Path) -> Result<()> {
-    let bin = instance.path("bin");
-    fs::create_dir_all(&bin)?;
-    for name in COMPONENTS {
-        let link = bin.join(name);
-        if fs::read_link(&link).ok().as_deref() == Some(kube) {
-            continue;
-        }
-        let half = bin.join(".half");
-        // Remains after a crash between the next two lines.
-        let _ = fs::remove_file(&half);
-        symlink(kube, &half)?;
-        fs::rename(&half, &link)?;
-    }
-    Ok(())
 }
 
 /// The workers. Those that were just started have the time of their start.

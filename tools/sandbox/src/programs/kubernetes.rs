@@ -1,12 +1,59 @@
-//! The versions of Kubernetes that the sandbox can run, and how to build them.
+//! The versions of Kubernetes that the sandbox can run, and where their programs come from.
 
-use std::path::Path;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::programs::golang::GoProgram;
+use crate::build_cache::Cache;
+use crate::programs::conda::{self, Packages};
+use crate::programs::golang::{self, GoProgram};
+use crate::progress::Progress;
+
+/// The programs of Kubernetes itself.
+const COMPONENTS: [&str; 6] =
+    ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"];
+
+/// The programs of one version, with etcd.
+pub(crate) enum Programs {
+    /// One program that selects the component by the name under which it is called.
+    Compiled(PathBuf),
+    /// A folder with the components, and etcd.
+    Packaged { folder: PathBuf, etcd: PathBuf },
+}
+
+impl Programs {
+    /// Links each program into the folder `bin` under its name.
+    ///
+    /// # Errors
+    /// If a link cannot be created.
+    pub(crate) fn link(&self, bin: &Path) -> Result<()> {
+        fs::create_dir_all(bin)?;
+        for name in COMPONENTS.into_iter().chain([ETCD.name]) {
+            let program = match self {
+                Self::Compiled(all) => all.clone(),
+                Self::Packaged { etcd, .. } if name == ETCD.name => etcd.clone(),
+                Self::Packaged { folder, .. } => folder.join(name),
+            };
+            let half = bin.join(".half");
+            // Remains after a crash between the next two lines.
+            let _ = fs::remove_file(&half);
+            symlink(program, &half)?;
+            fs::rename(&half, bin.join(name))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the program and the first arguments that run kubectl.
+    pub(crate) fn kubectl(self) -> Vec<PathBuf> {
+        match self {
+            Self::Compiled(all) => vec![all, "kubectl".into()],
+            Self::Packaged { folder, .. } => vec![folder.join("kubectl")],
+        }
+    }
+}
 
 /// A version of Kubernetes that the sandbox can run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
@@ -23,13 +70,26 @@ pub enum Kubernetes {
 }
 
 impl Kubernetes {
-    /// Returns the program that contains etcd and all components. The name under which it is called
-    /// selects the component.
-    pub(crate) const fn program(self) -> &'static GoProgram {
-        match self {
-            Self::V1_34 => &V1_34,
-            Self::V1_29 => &V1_29,
+    /// Returns the programs from the cache. Missing ones are downloaded if that is possible, and
+    /// compiled otherwise.
+    ///
+    /// # Errors
+    /// If Go is missing or a build fails.
+    pub(crate) fn programs(self, cache: &Cache, progress: &Progress) -> Result<Programs> {
+        let (packages, source) = match self {
+            Self::V1_34 => (Some(&PACKAGES), &V1_34),
+            Self::V1_29 => (None, &V1_29),
+        };
+        if let Some((micromamba, packages)) = start::micromamba().zip(packages) {
+            match conda::install(&micromamba, packages, cache, progress) {
+                Ok(folder) => {
+                    return Ok(Programs::Packaged { folder, etcd: golang::build(&ETCD, cache, progress)? });
+                }
+                Err(error) => progress
+                    .line(format_args!("Kubernetes is compiled, since its download failed: {error:#}")),
+            }
         }
+        golang::build(source, cache, progress).map(Programs::Compiled)
     }
 }
 
@@ -41,6 +101,22 @@ impl fmt::Display for Kubernetes {
         })
     }
 }
+
+const PACKAGES: Packages = Packages {
+    name: "kubernetes",
+    specs: &["kubernetes-server==1.34.3", "kubernetes-node==1.34.3", "kubernetes-client==1.34.3"],
+    programs: &COMPONENTS,
+};
+
+/// Compiled beside [`PACKAGES`]: the packaged etcd 3.4.16 is too old for the API server to serve
+/// consistent lists from its cache.
+const ETCD: GoProgram = GoProgram {
+    name: "etcd",
+    package: start::ETCD_PACKAGE,
+    linker_flags: "-s -w",
+    hint: "about one minute if Go has not built it before",
+    ..V1_34
+};
 
 const HINT: &str = "about five minutes on two cores if Go has not built it before";
 

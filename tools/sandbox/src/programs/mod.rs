@@ -1,5 +1,6 @@
 //! Builds or downloads programs and images.
 
+mod conda;
 pub mod crd;
 pub(crate) mod golang;
 pub mod image_archive;
