@@ -22,6 +22,10 @@ const OWN: [(&str, &str); 4] = [
     ("pod-logs", "/var/log/pods"),
 ];
 
+/// Where a host with cgroup v1 also mounts v2. Workers use v1 alone there, since crun does not
+/// support controllers in both.
+const HYBRID_CGROUPS: &str = "/sys/fs/cgroup/unified";
+
 /// Returns the socket of a worker's containerd.
 pub(crate) fn socket(instance: &Instance, worker: Worker) -> PathBuf {
     instance.worker(worker).join("containerd.sock")
@@ -75,7 +79,9 @@ pub(crate) fn description(instance: &Instance, worker: Worker, family: IpFamily)
     ];
     // The files in /run are lost when a machine ends. The socket is in the directory of the worker,
     // where the host can reach it.
-    Description { empty: vec!["/run".into()], binds, stale: vec![socket(instance, worker)], services }
+    let mut empty = vec![PathBuf::from("/run")];
+    empty.extend(Some(PathBuf::from(HYBRID_CGROUPS)).filter(|path| path.is_dir()));
+    Description { empty, binds, stale: vec![socket(instance, worker)], services }
 }
 
 fn path(dir: &Path, below: &str) -> String {
@@ -87,8 +93,8 @@ fn containerd(instance: &Instance, worker: Worker) -> String {
     let (root, cni) = (path(&dir, "containerd"), path(&dir, "cni"));
     let socket = socket(instance, worker).display().to_string();
     let snapshotter = snapshotter(&dir);
-    // restrict_oom_score_adj: without CAP_SYS_RESOURCE, runc cannot set a score below its initial
-    // one.
+    // crun: runc takes more than a third of the processor time of the start of a Pod.
+    // restrict_oom_score_adj: without CAP_SYS_RESOURCE, no score below the initial one can be set.
     format!(
         r#"version = 2
 root = "{root}"
@@ -101,6 +107,10 @@ state = "/run/containerd"
   restrict_oom_score_adj = true
   [plugins."io.containerd.grpc.v1.cri".containerd]
     snapshotter = "{snapshotter}"
+    default_runtime_name = "crun"
+    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.crun]
+      runtime_type = "io.containerd.runc.v2"
+      options = {{ BinaryName = "crun" }}
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "/usr/lib/cni"
     conf_dir = "{cni}"

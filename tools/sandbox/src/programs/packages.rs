@@ -16,7 +16,7 @@ use crate::progress::Progress;
 const NEEDED: [(&str, &str); 8] = [
     ("containerd", "containerd"),
     ("ctr", "containerd"),
-    ("runc", "runc"),
+    ("crun", "crun"),
     ("/usr/lib/cni/ptp", "containernetworking-plugins"),
     ("iptables", "iptables"),
     ("conntrack", "conntrack"),
