@@ -32,7 +32,7 @@ const LAYERS: [(&str, u8); 20] = [
 /// Folders of `core/src/plan` that hold rules.
 const RULES: [&str; 5] = ["configuration", "topology", "failover", "slots", "members"];
 /// What rules of a folder share.
-const SHARED: [&str; 3] = ["migrate", "new_member", "removal_order"];
+const SHARED: [&str; 4] = ["migrate", "new_member", "password_rotation", "removal_order"];
 /// Files in one folder, but for `model` and `api`: one concept a file.
 const FILES: usize = 12;
 
@@ -124,8 +124,15 @@ fn layers_use_lower_layers_alone() {
 
 #[test]
 fn no_files_use_each_other_in_a_circle() {
-    // Not the simulation, whose files are the methods and the fields of one type.
-    let others = ["cli/src", "e2e/src", "tools/ledger/src", "tools/sandbox/src", "tools/testkit/src"];
+    let others = [
+        "cli/src",
+        "e2e/src",
+        "tools/ledger/src",
+        "tools/sandbox/src",
+        "tools/simulation/src",
+        "tools/start/src",
+        "tools/testkit/src",
+    ];
     let crates = others.chunks(1).chain([CRATES.as_slice()]);
     let circles: Vec<String> = crates.flat_map(|roots| circles(&all_imports(roots))).collect();
     assert!(circles.is_empty(), "{}", circles.join("\n"));

@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::time::Instant;
 
 use simulation::sim::life::search::{every_fault, search};
-use simulation::sim::world::Start;
+use simulation::sim::state::start::Start;
 use valkey_cluster_operator::model::Version;
 
 use crate::number;

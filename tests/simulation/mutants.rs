@@ -4,11 +4,14 @@
 //! `just mutants` (or `LIVES=<n> cargo test --test simulation mutants -- --ignored --nocapture`)
 //! prints what first detects each mutant. `MUTANT=guard` selects by a part of the name.
 
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
 use simulation::sim::life::live_as;
 use simulation::sim::life::random::script;
 use simulation::sim::life::script::Script;
-use simulation::sim::life::trace::Trace;
 use simulation::sim::operator::mutant::{ADMISSIONS, GUARDS, Mutant};
+use simulation::sim::state::trace::Trace;
 use testkit::cases::texts;
 use testkit::plan_world;
 use valkey_cluster_operator::model::{FailureBackoff, Snapshot};
@@ -56,13 +59,31 @@ fn cases(mutant: Mutant, worlds: &[Snapshot]) -> usize {
 
 /// Returns the first scripted life that fails.
 fn life(mutant: Mutant, scripts: &[(String, Script)]) -> Option<String> {
-    let bad = |(_, script): &&(String, Script)| live_as(script, Trace::default(), mutant).failure.is_some();
-    scripts.iter().find(bad).map(|(name, _)| name.clone())
+    let bad = |(_, script): &(String, Script)| live_as(script, Trace::default(), mutant).failure.is_some();
+    find_first(scripts, bad).map(|(name, _)| name.clone())
 }
 
 /// Returns the first random life that fails.
 fn seed(mutant: Mutant, lives: u64) -> Option<u64> {
-    (0..lives).find(|seed| live_as(&script(*seed), Trace::default(), mutant).failure.is_some())
+    let seeds: Vec<u64> = (0..lives).collect();
+    find_first(&seeds, |seed| live_as(&script(*seed), Trace::default(), mutant).failure.is_some()).copied()
+}
+
+/// Returns the first item that matches, with a thread for each processor.
+fn find_first<T: Sync>(items: &[T], matches: impl Fn(&T) -> bool + Sync) -> Option<&T> {
+    let (next, first) = (AtomicUsize::new(0), AtomicUsize::new(items.len()));
+    let search = || {
+        let indices = std::iter::repeat_with(|| next.fetch_add(1, Relaxed));
+        if let Some(index) = indices.take_while(|i| *i < first.load(Relaxed)).find(|i| matches(&items[*i])) {
+            first.fetch_min(index, Relaxed);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().unwrap().get() {
+            scope.spawn(search);
+        }
+    });
+    items.get(first.into_inner())
 }
 
 fn mutants() -> impl Iterator<Item = Mutant> {

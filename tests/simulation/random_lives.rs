@@ -3,6 +3,7 @@
 //!
 //! - `LIVES=<n>`: their number (default 300); `FIRST=<seed>`: the first seed; `THREADS=<n>`: how
 //!   many run in parallel.
+//! - `ENDS=1` prints how each life ends. A change that keeps the behaviour keeps these lines.
 //! - The test prints the number of faults of each kind. For a failure it prints the seed, a reduced
 //!   script, and the command that repeats it.
 //! - `LIFE=<seed> cargo test --test simulation random_lives -- --nocapture` repeats a life, with
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use simulation::sim::life::live;
 use simulation::sim::life::random::{script, shrink};
 use simulation::sim::life::tally::Tally;
-use simulation::sim::life::trace::Trace;
+use simulation::sim::state::trace::Trace;
 
 use crate::number;
 
@@ -69,6 +70,9 @@ fn several(seeds: impl Iterator<Item = u64>) -> Lane {
     for seed in seeds {
         let end = live(&script(seed), Trace::default());
         lane.tally.add(&end.world.tally);
+        if std::env::var_os("ENDS").is_some() {
+            writeln!(out, "END {seed} {}", end.summary()).unwrap();
+        }
         if let Some(why) = end.failure {
             writeln!(out, "life {seed} failed: {why}").unwrap();
             lane.failures.push((seed, why));

@@ -5,7 +5,7 @@
 
 use simulation::sim::life::live;
 use simulation::sim::life::script::Script;
-use simulation::sim::life::trace::Trace;
+use simulation::sim::state::trace::Trace;
 use testkit::cases;
 
 /// The scripts and their logs.

@@ -11,9 +11,10 @@ use rand::{Rng, SeedableRng};
 use simulation::sim::kubernetes;
 use simulation::sim::life::CALM;
 use simulation::sim::life::tally::Tally;
-use simulation::sim::life::trace::Trace;
+use simulation::sim::state::start::Start;
+use simulation::sim::state::trace::Trace;
 use simulation::sim::valkey::Node;
-use simulation::sim::world::{Start, World};
+use simulation::sim::world::World;
 use valkey_cluster_operator::api::{self, ValkeyCluster, ValkeyClusterSpec};
 use valkey_cluster_operator::model::{Desired, Shard, Version, WorkerName};
 

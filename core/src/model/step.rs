@@ -334,14 +334,21 @@ impl Step {
             Step::MarkFormed | Step::Apply(_) | Step::PublishCertificates(_) => ExecutionLane::First,
             Step::ForceFailover { .. } => ExecutionLane::Urgent,
             Step::Forget { id, .. } | Step::ForgetLostPrimary { id, .. } => ExecutionLane::Gone(id.clone()),
-            Step::CreatePod { shard, .. } => ExecutionLane::Shard(*shard),
+            _ => self.member().map_or(ExecutionLane::Aside, |(_, shard)| ExecutionLane::Shard(shard)),
+        }
+    }
+
+    /// Returns the Pod on which the step acts, with its shard; `None` if there is not exactly one.
+    pub fn member(&self) -> Option<(&PodName, Shard)> {
+        match self {
+            Step::CreatePod { name, shard, .. } => Some((name, *shard)),
             Step::DeletePod { pod, .. }
             | Step::SetGate { pod, .. }
             | Step::SaveOriginalSetting { pod, .. }
             | Step::NotifyKubelet { pod, .. }
             | Step::SetRole { pod, .. }
             | Step::SetMetadata { pod, .. }
-            | Step::SetAntiAffinityLabel { pod, .. } => ExecutionLane::Shard(pod.shard),
+            | Step::SetAntiAffinityLabel { pod, .. } => Some((&pod.name, pod.shard)),
             Step::Configure { on, .. }
             | Step::SetUser { on, .. }
             | Step::RemoveUser { on, .. }
@@ -359,8 +366,18 @@ impl Step {
             | Step::Replicate { on, .. }
             | Step::Retire { on }
             | Step::CancelRetirement { on }
+            | Step::ForceFailover { on, .. }
             | Step::HandOver { on, .. }
-            | Step::AllowTermination { on, .. } => ExecutionLane::Shard(on.shard),
+            | Step::AllowTermination { on, .. } => Some((&on.pod, on.shard)),
+            Step::MarkFormed
+            | Step::Apply(_)
+            | Step::PublishCertificates(_)
+            | Step::PurgeKeys { .. }
+            | Step::SwitchTlsMode { .. }
+            | Step::RotatePasswords
+            | Step::DropPreviousPassword
+            | Step::Forget { .. }
+            | Step::ForgetLostPrimary { .. } => None,
         }
     }
 
@@ -395,19 +412,19 @@ impl Step {
                 format!("configure {} {}", on.uid, list.join(" "))
             }
             Step::SaveOriginalSetting { pod: PodRef { uid, .. }, key, .. } => format!("note {uid} {key}"),
-            Step::NotifyKubelet { pod: PodRef { uid, .. }, .. } => format!("nudge {uid}"),
+            Step::NotifyKubelet { pod: PodRef { uid, .. }, .. } => format!("notify {uid}"),
             Step::SetUser { on, user, rules } => format!("user {} {user} {}", on.uid, rules.join(" ")),
             Step::Library { on, name, .. } => format!("library {name} on {}", on.uid),
             Step::Meet { on, .. } => format!("meet {}", on.uid),
             Step::Forget { id, .. } => format!("forget {id}"),
             Step::MigrateSlots { on, to, .. } => format!("migrate {} to {}", on.uid, to.uid),
-            Step::MigrateSlotsByKey { on, to, .. } => format!("carry {} to {}", on.uid, to.uid),
+            Step::MigrateSlotsByKey { on, to, .. } => format!("migrate keys {} to {}", on.uid, to.uid),
             Step::ClearMigrationState { on, .. } => format!("close on {}", on.uid),
-            Step::ClaimImportedSlots { on, from, .. } => format!("inherit on {} from {from}", on.uid),
+            Step::ClaimImportedSlots { on, from, .. } => format!("claim on {} from {from}", on.uid),
             Step::ForceFailover { dead, .. } => format!("promote for {dead}"),
-            Step::ForgetLostPrimary { id, .. } => format!("abandon {id}"),
+            Step::ForgetLostPrimary { id, .. } => format!("forget lost {id}"),
             Step::ReassignLostSlots { on, .. } => format!("restore {}", on.uid),
-            Step::PublishCertificates(_) => "certify".to_owned(),
+            Step::PublishCertificates(_) => "publish certificates".to_owned(),
             Step::PurgeKeys { shape, .. } => format!("purge for {shape}"),
             Step::SwitchTlsMode { on, to } => {
                 let list: Vec<&str> = on.iter().map(|t| t.uid.as_str()).collect();

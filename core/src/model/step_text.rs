@@ -57,7 +57,7 @@ fn pods(of: &[Target]) -> String {
 fn library(name: &str, on: &Target, from: Option<&Target>) -> String {
     match from {
         Some(from) => format!("library {name} of {} to {}", from.pod, on.pod),
-        None => format!("no library {name} on {}", on.pod),
+        None => format!("remove library {name} on {}", on.pod),
     }
 }
 
@@ -65,12 +65,12 @@ impl fmt::Display for Step {
     /// Writes the text that logs and test cases show.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::MarkFormed => write!(f, "latch formed"),
+            Step::MarkFormed => write!(f, "mark formed"),
             Step::Apply(object) => write!(f, "apply {object:?}"),
             Step::PublishCertificates(given) => {
                 let list: Vec<&str> = given.now.authorities.iter().map(Fingerprint::as_str).collect();
                 let kept = if given.before.is_some() { ", former files stay" } else { "" };
-                write!(f, "certify {} by {}{kept}", given.now.leaf, list.join(" "))
+                write!(f, "publish certificate {} by {}{kept}", given.now.leaf, list.join(" "))
             }
             Step::CreatePod { name, worker, demands, .. } => {
                 write!(f, "create {name}")?;
@@ -85,20 +85,28 @@ impl fmt::Display for Step {
                 Some(value) => write!(f, "note {name} {key} was {value:?}"),
                 None => write!(f, "note {name} {key} is as it was"),
             },
-            Step::NotifyKubelet { pod: PodRef { name, .. }, of } => write!(f, "nudge {name} {of}"),
+            Step::NotifyKubelet { pod: PodRef { name, .. }, of } => {
+                write!(f, "notify the kubelet of {name} about {of}")
+            }
             Step::SetRole { pod: PodRef { name, .. }, leads } => {
                 write!(f, "role {name} {}", if *leads { "primary" } else { "none" })
             }
             Step::SetAntiAffinityLabel { pod: PodRef { name, .. }, counts } => {
-                write!(f, "{} {name} apart", if *counts { "count" } else { "no longer count" })
+                write!(f, "anti-affinity label {name} {counts}")
             }
-            Step::SetMetadata { pod: PodRef { name, .. }, given } => write!(f, "dress {name} {given}"),
+            Step::SetMetadata { pod: PodRef { name, .. }, given } => {
+                write!(f, "set metadata of {name} {given}")
+            }
             Step::MigrateSlots { on, to, slots } => write!(f, "migrate {} to {} {slots}", on.pod, to.pod),
-            Step::MigrateSlotsByKey { on, to, slots } => write!(f, "carry {} to {} {slots}", on.pod, to.pod),
-            Step::ClaimImportedSlots { on, from, slots, .. } => {
-                write!(f, "inherit {slots} on {} from {from}", on.pod)
+            Step::MigrateSlotsByKey { on, to, slots } => {
+                write!(f, "migrate by key {} to {} {slots}", on.pod, to.pod)
             }
-            Step::ClearMigrationState { on, slots } => write!(f, "close {slots} on {}", on.pod),
+            Step::ClaimImportedSlots { on, from, slots, .. } => {
+                write!(f, "claim imported {slots} on {} from {from}", on.pod)
+            }
+            Step::ClearMigrationState { on, slots } => {
+                write!(f, "clear migration state of {slots} on {}", on.pod)
+            }
             Step::PurgeKeys { on, shape } => write!(f, "purge {} primaries for {shape}", on.len()),
             Step::SwitchTlsMode { on, to } => write!(f, "switch {} to {to}", pods(on)),
             Step::Configure { on, settings, .. } => {
@@ -107,12 +115,12 @@ impl fmt::Display for Step {
             }
             // Without the rules, because they contain password hashes.
             Step::SetUser { on, user, .. } => write!(f, "user {user} on {}", on.pod),
-            Step::RemoveUser { on, user } => write!(f, "no user {user} on {}", on.pod),
-            Step::UpdateReplicationPassword { on } => write!(f, "log in again {}", on.pod),
+            Step::RemoveUser { on, user } => write!(f, "remove user {user} on {}", on.pod),
+            Step::UpdateReplicationPassword { on } => write!(f, "update replication password on {}", on.pod),
             Step::Library { on, name, from, .. } => f.write_str(&library(name, on, from.as_ref())),
-            Step::RotatePasswords => write!(f, "renew passwords"),
-            Step::DropPreviousPassword => write!(f, "settle passwords"),
-            Step::EnableReplication { on } => write!(f, "admit {}", on.pod),
+            Step::RotatePasswords => write!(f, "rotate passwords"),
+            Step::DropPreviousPassword => write!(f, "drop previous password"),
+            Step::EnableReplication { on } => write!(f, "enable replication on {}", on.pod),
             Step::AssignSlots { on, slots } => write!(f, "slots {} {slots}", on.pod),
             Step::SetEpoch { on, epoch } => write!(f, "epoch {} {epoch}", on.pod),
             Step::Meet { on, with } => write!(f, "meet {} with {}", on.pod, pods(with)),
@@ -126,8 +134,10 @@ impl fmt::Display for Step {
             Step::AllowTermination { on, only_if: None } => write!(f, "release {}", on.pod),
             Step::Forget { id, on } => write!(f, "forget {id} on {} nodes", on.len()),
             Step::ForceFailover { on, dead, by, .. } => write!(f, "promote {} for {dead} ({by:?})", on.pod),
-            Step::ForgetLostPrimary { id, on, .. } => write!(f, "abandon {id} on {} nodes", on.len()),
-            Step::ReassignLostSlots { on, slots } => write!(f, "restore {} {slots}", on.pod),
+            Step::ForgetLostPrimary { id, on, .. } => {
+                write!(f, "forget lost primary {id} on {} nodes", on.len())
+            }
+            Step::ReassignLostSlots { on, slots } => write!(f, "assign lost slots to {} {slots}", on.pod),
         }
     }
 }

@@ -46,7 +46,7 @@ const RULES: &[(&str, Rule)] = &[
     ("merge duplicate slot owners", slots::duplicate_owners::rule),
     ("scale in", slots::scale_in::rule),
     ("anti-affinity label", members::pod_labels::anti_affinity),
-    ("replace outdated members", members::replace::rule),
+    ("replace outdated members", members::upgrade_and_drain::rule),
     ("requested hand-over", failover::requested_hand_over::rule),
     ("remove members with obsolete data", members::obsolete::rule),
     ("remove surplus members", members::surplus::rule),

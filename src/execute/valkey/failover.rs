@@ -16,7 +16,7 @@ use super::guard::{self, NodeFacts};
 use super::outcome::{Done, StepError, refused, silent, stale};
 use super::{PARALLEL, ValkeyExecutor, forget_at};
 use crate::execute::valkey::failover_guard::{
-    AddressOwner, FailoverFacts, FailoverRequest, Witness, abandon, promote, restore,
+    AddressOwner, FailoverFacts, FailoverRequest, Witness, forget_lost_primary, promote, reassign_lost_slots,
 };
 use crate::model::step::{DeathEvidence, FailoverBasis};
 use crate::model::{NodeId, Slots, Target};
@@ -143,12 +143,12 @@ impl ValkeyExecutor {
         }
     }
 
-    pub(crate) async fn abandon(&self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Done {
+    pub(crate) async fn forget_lost_primary(&self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Done {
         let (mut todo, mut errors) = (Vec::new(), Vec::new());
         for (target, facts) in self.facts_of(on).await {
             match facts {
                 Ok((node, facts)) => {
-                    let still = abandon(&facts, id).map_err(|why| stale(target, &why))?;
+                    let still = forget_lost_primary(&facts, id).map_err(|why| stale(target, &why))?;
                     todo.extend(still.map(|()| (target, node)));
                 }
                 Err(StepError::Stale(why) | StepError::Failed(why)) => errors.push(why),
@@ -167,9 +167,9 @@ impl ValkeyExecutor {
 
     /// Assigns the slots, then raises the epoch above all others, so that older claims to the slots
     /// lose.
-    pub(crate) async fn restore(&self, on: &Target, slots: &Slots) -> Done {
+    pub(crate) async fn reassign_lost_slots(&self, on: &Target, slots: &Slots) -> Done {
         let (node, facts) = self.facts(on).await?;
-        let missing = restore(&facts, slots).map_err(|why| stale(on, &why))?;
+        let missing = reassign_lost_slots(&facts, slots).map_err(|why| stale(on, &why))?;
         if facts.own.slots.is_empty() {
             self.load_all_functions(on, node.as_ref(), &facts).await;
         }

@@ -138,7 +138,7 @@ pub(crate) fn is_unreachable(n: &NodeLine) -> bool {
 }
 
 /// Checks that a node may forget a primary whose data is lost: it must not hold any of that data.
-pub fn abandon(facts: &NodeFacts, id: &NodeId) -> Result<Option<()>, String> {
+pub fn forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Option<()>, String> {
     if facts.own.id == *id {
         return Err("it is that node".to_owned());
     }
@@ -150,7 +150,7 @@ pub fn abandon(facts: &NodeFacts, id: &NodeId) -> Result<Option<()>, String> {
 
 /// Checks that orphaned slots may be assigned to this node. Any primary will do: the keys that it
 /// holds of them are all that is left. Returns the slots that it does not own yet.
-pub fn restore(facts: &NodeFacts, slots: &Slots) -> Result<Slots, String> {
+pub fn reassign_lost_slots(facts: &NodeFacts, slots: &Slots) -> Result<Slots, String> {
     if let Some(primary) = &facts.own.primary {
         return Err(format!("it has become a replica of {primary}"));
     }

@@ -228,7 +228,7 @@ pub fn close(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
 
 /// Checks that slots of a dead source belong to this node, because it was importing them. Returns
 /// the slots that it does not own yet.
-pub fn inherit(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
+pub fn claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
     if let Some(other) = &facts.own.primary {
         return Err(format!("it has become a replica of {other}"));
     }

@@ -78,7 +78,7 @@ struct MigrationEndpoint<'a> {
 
 impl ValkeyExecutor {
     /// Migrates slots, several at a time, until the time is over.
-    pub(super) async fn carry(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
+    pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let begun = Instant::now();
         let (node, source) = self.facts(on).await?;
         let (there, target) = self.facts(to).await?;

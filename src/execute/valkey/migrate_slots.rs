@@ -28,7 +28,7 @@ impl ValkeyExecutor {
             // Writes during a slot migration arrive in the database with which its snapshot ended
             // (measured with Valkey 9.1.2).
             if end == on && info.used_databases().into_iter().any(|number| number > 0) {
-                return self.carry(on, to, &left).await;
+                return self.migrate_by_key(on, to, &left).await;
             }
         }
         self.equip(to, there.as_ref(), &target, on, node.as_ref()).await?;
@@ -41,7 +41,7 @@ impl ValkeyExecutor {
 
     /// Completes a migration whose source is dead: the target claims the slots with the newest
     /// epoch, and its replicas follow.
-    pub(super) async fn inherit(
+    pub(super) async fn claim_imported_slots(
         &self,
         on: &Target,
         from: &NodeId,
@@ -49,7 +49,7 @@ impl ValkeyExecutor {
         slots: &Slots,
     ) -> Done {
         let (node, facts) = self.facts(on).await?;
-        let missing = guard::inherit(&facts, from, slots).map_err(|why| stale(on, &why))?;
+        let missing = guard::claim_imported_slots(&facts, from, slots).map_err(|why| stale(on, &why))?;
         if let Some(ip) = at {
             self.is_gone(from, ip).await?;
         }

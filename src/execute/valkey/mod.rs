@@ -118,17 +118,19 @@ impl ValkeyExecutor {
             Step::Retire { on } => self.retire(on).await,
             Step::CancelRetirement { on } => self.cancel_retirement(on).await,
             Step::MigrateSlots { on, to, slots } => self.migrate(on, to, slots).await,
-            Step::MigrateSlotsByKey { on, to, slots } => self.carry(on, to, slots).await,
+            Step::MigrateSlotsByKey { on, to, slots } => self.migrate_by_key(on, to, slots).await,
             Step::ClearMigrationState { on, slots } => self.close(on, slots).await,
-            Step::ClaimImportedSlots { on, from, at, slots } => self.inherit(on, from, *at, slots).await,
+            Step::ClaimImportedSlots { on, from, at, slots } => {
+                self.claim_imported_slots(on, from, *at, slots).await
+            }
             Step::HandOver { on, from } => self.hand_over(on, from).await,
             Step::AllowTermination { on, only_if } => self.allow_termination(on, *only_if).await,
             Step::Forget { id, on } => self.forget(id, on).await,
             Step::ForceFailover { on, dead, at, by, offset, witnesses } => {
                 self.promote(on, witnesses, *at, FailoverRequest { dead, by: *by, offset: *offset }).await
             }
-            Step::ForgetLostPrimary { id, at, on } => self.abandon(id, *at, on).await,
-            Step::ReassignLostSlots { on, slots } => self.restore(on, slots).await,
+            Step::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on).await,
+            Step::ReassignLostSlots { on, slots } => self.reassign_lost_slots(on, slots).await,
             _ => Err(StepError::Stale("not a step of a Valkey node".to_owned())),
         };
         done.map_or_else(Outcome::from, |()| Outcome::Done)

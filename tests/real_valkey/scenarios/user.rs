@@ -6,7 +6,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 use simulation::api_server::ApiServer;
 use simulation::sim::life::script::Action;
-use simulation::sim::world::Start;
+use simulation::sim::state::start::Start;
 use valkey_cluster_operator::api::{ValkeyCluster, annotations};
 use valkey_cluster_operator::resources::labels;
 

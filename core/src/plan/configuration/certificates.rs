@@ -18,8 +18,10 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let Some(certificates) = &v.snapshot.certificates else { return plan };
     if let (Some(given), true) = (&certificates.given, certificates.missing) {
-        plan.steps
-            .push(certify(given.clone(), "the Secret with the node certificates is missing or outdated"));
+        plan.steps.push(publish_certificates(
+            given.clone(),
+            "the Secret with the node certificates is missing or outdated",
+        ));
         return plan;
     }
     if let Some(why) = &certificates.without_names {
@@ -37,13 +39,13 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         }
         (Ok(wanted), None) => {
             let given = PublishedCertificates { now: wanted.clone(), before: None };
-            plan.steps.push(certify(given, "nodes need a certificate before they start"));
+            plan.steps.push(publish_certificates(given, "nodes need a certificate before they start"));
         }
         (Ok(wanted), Some(given)) => {
             if let Some((next, why)) = given.next(wanted) {
                 let behind = nodes_with_old_certificates(v);
                 if behind == 0 {
-                    plan.steps.push(certify(next, why));
+                    plan.steps.push(publish_certificates(next, why));
                 } else {
                     plan.waiting.push(loading(v, behind));
                 }
@@ -57,7 +59,7 @@ fn refused(why: &str, until: &str) -> Blocked {
     Blocked::new(BlockReason::CertificateRefused, None, format!("{why}{until}"))
 }
 
-fn certify(given: PublishedCertificates, why: &str) -> Proposal {
+fn publish_certificates(given: PublishedCertificates, why: &str) -> Proposal {
     Proposal::new(Step::PublishCertificates(given), Reason::Settings, why)
 }
 

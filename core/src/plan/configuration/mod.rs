@@ -4,6 +4,7 @@ pub(crate) mod announcements;
 pub mod certificates;
 pub(crate) mod functions;
 pub(crate) mod objects;
+mod password_rotation;
 pub(crate) mod settings;
 pub mod tls_mode;
 pub mod users;

@@ -30,14 +30,14 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     }
     let missing = missing_primaries(v);
     let receiving: Vec<_> = v.responding().filter(|(_, n)| !n.open_slots.incoming.is_empty()).collect();
-    plan.steps.extend(missing.iter().flat_map(|primary| abandon(v, primary, &receiving)));
-    restore(v, &missing, &mut plan);
+    plan.steps.extend(missing.iter().flat_map(|primary| forget_lost_primary(v, primary, &receiving)));
+    reassign_lost_slots(v, &missing, &mut plan);
     plan
 }
 
 /// Forgets the last owner of a shard without a copy, which makes its slots orphaned. If some of
 /// them were partly migrated, the nodes that received their keys claim these slots first.
-fn abandon(
+fn forget_lost_primary(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
     receiving: &[(&Member<'_>, &NodeReport)],
@@ -72,7 +72,7 @@ fn claim_partial(m: &Member<'_>, n: &NodeReport, primary: &MissingPrimary<'_, '_
 }
 
 /// Assigns orphaned slots to the shards without an owner.
-fn restore(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], plan: &mut Plan) {
+fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], plan: &mut Plan) {
     if v.owned().is_all() {
         return;
     }

@@ -7,7 +7,7 @@ pub(crate) mod obsolete;
 pub(crate) mod pod_labels;
 pub mod readiness_gate;
 pub(crate) mod removal_order;
-pub(crate) mod replace;
 pub mod surplus;
 pub(crate) mod terminating;
 pub mod unreachable;
+pub(crate) mod upgrade_and_drain;

@@ -144,23 +144,23 @@ fn evidence_of_kubernetes_needs_no_witness_and_empty_replicas_hold_no_keys() {
 #[test]
 fn lost_primary_is_forgotten_only_by_nodes_without_its_data() {
     let dead = id('a');
-    assert_eq!(abandon(&facts(9, LOST), &dead), Ok(Some(())));
-    assert_eq!(abandon(&facts(9, &["d4 master 10-19"]), &dead), Ok(None));
-    assert!(abandon(&facts(9, SIBLING), &dead).unwrap_err().contains("may be a copy"));
-    assert!(abandon(&facts(9, &["a1 master 0-9"]), &dead).is_err());
+    assert_eq!(forget_lost_primary(&facts(9, LOST), &dead), Ok(Some(())));
+    assert_eq!(forget_lost_primary(&facts(9, &["d4 master 10-19"]), &dead), Ok(None));
+    assert!(forget_lost_primary(&facts(9, SIBLING), &dead).unwrap_err().contains("may be a copy"));
+    assert!(forget_lost_primary(&facts(9, &["a1 master 0-9"]), &dead).is_err());
 }
 
 #[test]
 fn orphaned_slots_are_reassigned() {
     let fresh = facts(0, &["f6 master", "d4 master 10-19"]);
-    assert_eq!(restore(&fresh, &slots("0-9")), Ok(slots("0-9")));
-    assert_eq!(restore(&facts(9, &["d4 master 10-19"]), &slots("0-9")), Ok(slots("0-9")));
-    assert_eq!(restore(&facts(0, &["f6 master 0-9"]), &slots("0-9")), Ok(Slots::none()));
+    assert_eq!(reassign_lost_slots(&fresh, &slots("0-9")), Ok(slots("0-9")));
+    assert_eq!(reassign_lost_slots(&facts(9, &["d4 master 10-19"]), &slots("0-9")), Ok(slots("0-9")));
+    assert_eq!(reassign_lost_slots(&facts(0, &["f6 master 0-9"]), &slots("0-9")), Ok(Slots::none()));
     assert_eq!(
-        restore(&facts(3, &["f6 master"]), &slots("0-9")),
+        reassign_lost_slots(&facts(3, &["f6 master"]), &slots("0-9")),
         Ok(slots("0-9")),
         "all that is left of them"
     );
-    assert!(restore(&facts(0, &["f6 slave:d", "d4 master"]), &slots("0-9")).is_err());
-    assert!(restore(&fresh, &slots("0-10")).unwrap_err().contains("lists slots 10"));
+    assert!(reassign_lost_slots(&facts(0, &["f6 slave:d", "d4 master"]), &slots("0-9")).is_err());
+    assert!(reassign_lost_slots(&fresh, &slots("0-10")).unwrap_err().contains("lists slots 10"));
 }

@@ -18,7 +18,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use simulation::api_server::ApiServer;
-use simulation::sim::world::Start;
+use simulation::sim::state::start::Start;
 use valkey_cluster_operator::model::Version;
 
 use crate::scenarios::NAMESPACE;

@@ -7,7 +7,7 @@ use valkey_cluster_operator::model::{NodeId, Object, PodName, PodUid, Shard, Wor
 
 use crate::sim::life::script::{Action, Who};
 use crate::sim::life::tally;
-use crate::sim::operator::Operator;
+use crate::sim::state::operator::Operator;
 use crate::sim::valkey::Cause;
 use crate::sim::world::World;
 

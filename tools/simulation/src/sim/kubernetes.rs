@@ -12,7 +12,7 @@ use valkey_cluster_operator::model::{
     Revision, Shard, Worker, WorkerName, Zone,
 };
 
-use crate::sim::valkey::certificates::Secrets;
+use crate::sim::state::secrets::Secrets;
 use crate::sim::{TICK_MS, ticks};
 
 /// Time without a heartbeat after which the node controller marks a worker, in milliseconds. The

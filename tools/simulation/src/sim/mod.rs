@@ -12,6 +12,7 @@ pub mod kubernetes;
 pub mod life;
 pub mod operator;
 mod operator_network;
+pub mod state;
 pub mod valkey;
 pub mod world;
 

@@ -5,29 +5,21 @@
 //! operator continues with the last state of its watches until its lease expires; an operator that
 //! starts meanwhile has no state.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use valkey_cluster_operator::controller::standby;
 use valkey_cluster_operator::kubernetes::leader_election::LeadershipState;
-use valkey_cluster_operator::model::{Plan, Pod, PodName, Snapshot, Worker, WorkerName};
+use valkey_cluster_operator::model::{Plan, Snapshot};
 
 use crate::sim::life::script::Action;
-use crate::sim::operator::Operator;
+use crate::sim::state::operator::Away;
+use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 /// Validity of a lease after its last renewal, in milliseconds (`renew_deadline`).
 const LEASE_MS: i64 = 10_000;
-
-/// The last state of the watches before the API server became unreachable.
-#[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Away {
-    since: i64,
-    pods: BTreeMap<PodName, Pod>,
-    workers: BTreeMap<WorkerName, Worker>,
-}
 
 impl World {
     /// Makes the API server unreachable or reachable.

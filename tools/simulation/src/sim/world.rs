@@ -18,15 +18,16 @@ use valkey_cluster_operator::plan::configuration::users::of_file;
 use valkey_cluster_operator::resources;
 use valkey_cluster_operator::state::sampling::Sampling;
 
-use crate::sim::checks::invariants::Watch;
 use crate::sim::clients::Clients;
 use crate::sim::kubernetes::{Kubelet, Kubernetes, PodObject};
 use crate::sim::life::tally::Tally;
-use crate::sim::life::trace::Trace;
-use crate::sim::operator::Operator;
 use crate::sim::operator::mutant::Mutant;
-use crate::sim::operator_network::Away;
-use crate::sim::valkey::users::Vault;
+use crate::sim::state::checks::Watch;
+use crate::sim::state::operator::Away;
+use crate::sim::state::operator::Operator;
+use crate::sim::state::secrets::Vault;
+use crate::sim::state::start::Start;
+use crate::sim::state::trace::Trace;
 use crate::sim::valkey::{Cause, Node, Replication, Valkey};
 use crate::sim::{TICK_MS, ticks};
 
@@ -110,31 +111,6 @@ fn template(strict: bool, strict_zones: bool) -> Template {
 fn version_of(image: &str) -> Option<Version> {
     let (_, tag) = image.split_once(':')?;
     (tag.split('.').count() == 3).then(|| tag.parse().ok())?
-}
-
-/// The initial state of a life.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Start {
-    /// The number of shards.
-    pub shards: u16,
-    /// The number of replicas of each shard.
-    pub replicas: u16,
-    /// The number of workers.
-    pub workers: usize,
-    /// The number of zones, to which the workers belong in turn; 0: no zones.
-    pub zones: usize,
-    /// Whether copies of a shard must be on different workers.
-    pub strict: bool,
-    /// Whether copies of a shard must be spread evenly over the zones.
-    pub strict_zones: bool,
-    /// The version of Valkey.
-    pub version: Version,
-    /// The seed of all random choices.
-    pub seed: u64,
-    /// Whether new Pods get the address that was released last.
-    pub reuse_addresses: bool,
-    /// Whether the operator uses sampled observations, as in large clusters.
-    pub brief: bool,
 }
 
 impl World {

@@ -82,7 +82,7 @@ fn slots_that_the_primary_has_open_are_not_closed_on_replicas() {
 
 #[test]
 fn slots_of_a_dead_source_belong_to_the_importing_node() {
-    let go = |f: &NodeFacts| inherit(f, &NodeId::new("a"), &slots("5-6"));
+    let go = |f: &NodeFacts| claim_imported_slots(f, &NodeId::new("a"), &slots("5-6"));
     let comes = ["b2 master 10-19 [5-<-a] [6-<-a]", "a1 master,fail 0-9"];
     assert_eq!(go(&facts(5, &comes)), Ok(slots("5-6")));
     assert_eq!(

@@ -4,72 +4,18 @@ use std::collections::BTreeSet;
 
 use valkey_cluster_operator::model::valkey_config::{FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS};
 use valkey_cluster_operator::model::{
-    NodeId, Phase, Plan, PodName, PodUid, SLOTS, Shard, Slots, SpreadMode, WorkerName,
+    NodeId, Phase, Plan, PodName, SLOTS, Shard, Slots, SpreadMode, WorkerName,
 };
 use valkey_cluster_operator::plan::placement::relocate::PAUSE_MS;
 
 use crate::sim::TICK_MS;
-use crate::sim::checks::overlaps::Turns;
-use crate::sim::checks::status::{Unreported, says_ready};
+use crate::sim::checks::status::says_ready;
 use crate::sim::kubernetes::{PodObject, WorkerObject};
 use crate::sim::valkey::{Node, shown};
 use crate::sim::world::World;
 
 /// Ticks for which two nodes may claim the same slot, until an election is known everywhere.
 const SETTLING: i64 = 30;
-
-/// What the checks remember between ticks.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Watch {
-    /// The first violation and its tick.
-    pub first_break: Option<(i64, String)>,
-    /// Slots whose dead owner was given up: no node lists them until they are assigned again.
-    pub abandoned: Slots,
-    /// Whether the number of shards or the Pods in the spec have changed since the keys were last
-    /// dropped.
-    pub purgeable: bool,
-    strangers: BTreeSet<NodeId>,
-    deleted: BTreeSet<PodUid>,
-    overlap_since: Option<i64>,
-    /// When a pass last observed an old state, or the environment last ended a process. Earlier
-    /// decisions may be wrong.
-    pub upset_at: i64,
-    /// Hand-overs that succeeded, and those that failed after pausing the writes.
-    pub hand_overs: (usize, usize),
-    /// Since when a node without slots runs with a low node timeout. A pass with old facts can
-    /// cause that, and the next one corrects it.
-    hasty_since: Option<i64>,
-    /// Operations that must not run at the same time.
-    pub turns: Turns,
-    /// Blocked steps that the status does not mention.
-    pub unreported: Unreported,
-}
-
-impl Watch {
-    pub(crate) fn broken(&mut self, now: i64, why: String) {
-        self.first_break.get_or_insert((now, why));
-    }
-
-    pub(crate) fn stranger(&mut self, id: NodeId) {
-        self.strangers.insert(id);
-    }
-
-    pub(crate) fn operator_deletes(&mut self, uid: PodUid) {
-        self.deleted.insert(uid);
-    }
-
-    pub(crate) fn hand_over(&mut self, done: bool) {
-        if done {
-            self.hand_overs.0 += 1;
-        } else {
-            self.hand_overs.1 += 1;
-        }
-    }
-
-    pub(crate) fn deleted_by_operator(&self, uid: &PodUid) -> bool {
-        self.deleted.contains(uid)
-    }
-}
 
 impl World {
     /// Checks the invariants. Called after each tick.

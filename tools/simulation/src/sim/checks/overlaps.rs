@@ -9,43 +9,10 @@ use std::collections::BTreeSet;
 use valkey_cluster_operator::model::valkey_config::MANUAL_FAILOVER_TIMEOUT_MS;
 use valkey_cluster_operator::model::{DataLayout, NodeId, Phase, PodUid, Reason, Shard};
 
+use crate::sim::state::checks::{Acting, Flight};
 use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
-
-/// The operator that executes a step, and its reason.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Acting {
-    pub operator: usize,
-    /// Whether its facts are from this tick.
-    pub sees_now: bool,
-    pub why: Reason,
-}
-
-/// A hand-over that an operator has requested.
-#[derive(Clone, PartialEq, Debug)]
-struct Flight {
-    operator: usize,
-    shard: Shard,
-    /// Until this tick its election may be running.
-    until: i64,
-}
-
-/// The planned operations under way.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Turns {
-    pub acting: Option<Acting>,
-    flights: Vec<Flight>,
-    /// The time, operator and shard of the last removal of a copy.
-    removed: Option<(i64, usize, Shard)>,
-}
-
-impl Turns {
-    /// Removes the operations of an operator that has crashed.
-    pub(crate) fn forget(&mut self, operator: usize) {
-        self.flights.retain(|f| f.operator != operator);
-    }
-}
 
 impl World {
     /// Checks the disruption budget when a replacement is created or a role moves in an unimpaired

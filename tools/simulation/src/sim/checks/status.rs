@@ -4,14 +4,13 @@
 //! limited time. When the status says Ready, the cluster matches the spec. That is checked at the
 //! moment of an observation, because changes between two observations are unknown.
 
-use std::collections::BTreeMap;
-
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Outcome, Shard, Snapshot, Step, StepResult};
 use valkey_cluster_operator::report::report;
 
 use crate::sim::life::tally;
 use crate::sim::operator::{ASKED_AGAIN, Pass};
+use crate::sim::state::checks::About;
 use crate::sim::world::World;
 
 /// Ticks for which a temporarily blocked step may be missing in the status.
@@ -26,18 +25,6 @@ const LOOKED_AT: i64 = 5;
 
 /// Maximum number of problems in the condition `Degraded`, the most severe first.
 const SHOWN: usize = 3;
-
-/// Identifies a blocked step that the status does not name.
-type About = (BlockReason, Option<Shard>, String);
-
-/// What the status does not mention.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Unreported {
-    /// The blocked steps that the status does not name, and since when.
-    refused: BTreeMap<About, i64>,
-    /// Since when it says Ready while the cluster is not.
-    false_since: Option<i64>,
-}
 
 impl World {
     /// Writes the report of a pass like `publish`, and checks it.

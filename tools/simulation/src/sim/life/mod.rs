@@ -5,15 +5,15 @@ pub mod script;
 pub mod search;
 mod state_hash;
 pub mod tally;
-pub mod trace;
+mod trace;
 
 use valkey_cluster_operator::model::BlockReason;
 
 use crate::sim::TICK_MS;
 use crate::sim::life::script::{Script, When};
-use crate::sim::life::trace::Trace;
 use crate::sim::operator::Pass;
 use crate::sim::operator::mutant::Mutant;
+use crate::sim::state::trace::Trace;
 use crate::sim::world::World;
 
 /// Ticks without changes after which a cluster counts as quiet.
@@ -29,6 +29,16 @@ pub struct End {
     pub world: World,
     /// Why it failed.
     pub failure: Option<String>,
+}
+
+impl End {
+    /// Returns a line by which two builds can be compared: the last tick, the ticks of the events,
+    /// the next random number, and the members with their roles and slots.
+    pub fn summary(&self) -> String {
+        let world = &self.world;
+        let random = rand::RngCore::next_u64(&mut world.rng.clone());
+        format!("{} {:?} {random:016x} {}", world.now, world.happened, world.state_text())
+    }
 }
 
 /// Runs a script.

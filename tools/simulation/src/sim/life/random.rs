@@ -8,8 +8,8 @@ use valkey_cluster_operator::model::valkey_config::JOBS_SINCE;
 
 use crate::sim::life::live;
 use crate::sim::life::script::{Action, Script, When, Who};
-use crate::sim::life::trace::Trace;
-use crate::sim::world::Start;
+use crate::sim::state::start::Start;
+use crate::sim::state::trace::Trace;
 
 /// Returns the script of a seed.
 pub fn script(seed: u64) -> Script {

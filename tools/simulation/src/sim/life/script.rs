@@ -13,7 +13,7 @@ use std::str::FromStr;
 
 use valkey_cluster_operator::model::Version;
 
-use crate::sim::world::Start;
+use crate::sim::state::start::Start;
 
 /// The Pod that an event refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -11,9 +11,10 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::sim::life::script::{Action, Who};
-use crate::sim::life::trace::Trace;
 use crate::sim::life::{CALM, PATIENCE};
-use crate::sim::world::{Start, World};
+use crate::sim::state::start::Start;
+use crate::sim::state::trace::Trace;
+use crate::sim::world::World;
 
 /// The result of a search.
 #[derive(Debug, Default)]

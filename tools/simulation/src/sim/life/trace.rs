@@ -8,23 +8,6 @@ use valkey_cluster_operator::model::{Outcome, Phase};
 use crate::sim::operator::Pass;
 use crate::sim::world::World;
 
-/// The log. Lines are kept only if they will be printed.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub struct Trace {
-    pub(crate) on: bool,
-    /// The lines so far.
-    pub text: String,
-    last_state: String,
-    last_pass: String,
-}
-
-impl Trace {
-    /// Returns a log that keeps its lines.
-    pub fn on() -> Self {
-        Self { on: true, ..Self::default() }
-    }
-}
-
 impl World {
     /// Logs an action of a user or of the environment.
     pub fn note(&mut self, what: &str) {

@@ -16,7 +16,7 @@ use valkey_cluster_operator::resources;
 
 use crate::sim::kubernetes::NewPod;
 use crate::sim::life::tally;
-use crate::sim::operator::observe::Applied;
+use crate::sim::state::operator::Applied;
 use crate::sim::world::World;
 
 /// Why a step was not done.
@@ -61,10 +61,10 @@ impl World {
             Step::Apply(object) => {
                 self.kube.drifted.remove(object);
             }
-            Step::NotifyKubelet { pod, of } => self.nudge(&pod.name, of),
+            Step::NotifyKubelet { pod, of } => self.notify_kubelet(&pod.name, of),
             Step::PublishCertificates(given) => {
                 self.all_seen(facts)?;
-                self.certify(given);
+                self.publish_certificates(given);
             }
             Step::CreatePod { .. } => self.create(step, desired)?,
             Step::DeletePod { pod: PodRef { name, uid, shard }, only_if } => {
@@ -120,10 +120,12 @@ impl World {
                 let said = guard::move_slots(&source, &target, slots);
                 if let Some(left) = self.unless("move_slots", said, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
-                    self.valkey.carry(&on.node, &to.node, &left, now, rng).map_err(No::Failed)?;
+                    self.valkey.migrate_by_key(&on.node, &to.node, &left, now, rng).map_err(No::Failed)?;
                 }
             }
-            Step::ClaimImportedSlots { on, from, at, slots } => self.inherit(on, from, *at, slots)?,
+            Step::ClaimImportedSlots { on, from, at, slots } => {
+                self.claim_imported_slots(on, from, *at, slots)?;
+            }
             Step::ClearMigrationState { on, slots } => {
                 let primary = self.identity(on).map_err(stale)?;
                 self.unless("close", guard::close(&primary, slots), || ())?;
@@ -196,10 +198,10 @@ impl World {
             Step::HandOver { on, from } => self.hand_over(on, from)?,
             Step::AllowTermination { on, only_if } => self.release(on, *only_if, desired)?,
             Step::ForceFailover { .. } => self.promote(step)?,
-            Step::ForgetLostPrimary { id, at, on } => self.abandon(id, *at, on)?,
+            Step::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
             Step::ReassignLostSlots { on, slots } => {
                 let facts = self.identity(on).map_err(stale)?;
-                let said = failover_guard::restore(&facts, slots);
+                let said = failover_guard::reassign_lost_slots(&facts, slots);
                 let missing = self.unless("restore", said, || slots.clone())?;
                 self.valkey.add_slots(&on.node, &missing).map_err(No::Stale)?;
                 self.valkey.bump_epoch(&on.node);
@@ -273,11 +275,12 @@ impl World {
         forced.map_err(No::Failed)
     }
 
-    fn abandon(&mut self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Result<(), No> {
+    fn forget_lost_primary(&mut self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Result<(), No> {
         let mut todo = Vec::new();
         for target in on {
             let facts = self.identity(target).map_err(No::Stale)?;
-            if self.unless("abandon", failover_guard::abandon(&facts, id), || Some(()))?.is_some() {
+            if self.unless("abandon", failover_guard::forget_lost_primary(&facts, id), || Some(()))?.is_some()
+            {
                 todo.push(facts.own.id);
             }
         }
@@ -297,13 +300,20 @@ impl World {
         Ok(())
     }
 
-    fn inherit(&mut self, on: &Target, from: &NodeId, at: Option<IpAddr>, slots: &Slots) -> Result<(), No> {
+    fn claim_imported_slots(
+        &mut self,
+        on: &Target,
+        from: &NodeId,
+        at: Option<IpAddr>,
+        slots: &Slots,
+    ) -> Result<(), No> {
         let facts = self.identity(on).map_err(No::Stale)?;
-        let missing = self.unless("inherit", guard::inherit(&facts, from, slots), || slots.clone())?;
+        let missing =
+            self.unless("inherit", guard::claim_imported_slots(&facts, from, slots), || slots.clone())?;
         let alive = at.and_then(|ip| self.heard(ip)).is_some_and(|n| n.id == *from);
         let said = if alive { Err(format!("node {from} is alive")) } else { Ok(()) };
         self.unless("abandon: it answers", said, || ())?;
-        self.valkey.inherit(&on.node, from, &missing, self.now, &mut self.rng);
+        self.valkey.claim_imported_slots(&on.node, from, &missing, self.now, &mut self.rng);
         Ok(())
     }
 

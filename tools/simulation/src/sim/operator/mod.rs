@@ -13,16 +13,15 @@ use std::sync::Arc;
 use rand::Rng;
 use valkey_cluster_operator::execute::lanes::may_fail_alone;
 use valkey_cluster_operator::model::{
-    ExecutionLane, FailureBackoff, NodeReport, ObservationHistory, Observed, Outcome, Plan, Proposal,
-    Snapshot,
+    ExecutionLane, FailureBackoff, NodeReport, Observed, Outcome, Plan, Proposal, Snapshot,
 };
-use valkey_cluster_operator::state::sampling::{ReportSampler, ShardMembership};
+use valkey_cluster_operator::state::sampling::ShardMembership;
 use valkey_cluster_operator::view::history::record_snapshot;
 
-use crate::sim::checks::overlaps::Acting;
 use crate::sim::life::tally;
-use crate::sim::operator::observe::Applied;
 use crate::sim::operator::reorder::{essence, reordered};
+use crate::sim::state::checks::Acting;
+use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
@@ -31,23 +30,6 @@ const MEMORY: usize = 20;
 
 /// Every this many passes a plan is made twice.
 pub(crate) const ASKED_AGAIN: u64 = 8;
-
-/// The cluster memory of one operator process, which is lost when it ends.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Operator {
-    pub attempts: FailureBackoff,
-    pub applied: Applied,
-    pub past_looks: ObservationHistory,
-    pub looks: ReportSampler,
-    pub generation: i64,
-    pub next_pass: i64,
-    /// Until this tick a failed step may still be delayed.
-    pub failures_until: Option<i64>,
-    /// It started while the API server was unreachable, and has no state.
-    pub blind: bool,
-    /// Earlier observations, which an outdated cache may still return.
-    past: VecDeque<Arc<Snapshot>>,
-}
 
 /// A finished pass.
 #[derive(Clone, PartialEq, Debug)]

@@ -15,6 +15,7 @@ use valkey_cluster_operator::model::{
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
 
 use crate::sim::TICK_MS;
+use crate::sim::state::operator::Applied;
 use crate::sim::valkey::{Node, Valkey};
 use crate::sim::world::World;
 
@@ -221,9 +222,6 @@ pub(crate) fn link(node: &Node) -> ReplicationLink {
     let offset = if node.repl.synced { 1 + node.dropped + node.data.values().sum::<u64>() } else { 0 };
     ReplicationLink { up: node.repl.up, syncing: node.repl.sync_until.is_some(), offset, idle_seconds: 0 }
 }
-
-/// The requested and the reported value of each setting, by node and key.
-pub(crate) type Applied = BTreeMap<(NodeId, String), (String, String)>;
 
 /// Returns the peer list of a node, with the entry for itself.
 fn peers(node: &Node) -> Peers {

@@ -13,6 +13,7 @@ use valkey_cluster_operator::model::{
 use valkey_cluster_operator::resources::tls::secret;
 
 use crate::sim::kubernetes::PodObject;
+use crate::sim::state::secrets::Secrets;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
@@ -20,18 +21,6 @@ use crate::sim::world::World;
 const LATE: std::ops::RangeInclusive<i64> = 100..=900;
 /// Ticks until a kubelet updates them after a change of the Pod.
 const SOON: std::ops::RangeInclusive<i64> = 5..=20;
-
-/// All certificates of the cluster.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Secrets {
-    pub certificates: Option<Certificates>,
-    /// The files in each Pod.
-    mounted: BTreeMap<PodUid, PublishedCertificates>,
-    /// When the kubelet updates the files of each Pod.
-    due: BTreeMap<PodUid, i64>,
-    /// All certificates that the operator has published so far.
-    known: Vec<CertificateSet>,
-}
 
 impl Secrets {
     /// Returns the certificates that a node uses, according to its settings.
@@ -99,7 +88,7 @@ impl World {
     }
 
     /// Publishes certificates in the operator's own Secret. The kubelets update the files later.
-    pub(crate) fn certify(&mut self, given: &PublishedCertificates) {
+    pub(crate) fn publish_certificates(&mut self, given: &PublishedCertificates) {
         let Some(certificates) = &mut self.kube.secrets.certificates else { return };
         certificates.given = Some(given.clone());
         self.kube.secrets.known.extend([given.now.clone()]);
@@ -111,7 +100,7 @@ impl World {
     }
 
     /// Annotates the Pod, so that its kubelet updates the files soon.
-    pub(crate) fn nudge(&mut self, name: &PodName, of: &Fingerprint) {
+    pub(crate) fn notify_kubelet(&mut self, name: &PodName, of: &Fingerprint) {
         let at = self.now + self.rng.random_range(SOON);
         if let Some(object) = self.kube.pods.get_mut(name) {
             object.pod.notified_certificates = Some(of.clone());

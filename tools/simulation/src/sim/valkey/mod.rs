@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use rand::Rng;
 use rand::rngs::StdRng;
 use valkey_cluster_operator::model::acl::AclList;
-use valkey_cluster_operator::model::{NodeId, PodUid, Slots, Version, WorkerName};
+use valkey_cluster_operator::model::{JobState, NodeId, PodUid, Slots, Version, WorkerName};
 
 /// The cause of a process's end. Data may be lost if the environment ends it, but not if the
 /// operator does.
@@ -175,7 +175,7 @@ pub struct Valkey {
     /// ago.
     pub(crate) left_behind: Vec<NodeId>,
     /// Slot migrations, the newest first.
-    pub(crate) transfers: Vec<crate::sim::valkey::slot_migration::Transfer>,
+    pub(crate) transfers: Vec<Transfer>,
     /// Addresses on workers without power, where connections time out.
     pub(crate) dark: BTreeSet<IpAddr>,
     next: u64,
@@ -183,6 +183,18 @@ pub struct Valkey {
 
 /// The error reply to a refused command.
 pub(crate) type Refusal = String;
+
+/// A migration started by `CLUSTER MIGRATESLOTS`.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Transfer {
+    pub source: NodeId,
+    pub target: NodeId,
+    pub slots: Slots,
+    pub ends_at: i64,
+    pub moved_at: i64,
+    pub state: JobState,
+    pub message: String,
+}
 
 impl Valkey {
     /// Returns an id that no other node has. The order of the ids is random, like that of real

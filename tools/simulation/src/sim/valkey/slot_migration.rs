@@ -10,19 +10,7 @@ use valkey_cluster_operator::model::valkey_config::JOBS_SINCE;
 use valkey_cluster_operator::model::{JobState, NodeId, OpenSlots, SlotMigration, SlotRange, Slots};
 
 use crate::sim::TICK_MS;
-use crate::sim::valkey::{Node, Refusal, Valkey};
-
-/// A migration started by `CLUSTER MIGRATESLOTS`.
-#[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Transfer {
-    pub source: NodeId,
-    pub target: NodeId,
-    pub slots: Slots,
-    pub ends_at: i64,
-    pub moved_at: i64,
-    pub state: JobState,
-    pub message: String,
-}
+use crate::sim::valkey::{Node, Refusal, Transfer, Valkey};
 
 /// Maximum number of slots that one call migrates.
 const STRETCH: usize = 1500;
@@ -138,7 +126,7 @@ impl Valkey {
 
     /// Runs one step of a key-by-key migration. Open slots are finished first, and a slot with keys
     /// needs several calls.
-    pub(crate) fn carry(
+    pub(crate) fn migrate_by_key(
         &mut self,
         on: &NodeId,
         to: &NodeId,
@@ -209,7 +197,14 @@ impl Valkey {
 
     /// `CLUSTER SETSLOT … NODE` on the target of imported slots: the target and its replicas own
     /// them, with a new epoch.
-    pub(crate) fn inherit(&mut self, on: &NodeId, from: &NodeId, slots: &Slots, now: i64, rng: &mut StdRng) {
+    pub(crate) fn claim_imported_slots(
+        &mut self,
+        on: &NodeId,
+        from: &NodeId,
+        slots: &Slots,
+        now: i64,
+        rng: &mut StdRng,
+    ) {
         for slot in slots.iter() {
             self.set_slot(on, slot, None);
         }

@@ -1,62 +1,17 @@
 //! Simulates the users of the nodes and the passwords in the Secret. The operator cannot manage a
 //! node that accepts none of its passwords.
 
+use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::acl::{
-    AclList, Passwords, SystemUserHashes, User, described, passwords, refused, remembered, text,
+    AclList, Passwords, User, described, passwords, refused, remembered, text,
 };
 use valkey_cluster_operator::model::valkey_config::JOBS_SINCE;
-use valkey_cluster_operator::model::{Moment, NodeId};
 use valkey_cluster_operator::plan::configuration::users;
 use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, REPLICATION_USER};
 
-use crate::sim::operator::observe::Applied;
+use crate::sim::state::operator::Applied;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
-
-/// The passwords in the Secret, represented by numbers.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Vault {
-    now: u64,
-    former: Option<u64>,
-    /// Number of requests for new passwords, and the last request that was fulfilled (`made`).
-    pub asked: u64,
-    made: u64,
-}
-
-fn digest(user: &str, number: u64) -> String {
-    format!("{user}{number}")
-}
-
-impl Vault {
-    /// Returns what the operator knows about the passwords.
-    pub(crate) fn accounts(&self) -> SystemUserHashes {
-        SystemUserHashes {
-            operator: digest("operator", self.now),
-            former: self.former.is_some(),
-            replication: digest("replication", self.now),
-            exporter: digest("exporter", self.now),
-            exporter_since: Moment(0),
-            renew: (self.asked != self.made && self.former.is_none()).then(|| "asked for".to_owned()),
-        }
-    }
-
-    pub(crate) fn renew(&mut self) {
-        if self.asked != self.made && self.former.is_none() {
-            (self.former, self.now, self.made) = (Some(self.now), self.now + 1, self.asked);
-        }
-    }
-
-    pub(crate) fn settle(&mut self) {
-        self.former = None;
-    }
-
-    /// Whether the operator can log in to a node with these users.
-    pub(crate) fn opens(&self, shown: &AclList) -> bool {
-        let keys = [Some(self.now), self.former].into_iter().flatten();
-        let known: Vec<String> = keys.map(|n| digest("operator", n)).collect();
-        shown.get(OPERATOR_USER).is_some_and(|line| passwords(line).any(|p| known.iter().any(|k| k == p)))
-    }
-}
 
 impl Node {
     /// Whether the node accepts a replica with this password.

@@ -1,0 +1,102 @@
+//! Changes the passwords of the operator's own users, as a part of the rule for users.
+//!
+//! A new password is added on all nodes before it is used, and the previous one is removed only
+//! when it is no longer in use. The progress is read from the nodes, so that a rotation continues
+//! after any interruption.
+
+use std::collections::BTreeSet;
+
+use crate::model::acl::{Digest, SystemUserHashes, passwords};
+use crate::model::{NodeReport, Observed, Phase, Plan, Proposal, Reason, Stage, Step};
+use crate::resources::system_users::{EXPORTER_USER, OPERATOR_USER, REPLICATION_USER, SYSTEM_USERS};
+use crate::view::ClusterView;
+
+/// Rotates the passwords of the operator's own users:
+///
+/// - creates new ones on request;
+/// - lets replicas use them once every node accepts them;
+/// - drops the previous password of the operator once no node accepts it.
+pub(super) fn rotation(v: &ClusterView<'_>, accounts: &SystemUserHashes, plan: &mut Plan) {
+    if let Some(why) = &accounts.renew {
+        plan.steps.push(Proposal::new(Step::RotatePasswords, Reason::Settings, why.clone()));
+    }
+    if accounts.operator.is_empty() {
+        return;
+    }
+    let replication = &accounts.replication;
+    if all_nodes_reply(v) && v.responding().all(|(_, n)| accepts(n, REPLICATION_USER, replication)) {
+        for (member, _) in v.responding().filter(|(_, n)| !uses_password(n, replication)) {
+            if let Some(on) = member.target() {
+                let note = "every node accepts the new replication password";
+                plan.steps.push(Proposal::new(
+                    Step::UpdateReplicationPassword { on },
+                    Reason::Settings,
+                    note,
+                ));
+            }
+        }
+    }
+    if !accounts.former {
+        return;
+    }
+    let only_now = |n: &NodeReport| {
+        let line = n.users.as_ref().and_then(|u| u.get(OPERATOR_USER));
+        line.is_some_and(|line| passwords(line).eq([accounts.operator.as_str()]))
+    };
+    // A member that is not listed may run all the same: a watch lags behind, and the node may start
+    // with the previous files.
+    let there = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
+    let all_there = v.snapshot.desired.shards().all(|shard| there(shard) >= v.snapshot.desired.copies());
+    if all_there && all_nodes_reply(v) && v.responding().all(|(_, n)| only_now(n)) {
+        let note = "no node accepts the operator's previous password any more";
+        plan.steps.push(Proposal::new(Step::DropPreviousPassword, Reason::Settings, note));
+    } else {
+        let unreachable: BTreeSet<&str> = v
+            .all()
+            .filter(|m| m.pod.phase == Phase::Running && m.node().is_none())
+            .map(|m| m.pod.name.as_str())
+            .collect();
+        if let Some(first) = unreachable.first() {
+            let message = format!("Password rotation waits for {first}, which is not responding");
+            plan.wait(None, Stage::Agreeing, message);
+        }
+    }
+}
+
+/// Returns those of the operator's own users whose earlier passwords are no longer in use.
+pub(super) fn fully_rotated_users<'a>(v: &ClusterView<'_>) -> BTreeSet<&'a str> {
+    let Some(accounts) = &v.snapshot.accounts else { return BTreeSet::new() };
+    let last = |user: &str| match user {
+        REPLICATION_USER => v.responding().all(|(_, n)| uses_password(n, &accounts.replication)),
+        EXPORTER_USER => v.all().all(|m| !m.pod.has_exporter || m.pod.created > accounts.exporter_since),
+        _ => true,
+    };
+    let everywhere = |user: &str| v.responding().all(|(_, n)| accepts(n, user, hash_of(accounts, user)));
+    let all = SYSTEM_USERS.into_iter().filter(|_| all_nodes_reply(v));
+    all.filter(|user| everywhere(user) && last(user)).collect()
+}
+
+pub(super) fn hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -> &'a Digest {
+    match user {
+        OPERATOR_USER => &accounts.operator,
+        REPLICATION_USER => &accounts.replication,
+        _ => &accounts.exporter,
+    }
+}
+
+/// Whether every running node replies and there is no podless node, which would not get a new
+/// password.
+fn all_nodes_reply(v: &ClusterView<'_>) -> bool {
+    v.snapshot.podless_nodes.values().all(|g| g.now().is_none())
+        && v.all().all(|m| m.pod.phase != Phase::Running || matches!(m.seen, Observed::Reported(_)))
+}
+
+fn accepts(node: &NodeReport, user: &str, password: &Digest) -> bool {
+    let line = node.users.as_ref().and_then(|u| u.get(user));
+    line.is_some_and(|line| passwords(line).any(|p| p == password))
+}
+
+/// Whether the node logs in to its primary with this password.
+fn uses_password(node: &NodeReport, password: &Digest) -> bool {
+    node.primary_password.as_ref().is_none_or(|p| p == password)
+}

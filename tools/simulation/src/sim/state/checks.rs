@@ -1,0 +1,104 @@
+//! What the checks remember between ticks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use valkey_cluster_operator::model::{BlockReason, NodeId, PodUid, Reason, Shard, Slots};
+
+/// What the checks remember between ticks.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Watch {
+    /// The first violation and its tick.
+    pub first_break: Option<(i64, String)>,
+    /// Slots whose dead owner was given up: no node lists them until they are assigned again.
+    pub abandoned: Slots,
+    /// Whether the number of shards or the Pods in the spec have changed since the keys were last
+    /// dropped.
+    pub purgeable: bool,
+    pub strangers: BTreeSet<NodeId>,
+    deleted: BTreeSet<PodUid>,
+    pub overlap_since: Option<i64>,
+    /// When a pass last observed an old state, or the environment last ended a process. Earlier
+    /// decisions may be wrong.
+    pub upset_at: i64,
+    /// Hand-overs that succeeded, and those that failed after pausing the writes.
+    pub hand_overs: (usize, usize),
+    /// Since when a node without slots runs with a low node timeout. A pass with old facts can
+    /// cause that, and the next one corrects it.
+    pub hasty_since: Option<i64>,
+    /// Operations that must not run at the same time.
+    pub turns: Turns,
+    /// Blocked steps that the status does not mention.
+    pub unreported: Unreported,
+}
+
+impl Watch {
+    pub(crate) fn broken(&mut self, now: i64, why: String) {
+        self.first_break.get_or_insert((now, why));
+    }
+
+    pub(crate) fn stranger(&mut self, id: NodeId) {
+        self.strangers.insert(id);
+    }
+
+    pub(crate) fn operator_deletes(&mut self, uid: PodUid) {
+        self.deleted.insert(uid);
+    }
+
+    pub(crate) fn hand_over(&mut self, done: bool) {
+        if done {
+            self.hand_overs.0 += 1;
+        } else {
+            self.hand_overs.1 += 1;
+        }
+    }
+
+    pub(crate) fn deleted_by_operator(&self, uid: &PodUid) -> bool {
+        self.deleted.contains(uid)
+    }
+}
+
+/// The operator that executes a step, and its reason.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct Acting {
+    pub operator: usize,
+    /// Whether its facts are from this tick.
+    pub sees_now: bool,
+    pub why: Reason,
+}
+
+/// A hand-over that an operator has requested.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Flight {
+    pub operator: usize,
+    pub shard: Shard,
+    /// Until this tick its election may be running.
+    pub until: i64,
+}
+
+/// The planned operations under way.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Turns {
+    pub acting: Option<Acting>,
+    pub flights: Vec<Flight>,
+    /// The time, operator and shard of the last removal of a copy.
+    pub removed: Option<(i64, usize, Shard)>,
+}
+
+impl Turns {
+    /// Removes the operations of an operator that has crashed.
+    pub(crate) fn forget(&mut self, operator: usize) {
+        self.flights.retain(|f| f.operator != operator);
+    }
+}
+
+/// Identifies a blocked step that the status does not name.
+pub(crate) type About = (BlockReason, Option<Shard>, String);
+
+/// What the status does not mention.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Unreported {
+    /// The blocked steps that the status does not name, and since when.
+    pub refused: BTreeMap<About, i64>,
+    /// Since when it says Ready while the cluster is not.
+    pub false_since: Option<i64>,
+}

@@ -1,0 +1,7 @@
+//! The data of the world besides Kubernetes, Valkey and the clients. The other folders change it.
+
+pub(crate) mod checks;
+pub(crate) mod operator;
+pub(crate) mod secrets;
+pub mod start;
+pub mod trace;

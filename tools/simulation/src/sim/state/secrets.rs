@@ -1,0 +1,64 @@
+//! The content of the Secrets: passwords and certificates.
+
+use std::collections::BTreeMap;
+
+use valkey_cluster_operator::model::acl::{AclList, SystemUserHashes, passwords};
+use valkey_cluster_operator::model::{CertificateSet, Certificates, Moment, PodUid, PublishedCertificates};
+use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
+
+/// The passwords in the Secret, represented by numbers.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Vault {
+    now: u64,
+    former: Option<u64>,
+    /// Number of requests for new passwords, and the last request that was fulfilled (`made`).
+    pub asked: u64,
+    made: u64,
+}
+
+fn digest(user: &str, number: u64) -> String {
+    format!("{user}{number}")
+}
+
+impl Vault {
+    /// Returns what the operator knows about the passwords.
+    pub(crate) fn accounts(&self) -> SystemUserHashes {
+        SystemUserHashes {
+            operator: digest("operator", self.now),
+            former: self.former.is_some(),
+            replication: digest("replication", self.now),
+            exporter: digest("exporter", self.now),
+            exporter_since: Moment(0),
+            renew: (self.asked != self.made && self.former.is_none()).then(|| "asked for".to_owned()),
+        }
+    }
+
+    pub(crate) fn renew(&mut self) {
+        if self.asked != self.made && self.former.is_none() {
+            (self.former, self.now, self.made) = (Some(self.now), self.now + 1, self.asked);
+        }
+    }
+
+    pub(crate) fn settle(&mut self) {
+        self.former = None;
+    }
+
+    /// Whether the operator can log in to a node with these users.
+    pub(crate) fn opens(&self, shown: &AclList) -> bool {
+        let keys = [Some(self.now), self.former].into_iter().flatten();
+        let known: Vec<String> = keys.map(|n| digest("operator", n)).collect();
+        shown.get(OPERATOR_USER).is_some_and(|line| passwords(line).any(|p| known.iter().any(|k| k == p)))
+    }
+}
+
+/// All certificates of the cluster.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Secrets {
+    pub certificates: Option<Certificates>,
+    /// The files in each Pod.
+    pub mounted: BTreeMap<PodUid, PublishedCertificates>,
+    /// When the kubelet updates the files of each Pod.
+    pub due: BTreeMap<PodUid, i64>,
+    /// All certificates that the operator has published so far.
+    pub known: Vec<CertificateSet>,
+}

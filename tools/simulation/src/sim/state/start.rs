@@ -1,0 +1,28 @@
+//! The initial state of a life.
+
+use valkey_cluster_operator::model::Version;
+
+/// The initial state of a life.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Start {
+    /// The number of shards.
+    pub shards: u16,
+    /// The number of replicas of each shard.
+    pub replicas: u16,
+    /// The number of workers.
+    pub workers: usize,
+    /// The number of zones, to which the workers belong in turn; 0: no zones.
+    pub zones: usize,
+    /// Whether copies of a shard must be on different workers.
+    pub strict: bool,
+    /// Whether copies of a shard must be spread evenly over the zones.
+    pub strict_zones: bool,
+    /// The version of Valkey.
+    pub version: Version,
+    /// The seed of all random choices.
+    pub seed: u64,
+    /// Whether new Pods get the address that was released last.
+    pub reuse_addresses: bool,
+    /// Whether the operator uses sampled observations, as in large clusters.
+    pub brief: bool,
+}
