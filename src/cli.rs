@@ -42,7 +42,7 @@ pub struct Flags {
     pub concurrency: NonZeroU16,
 
     /// Maximum number of requests per second to the API server. Watches and the lease do not count.
-    #[arg(long, env = "VALKEY_OPERATOR_API_QPS", default_value = "50")]
+    #[arg(long, env = "VALKEY_OPERATOR_API_QPS", default_value = "200")]
     pub api_qps: NonZeroU32,
 
     /// Address that serves /metrics, /livez and /readyz.
@@ -264,7 +264,7 @@ mod tests {
     fn defaults_look_after_everything() {
         let flags = parse(&[]).unwrap();
         assert_eq!(flags.namespaces, Namespaces::All);
-        assert_eq!(flags.api_qps.get(), 50);
+        assert_eq!(flags.api_qps.get(), 200);
         assert!(!flags.identity().unwrap().is_empty());
     }
 

@@ -4,10 +4,12 @@
 //! afterwards. A failed pass, even one that panicked, delays only its own cluster.
 
 pub mod cleanup;
+mod log;
 pub mod namespace_deletion;
 pub mod publish;
 pub mod reconcile;
 pub mod standby;
+mod status;
 
 use std::any::Any;
 use std::num::NonZeroU16;

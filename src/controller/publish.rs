@@ -7,35 +7,24 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ObjectReference;
-use kube::api::{Patch, PatchParams};
-use kube::core::PartialObjectMeta;
 use kube::runtime::controller::Action;
-use kube::{Api, Resource, ResourceExt};
-use serde_json::json;
+use kube::{Resource, ResourceExt};
 
+use super::{log, status};
 use crate::api::{ValkeyCluster, ValkeyClusterStatus};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::kubernetes::leader_election::LeadershipState;
 use crate::model::event::EventNote;
 use crate::model::step::FailoverBasis;
 use crate::model::{Outcome, Phase, Plan, Snapshot, Step, StepResult};
 use crate::report::refusal;
 use crate::report::types::Report;
-use crate::resources::labels;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::telemetry::ClusterGauges;
 use crate::util::mutex::lock;
 use crate::util::parallel;
 
-/// Attempts to write the status. The object may have changed since it was read, usually by this
-/// operator itself; each attempt uses its latest version.
-const STATUS_TRIES: usize = 3;
-/// Part of the API server's error for a field that the installed CRD lacks.
-const NOT_DECLARED: &str = "field not declared in schema";
-/// Time until the whole status is tried again after such an error, in milliseconds. The CRD may
-/// have been updated.
-const WHOLE_AGAIN_MS: i64 = 600_000;
 /// Events that are written at the same time.
 const PARALLEL: usize = 8;
 
@@ -50,19 +39,14 @@ pub async fn publish(
     memory: &Mutex<ClusterMemory>,
 ) -> Result<()> {
     for d in done {
+        log::result(d);
         let outcome = match &d.outcome {
             Outcome::Done => {
                 count(ctx, cr, &d.proposal.step);
                 "done"
             }
-            Outcome::Stale(why) => {
-                tracing::info!(step = %d.proposal.step, %why, "step skipped, precondition changed");
-                "stale"
-            }
-            Outcome::Failed(error) => {
-                tracing::warn!(step = %d.proposal.step, %error, "step failed");
-                "failed"
-            }
+            Outcome::Stale(_) => "stale",
+            Outcome::Failed(_) => "failed",
         };
         ctx.metrics.step(d.proposal.step.kind(), &format!("{:?}", d.proposal.why), outcome);
     }
@@ -83,10 +67,7 @@ pub async fn publish(
     if done.iter().any(unknown) {
         return Ok(());
     }
-    if previous.as_ref() == Some(&report.status) || status(ctx, cr, &report.status).await? {
-        lock(memory).published.status = Some(report.status);
-    }
-    Ok(())
+    status::publish(ctx, cr, report.status, previous.as_ref(), memory).await
 }
 
 /// Whether this process publishes metrics of the clusters. A sum over the leader and a standby
@@ -123,76 +104,17 @@ fn gauges(plan: &Plan, report: &Report) -> ClusterGauges {
 }
 
 /// Publishes the status of a spec that passed admission but cannot be planned for.
-pub async fn publish_invalid_spec(ctx: &Ctx, cr: &ValkeyCluster, sentence: &str) -> Result<Action> {
+pub async fn publish_invalid_spec(
+    ctx: &Ctx,
+    cr: &ValkeyCluster,
+    sentence: &str,
+    memory: &Mutex<ClusterMemory>,
+) -> Result<Action> {
     let wanted = refusal(cr, sentence, ctx.clock.now());
     if cr.status.as_ref() != Some(&wanted) && ctx.leadership.valid_now() {
-        status(ctx, cr, &wanted).await?;
+        status::write(ctx, cr, &wanted, memory).await?;
     }
     Ok(Action::requeue(Duration::from_mins(1)))
-}
-
-/// Writes the status. Returns whether it was written.
-///
-/// If the installed CRD is of an earlier release, the API server refuses the whole status because
-/// of the fields that are new. These are left out then: formation and readiness depend on the rest.
-async fn status(ctx: &Ctx, cr: &ValkeyCluster, wanted: &ValkeyClusterStatus) -> Result<bool> {
-    let (now, refused_at) = (ctx.clock.now(), *lock(&ctx.crd_outdated));
-    if refused_at.is_none_or(|at| now.since(at) >= WHOLE_AGAIN_MS) {
-        match apply_status(ctx, cr, wanted).await {
-            Err(Error::Kube(error)) if is_not_declared(&error) => {
-                if lock(&ctx.crd_outdated).replace(now).is_none() {
-                    tracing::warn!(
-                        %error,
-                        "the installed CRD is of an earlier release, so that the status has no waiting and refused steps; apply the CRD of this release"
-                    );
-                }
-            }
-            written => return written,
-        }
-    }
-    let known = ValkeyClusterStatus { waiting: Vec::new(), refused: Vec::new(), ..wanted.clone() };
-    apply_status(ctx, cr, &known).await
-}
-
-fn is_not_declared(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if status.message.contains(NOT_DECLARED))
-}
-
-/// Applies the status. Returns whether it was written.
-///
-/// The write applies only to the object that was read. The API server ignores the UID in the body
-/// of a status and checks only the resourceVersion (measured on Kubernetes 1.34.4), and another
-/// object of the same name must not inherit `status.formed`.
-async fn apply_status(ctx: &Ctx, cr: &ValkeyCluster, wanted: &ValkeyClusterStatus) -> Result<bool> {
-    // Read only the metadata of the reply: the rest may be what the status reports as invalid.
-    let api: Api<PartialObjectMeta<ValkeyCluster>> =
-        Api::namespaced(ctx.clients.api.clone(), &cr.namespace().unwrap_or_default());
-    let params = PatchParams::apply(labels::OPERATOR).force();
-    let mut version = cr.resource_version();
-    for _ in 0..STATUS_TRIES {
-        let body = json!({
-            "apiVersion": ValkeyCluster::api_version(&()),
-            "kind": ValkeyCluster::kind(&()),
-            "metadata": { "name": cr.name_any(), "resourceVersion": version },
-            "status": wanted,
-        });
-        match api.patch_status(&cr.name_any(), &params, &Patch::Apply(&body)).await {
-            Ok(_) => return Ok(true),
-            Err(kube::Error::Api(s)) if s.is_not_found() => return Ok(false),
-            Err(kube::Error::Api(s)) if s.is_conflict() => {
-                let live = api.get_opt(&cr.name_any()).await?;
-                match live.filter(|l| l.uid() == cr.uid()) {
-                    // Results for an older spec do not overwrite those of a newer one.
-                    Some(l) if l.metadata.generation != cr.metadata.generation => return Ok(false),
-                    Some(l) => version = l.resource_version(),
-                    None => return Ok(false),
-                }
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    // The object changes all the time: the next pass tries again.
-    Ok(false)
 }
 
 /// Writes an event. A pass does not fail if this is not possible.
@@ -236,26 +158,4 @@ pub fn count_moves(ctx: &Ctx, s: &Snapshot, memory: &Mutex<ClusterMemory>) {
     if publishes_metrics(ctx) {
         ctx.metrics.moved(&s.desired.key.namespace, &s.desired.key.name, &moved);
     }
-}
-
-/// Logs the plan if it differs from the last one. Lines about waiting have the level debug.
-///
-/// Returns how many passes in a row have repeated the plan.
-pub fn log(plan: &Plan, memory: &Mutex<ClusterMemory>) -> u32 {
-    let text = plan.to_string();
-    let mut h = lock(memory);
-    if h.published.plan == text {
-        h.published.repeats = h.published.repeats.saturating_add(1);
-    } else {
-        h.published.repeats = 0;
-        for line in text.lines() {
-            if line.starts_with("waiting ") {
-                tracing::debug!(entry = line, "plan changed");
-            } else {
-                tracing::info!(entry = line, "plan changed");
-            }
-        }
-        h.published.plan = text;
-    }
-    h.published.repeats
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 
-use super::{namespace_deletion, publish, standby};
+use super::{log, namespace_deletion, publish, standby, status};
 use crate::api::{self, ValkeyCluster, ValkeyClusterStatus};
 use crate::error::{Error, Result};
 use crate::execute::execute;
@@ -35,7 +35,7 @@ pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> 
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &cr, &memory).await?;
     let desired = match api::desired(&cr) {
         Ok(desired) => Desired { deleting: desired.deleting || lock(&memory).ending, ..desired },
-        Err(sentence) => return publish::publish_invalid_spec(&ctx, &cr, &sentence).await,
+        Err(sentence) => return publish::publish_invalid_spec(&ctx, &cr, &sentence, &memory).await,
     };
     lock(&memory).see_generation(desired.generation);
 
@@ -49,7 +49,7 @@ pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> 
     let held = standby::restrict(&mut plan, standing, &lock(&memory).history.observations, snapshot.now);
     let warned =
         warn_first(&mut plan, &snapshot, lock(&memory).published.status.as_ref().or(cr.status.as_ref()));
-    let repeats = publish::log(&plan, &memory);
+    let repeats = log::plan(&plan, &memory);
     let planned = Instant::now();
     let done = execute(&ctx, &snapshot, &plan, &memory).await;
     ctx.metrics.part_took(Part::Observe, observed - began);
@@ -61,6 +61,7 @@ pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> 
     publish::publish(&ctx, &cr, &plan, &done, report, previous, &memory).await?;
     let again = requeue_delay(&plan, &done, repeats);
     let again = if lock(&memory).functions.restless { again.min(FUNCTIONS_DIFFER) } else { again };
+    let again = if lock(&memory).published.deferred { again.min(status::PROGRESS_INTERVAL) } else { again };
     let again = if warned { again } else { AFTER_STEP };
     Ok(Action::requeue(standby::pause(standing, held, again)))
 }
@@ -80,8 +81,9 @@ fn standby_pause(cr: &ValkeyCluster, ctx: &Ctx, memory: &Mutex<ClusterMemory>) -
     let mut h = lock(memory);
     let missing = h.history.observations.primary_missing_since.is_some()
         || h.history.last_pass.is_some_and(|(_, before)| before != losses);
-    let rest =
-        standby::rest(ctx.leadership.standing(), h.history.last_pass.map(|(at, _)| began - at), missing);
+    let (standing, since) = (ctx.leadership.standing(), h.history.last_pass.map(|(at, _)| began - at));
+    let is_new = cr.status.as_ref().is_none_or(|status| status.topology.is_empty());
+    let rest = standby::rest(standing, since, missing, is_new);
     if rest.is_none() {
         h.history.last_pass = Some((began, losses));
     }

@@ -19,6 +19,8 @@ const FIRST_MS: i64 = 300;
 /// Minimum time between two observations of a cluster that another process changes. It is still
 /// observed, so that it is known how long a member has been unreachable when the leader changes.
 const LOOK: Duration = Duration::from_secs(1);
+/// The same for a cluster that was never complete, and so has no clients.
+const LOOK_AT_NEW: Duration = Duration::from_secs(5);
 /// Time between two observations during the head start of the leader.
 const SOON: Duration = Duration::from_millis(50);
 
@@ -42,9 +44,17 @@ pub fn restrict(plan: &mut Plan, standing: LeadershipState, past: &ObservationHi
 ///
 /// Returns `None` if a connection was lost or a slot owner is missing, and for a process that is
 /// the leader or cannot know whether there is one.
-pub fn rest(standing: LeadershipState, since: Option<Duration>, missing: bool) -> Option<Duration> {
+pub fn rest(
+    standing: LeadershipState,
+    since: Option<Duration>,
+    missing: bool,
+    is_new: bool,
+) -> Option<Duration> {
     let at_ease = standing == LeadershipState::Standby && !missing;
-    since.filter(|_| at_ease).and_then(|since| LOOK.checked_sub(since)).filter(|rest| !rest.is_zero())
+    let interval = if is_new { LOOK_AT_NEW } else { LOOK };
+    let rest = interval.saturating_sub(since.filter(|_| at_ease)?);
+    // The status triggers no pass when the cluster becomes complete.
+    (!rest.is_zero()).then_some(rest.min(LOOK))
 }
 
 /// Returns the delay until the next pass. `pause` is the delay that the leader would use.

@@ -77,7 +77,7 @@ pub async fn observe(
     let urgent = is_slot_owner_missing(&nodes)
         && past.primary_missing_since.is_none_or(|since| now.since(since) < URGENT_MS);
     if !urgent {
-        pod_events::explain(ctx, &key.namespace, now, &mut pods).await;
+        pod_events::explain(ctx, &key.namespace, now, &mut pods, memory).await;
         certificates::refresh(ctx, &desired, &pods, now, memory).await;
     }
     let certificates = certificates::certificates(&desired, &pods, memory);

@@ -2,50 +2,79 @@
 //! memory limit that is too small for the start, or a missing volume.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 
 use k8s_openapi::api::core::v1::Event;
 use kube::Api;
 use kube::api::ListParams;
 
-use crate::model::{Moment, Phase, Pod, PodName, PodProblem};
+use crate::model::{Moment, Phase, Pod, PodName, PodProblem, PodUid};
+use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
+use crate::util::mutex::lock;
 
 /// Events are read for a Pod that has not started after this time, in milliseconds.
 const SLOW_START_MS: i64 = 10_000;
+/// Time until events are read again, in milliseconds. The API server reads all events of the
+/// namespace for each request, and Pods start slowly when it is busy.
+const AGAIN_MS: i64 = 5_000;
 
 /// Adds the newest Warning event to Pods that do not start and show no reason. A failed read is
 /// ignored.
-pub(super) async fn explain(ctx: &Ctx, namespace: &str, now: Moment, pods: &mut BTreeMap<PodName, Pod>) {
+pub(super) async fn explain(
+    ctx: &Ctx,
+    namespace: &str,
+    now: Moment,
+    pods: &mut BTreeMap<PodName, Pod>,
+    memory: &Mutex<ClusterMemory>,
+) {
     let slow = |p: &Pod| {
         p.phase == Phase::Pending
             && !p.terminating
             && p.problem.is_none()
             && now.since(p.created) > SLOW_START_MS
     };
-    for pod in pods.values_mut().filter(|p| slow(p)) {
-        pod.problem = newest_warning(ctx, namespace, pod).await.or_else(|| {
-            Some(PodProblem {
-                reason: "SlowStart".to_owned(),
-                message: "it has not started after 10 s".to_owned(),
-            })
-        });
+    let slow: Vec<&mut Pod> = pods.values_mut().filter(|p| slow(p)).collect();
+    let uids: Vec<&PodUid> = slow.iter().map(|pod| &pod.uid).collect();
+    let (read, known) = lock(memory).history.slow_starts.clone();
+    let is_due = |uid: &&PodUid| now.since(read) >= AGAIN_MS || !known.contains_key(uid);
+    // A standby writes no status.
+    if uids.iter().any(is_due) && ctx.leadership.valid_now() {
+        let events = warnings(ctx, namespace, &uids).await;
+        let problems = uids.into_iter().map(|uid| (uid.clone(), newest(&events, uid))).collect();
+        lock(memory).history.slow_starts = (now, problems);
+    }
+    let (_, known) = &lock(memory).history.slow_starts;
+    for pod in slow {
+        pod.problem = Some(known.get(&pod.uid).cloned().unwrap_or_else(slow_start));
     }
 }
 
-async fn newest_warning(ctx: &Ctx, namespace: &str, pod: &Pod) -> Option<PodProblem> {
+fn slow_start() -> PodProblem {
+    PodProblem { reason: "SlowStart".to_owned(), message: "it has not started after 10 s".to_owned() }
+}
+
+/// Returns Warning events, among them those of these Pods, with one request.
+async fn warnings(ctx: &Ctx, namespace: &str, pods: &[&PodUid]) -> Vec<Event> {
     let api: Api<Event> = Api::namespaced(ctx.clients.api.clone(), namespace);
-    let about = format!("involvedObject.uid={},type=Warning", pod.uid);
-    let events = match api.list(&ListParams::default().fields(&about)).await {
+    let about = match pods {
+        [uid] => format!("involvedObject.uid={uid},type=Warning"),
+        _ => "involvedObject.kind=Pod,type=Warning".to_owned(),
+    };
+    match api.list(&ListParams::default().fields(&about)).await {
         Ok(list) => list.items,
         Err(error) => {
-            tracing::debug!(%error, pod = %pod.name, "failed to read the events of a pod");
-            return None;
+            tracing::debug!(%error, "failed to read the events of pods");
+            Vec::new()
         }
-    };
-    let time = |e: &Event| e.last_timestamp.as_ref().map(|t| t.0).or(e.event_time.as_ref().map(|t| t.0));
-    let newest = events.into_iter().max_by_key(time)?;
-    Some(PodProblem {
-        reason: newest.reason.unwrap_or_default(),
-        message: newest.message.unwrap_or_default(),
+    }
+}
+
+fn newest(events: &[Event], pod: &PodUid) -> PodProblem {
+    let time = |e: &&Event| e.last_timestamp.as_ref().map(|t| t.0).or(e.event_time.as_ref().map(|t| t.0));
+    let of_pod = events.iter().filter(|e| e.involved_object.uid.as_deref() == Some(pod.as_str()));
+    of_pod.max_by_key(time).map_or_else(slow_start, |newest| PodProblem {
+        reason: newest.reason.clone().unwrap_or_default(),
+        message: newest.message.clone().unwrap_or_default(),
     })
 }

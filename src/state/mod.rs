@@ -14,10 +14,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::api::ValkeyClusterStatus;
 use crate::model::functions::Held;
-use crate::model::{FailureBackoff, Moment, NodeId, ObservationHistory, PodName, acl};
+use crate::model::{FailureBackoff, Moment, NodeId, ObservationHistory, PodName, PodProblem, PodUid, acl};
 use crate::resources::Credentials;
 use crate::telemetry::slot_traffic::SlotTraffic;
 use crate::util::mutex::lock;
@@ -80,12 +81,35 @@ pub struct KnownCredentials {
 pub struct LastPublished {
     /// Whether this process has written `status.formed`. The watch may not show it yet.
     pub formed: bool,
-    /// Last written status. The watch may not show it yet.
+    /// Last status. The watch may not show it yet.
     pub status: Option<ValkeyClusterStatus>,
+    /// Whether that status is still to be written.
+    pub deferred: bool,
+    /// Time of the last write of a status.
+    pub written_at: Option<tokio::time::Instant>,
     /// Last logged plan, so that only a changed plan is logged.
     pub plan: String,
     /// Number of passes in a row that have repeated this plan.
     pub repeats: u32,
+    /// Generation and resource version of the `ValkeyCluster` after the last write.
+    version: Option<(i64, String)>,
+}
+
+impl LastPublished {
+    /// Records the metadata that the API server has returned for a write of the status.
+    pub fn record_write(&mut self, written: &ObjectMeta) {
+        self.written_at = Some(tokio::time::Instant::now());
+        self.version = written.generation.zip(written.resource_version.clone());
+    }
+
+    /// Returns the resource version for the next write. A pass often begins before the watch shows
+    /// the last write, and the watched version would then be a conflict.
+    pub fn latest_version(&self, watched: &ObjectMeta) -> Option<String> {
+        match &self.version {
+            Some((generation, version)) if watched.generation == Some(*generation) => Some(version.clone()),
+            _ => watched.resource_version.clone(),
+        }
+    }
 }
 
 /// What earlier passes have observed and tried.
@@ -99,6 +123,8 @@ pub struct PassHistory {
     pub sampler: ReportSampler,
     /// Observed moves of slots, for the metrics.
     pub traffic: SlotTraffic,
+    /// When events were last read, and what they say about each Pod that does not start.
+    pub slow_starts: (Moment, BTreeMap<PodUid, PodProblem>),
     /// Pod names that turned out to be in use.
     pub taken_names: BTreeSet<PodName>,
     /// Generation of the spec to which `failures` belong.

@@ -369,7 +369,7 @@ fn waiting(owner: &ValkeyCluster, shard: u16, age: SignedDuration) -> Pod {
 fn event(uid: &str, type_: &str, reason: &str, age: i64) -> Event {
     serde_json::from_value(json!({
         "metadata": { "namespace": "ns", "name": format!("{uid}-{reason}") }, "type": type_, "reason": reason,
-        "message": format!("{reason} it is"), "involvedObject": { "uid": uid },
+        "message": format!("{reason} it is"), "involvedObject": { "kind": "Pod", "uid": uid },
         "lastTimestamp": Time(Timestamp::now() - SignedDuration::from_secs(age)),
     }))
     .unwrap()
@@ -408,7 +408,10 @@ async fn a_pod_that_does_not_start_is_explained_by_its_newest_warning() {
     let slow = trouble("SlowStart", "it has not started after 10 s");
     let asked = || server.calls().iter().filter(|c| c.resource == "events").count();
     assert_eq!(troubles().await, [trouble("FailedMount", "FailedMount it is"), slow.clone(), None]);
-    assert_eq!(asked(), 2, "who has not waited for long is not asked about");
+    assert_eq!(asked(), 1, "one request serves all Pods");
+    assert_eq!(troubles().await, [trouble("FailedMount", "FailedMount it is"), slow.clone(), None]);
+    assert_eq!(asked(), 1, "events are not read in every pass");
+    memory.lock().unwrap().history.slow_starts.0 = ctx.clock.now().plus_ms(-5_000);
     server.fault(|call| (call.resource == "events").then_some(Fault::Refuse(403, "Forbidden")));
     assert_eq!(troubles().await, [slow.clone(), slow, None], "a failed read keeps no pass from going on");
 }
@@ -441,4 +444,29 @@ async fn a_crd_of_an_earlier_release_costs_only_the_new_fields_of_the_status() {
     *ctx.crd_outdated.lock().unwrap() = Some(Moment(0));
     ask_for(5).await;
     assert!(!status().waiting.is_empty(), "the CRD may have been updated after a while");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_progress_of_a_creation_takes_few_requests() {
+    let server = ApiServer::default();
+    server.put(&worker("w1"));
+    server.keep_time();
+    let before_any_status = Arc::new(server.put(&cluster("ns", "a")));
+    let ctx = watching(&server, &Namespaces::All).await;
+    let pass = async || {
+        Box::pin(reconcile(Arc::clone(&before_any_status), Arc::clone(&ctx))).await.unwrap();
+        rest().await;
+    };
+    let calls = |resource| server.calls().iter().filter(|c| c.resource == resource && c.name == "a").count();
+    let pods_in_status = || server.find::<ValkeyCluster>("ns", "a").unwrap().status.unwrap().replicas;
+    pass().await;
+    pass().await;
+    assert_eq!((calls("valkeyclusters/status"), pods_in_status()), (1, 0), "progress waits");
+    sleep(Duration::from_secs(2)).await;
+    pass().await;
+    assert!(pods_in_status() > 0, "it is written although nothing else has changed");
+    sleep(Duration::from_secs(2)).await;
+    pass().await;
+    assert_eq!(calls("valkeyclusters/status"), 2, "a watch that is behind causes no conflict");
+    assert_eq!(calls("valkeyclusters"), 0, "the object is read again only after a conflict");
 }

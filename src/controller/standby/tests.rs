@@ -64,10 +64,13 @@ fn a_standby_looks_less_often() {
 #[test]
 fn a_standby_that_is_woken_rests_unless_something_was_lost() {
     let a_moment = Some(Duration::from_millis(400));
-    assert_eq!(rest(LeadershipState::Standby, a_moment, false), Some(Duration::from_millis(600)));
-    assert_eq!(rest(LeadershipState::Standby, a_moment, true), None);
-    assert_eq!(rest(LeadershipState::Standby, None, false), None);
-    assert_eq!(rest(LeadershipState::Standby, Some(LOOK), false), None);
-    assert_eq!(rest(LeadershipState::Leader, a_moment, false), None);
-    assert_eq!(rest(LeadershipState::LeaseExpired, a_moment, false), None);
+    assert_eq!(rest(LeadershipState::Standby, a_moment, false, false), Some(Duration::from_millis(600)));
+    assert_eq!(rest(LeadershipState::Standby, a_moment, true, false), None);
+    assert_eq!(rest(LeadershipState::Standby, None, false, false), None);
+    assert_eq!(rest(LeadershipState::Standby, Some(LOOK), false, false), None);
+    assert_eq!(rest(LeadershipState::Standby, Some(LOOK), false, true), Some(LOOK), "a new cluster");
+    assert_eq!(rest(LeadershipState::Standby, Some(LOOK), true, true), None);
+    assert_eq!(rest(LeadershipState::Standby, Some(LOOK_AT_NEW), false, true), None);
+    assert_eq!(rest(LeadershipState::Leader, a_moment, false, false), None);
+    assert_eq!(rest(LeadershipState::LeaseExpired, a_moment, false, false), None);
 }

@@ -180,8 +180,10 @@ impl Executor<'_> {
         // mark.
         let body = json!({ "metadata": { "resourceVersion": live.resource_version() }, "status": { "formed": true } });
         match cluster.patch_status(&key.name, &merge, &Patch::Merge(&body)).await {
-            Ok(_) => {
-                lock(self.memory).published.formed = true;
+            Ok(written) => {
+                let published = &mut lock(self.memory).published;
+                published.formed = true;
+                published.record_write(&written.metadata);
                 Ok(Outcome::Done)
             }
             Err(kube::Error::Api(s)) if s.is_conflict() => {

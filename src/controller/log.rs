@@ -1,0 +1,101 @@
+//! Logs plans and the results of steps, with constant messages and fields to filter by.
+//!
+//! `step` and `reason` have the values of the labels `step`, `why` and `code` of the metrics.
+
+use std::sync::Mutex;
+
+use crate::model::{Outcome, Plan, StepResult};
+use crate::state::ClusterMemory;
+use crate::util::mutex::lock;
+
+/// Logs a line about a proposal. A macro, because the level of a line must be a constant.
+macro_rules! step {
+    ($level:ident, $proposal:expr, $($rest:tt)+) => {
+        tracing::$level!(
+            step = $proposal.step.kind(),
+            pod = $proposal.step.member().map(|(pod, _)| pod.as_str()),
+            shard = $proposal.step.member().map(|(_, shard)| shard.0),
+            reason = ?$proposal.why,
+            action = %$proposal.step,
+            $($rest)+
+        )
+    };
+}
+
+/// Logs the plan if it differs from the last one. Returns how many passes in a row have repeated
+/// it.
+pub(super) fn plan(plan: &Plan, memory: &Mutex<ClusterMemory>) -> u32 {
+    let text = plan.to_string();
+    let last = &mut lock(memory).published;
+    if last.plan == text {
+        last.repeats = last.repeats.saturating_add(1);
+    } else {
+        (last.plan, last.repeats) = (text, 0);
+        entries(plan);
+    }
+    last.repeats
+}
+
+fn entries(plan: &Plan) {
+    for proposal in &plan.steps {
+        step!(info, proposal, detail = proposal.note, "step planned");
+    }
+    for blocked in &plan.blocked {
+        let (step, shard) = (blocked.failure.as_ref().map(|f| f.kind), blocked.shard.map(|s| s.0));
+        tracing::info!(step, shard, reason = ?blocked.code, detail = blocked.message, "step blocked");
+    }
+    for waiting in &plan.waiting {
+        let shard = waiting.shard.map(|s| s.0);
+        tracing::debug!(shard, reason = ?waiting.stage, detail = waiting.message, "waiting");
+    }
+    if plan.quiet() && plan.blocked.is_empty() {
+        tracing::info!("nothing to do");
+    }
+}
+
+/// Logs a step that was not done.
+pub(super) fn result(StepResult { proposal, outcome }: &StepResult) {
+    match outcome {
+        Outcome::Done => {}
+        Outcome::Stale(detail) => step!(info, proposal, detail, "step skipped, precondition changed"),
+        Outcome::Failed(error) => step!(warn, proposal, error, "step failed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::model::{BlockReason, PodName, PodRef, PodUid, Proposal, Reason, Shard, Step};
+
+    fn lines_of(work: impl FnOnce()) -> Vec<Value> {
+        let (reader, writer) = std::io::pipe().unwrap();
+        let subscriber = tracing_subscriber::fmt().json().with_writer(Mutex::new(writer)).finish();
+        tracing::subscriber::with_default(subscriber, work);
+        let text = std::io::read_to_string(reader).unwrap();
+        text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["fields"].take()).collect()
+    }
+
+    #[test]
+    fn lines_have_fields_and_a_repeated_plan_has_no_lines() {
+        let pod = PodRef { name: PodName::new("valkey-a-2-0"), uid: PodUid::new("u"), shard: Shard(2) };
+        let proposal = Proposal::new(Step::SetGate { pod, ready: true }, Reason::Report, "in sync");
+        let mut planned = Plan { steps: vec![proposal.clone()], ..Plan::default() };
+        planned.block(BlockReason::NoWorker, Some(Shard(1)), "all are cordoned".to_owned());
+        let memory = Mutex::default();
+        let lines = lines_of(|| {
+            assert_eq!([plan(&planned, &memory), plan(&planned, &memory)], [0, 1]);
+            result(&StepResult { proposal, outcome: Outcome::Failed("forbidden".to_owned()) });
+        });
+        let step = |message: &str, field: &str, text: &str| {
+            json!({ "message": message, "step": "SetGate", "pod": "valkey-a-2-0", "shard": 2,
+                "reason": "Report", "action": "gate valkey-a-2-0 true", field: text })
+        };
+        let blocked = json!({ "message": "step blocked", "shard": 1, "reason": "NoWorker", "detail": "all are cordoned" });
+        assert_eq!(
+            lines,
+            [step("step planned", "detail", "in sync"), blocked, step("step failed", "error", "forbidden")]
+        );
+    }
+}
