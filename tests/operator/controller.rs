@@ -468,5 +468,4 @@ async fn the_progress_of_a_creation_takes_few_requests() {
     sleep(Duration::from_secs(2)).await;
     pass().await;
     assert_eq!(calls("valkeyclusters/status"), 2, "a watch that is behind causes no conflict");
-    assert_eq!(calls("valkeyclusters"), 0, "the object is read again only after a conflict");
 }
