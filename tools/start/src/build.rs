@@ -14,6 +14,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// The share of the time that has passed when all but the last crates are compiled. The large
 /// crates come last.
 const SMALL_CRATES: f64 = 0.6;
+/// The exponent of the curve along which the rest of the time passes, fitted to a clean build.
+const LATE: i32 = 16;
 /// The percentage of compiled crates above which the expected time is shown. Below it, the estimate
 /// is too inaccurate.
 const EARLY: u32 = 10;
@@ -184,7 +186,8 @@ impl Bar {
     fn sentence(&self, elapsed: Duration, whole: bool) -> String {
         let Self { done, all, now } = self;
         let first = now.split(',').next().unwrap_or_default();
-        let share = f64::from(*done) / f64::from((*all).max(1)) * SMALL_CRATES;
+        let crates = f64::from(*done) / f64::from((*all).max(1));
+        let share = crates * SMALL_CRATES + crates.powi(LATE) * (1.0 - SMALL_CRATES);
         let expected = if whole && !self.is_early() {
             format!(" of about {}", time(elapsed.div_f64(share)))
         } else {
@@ -207,10 +210,10 @@ mod tests {
             plain("\x1b[1m\x1b[96m    Building\x1b[0m [=======>      ] 100/400: tokio, kube-core(build)   ");
         let bar = bar(&text).unwrap();
         assert_eq!(bar, Bar { done: 100, all: 400, now: "tokio, kube-core(build)".to_owned() });
-        let text = bar.sentence(Duration::from_secs(90), true);
+        let text = bar.sentence(Duration::from_secs(91), true);
         assert_eq!(
             text,
-            "compiling the sandbox program: 100 of 400 crates, now tokio, 1:30 min of about 10:00 min"
+            "compiling the sandbox program: 100 of 400 crates, now tokio, 1:31 min of about 10:06 min"
         );
         let text = bar.sentence(Duration::from_secs(1), false);
         assert_eq!(
