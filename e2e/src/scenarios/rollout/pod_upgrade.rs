@@ -225,8 +225,10 @@ async fn bad_image(stage: &Stage) -> Result<()> {
 async fn no_shell(stage: &Stage, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec((3, 1), 1, images::OPERATOR)).await?;
+    // The text and its quotation marks are those of the container runtime.
+    let names_shell = |text: &str| text.split(|c: char| !c.is_alphanumeric()).any(|word| word == "sh");
     let named = |s: &valkey_cluster_operator::api::ValkeyCluster| {
-        s.status.as_ref().is_some_and(|s| s.reason == "CrashLoop" && s.message.contains("\"sh\""))
+        s.status.as_ref().is_some_and(|s| s.reason == "CrashLoop" && names_shell(&s.message))
     };
     let said = cluster.says("that the container does not start", LIMIT, named).await?;
     let mut seen = cluster.uids().await?;
