@@ -75,7 +75,10 @@ impl<'v, 'a> Health<'v, 'a> {
         }
         // Until the cluster is formed, its shards have had no primary that could be lost.
         let lost = if self.view.snapshot.formation_complete { self.leaderless.len() } else { 0 };
-        let shards = [("ready", self.ready.len()), ("short", self.short.len()), ("lost", lost)];
+        // The members of a deleted cluster end on purpose, which must not raise an alert.
+        let (short, lost) =
+            if self.view.snapshot.desired.deleting { (0, 0) } else { (self.short.len(), lost) };
+        let shards = [("ready", self.ready.len()), ("short", short), ("lost", lost)];
         Gauges {
             shards: shards.map(|(state, number)| (state.to_owned(), count(number))).into(),
             members,

@@ -15,6 +15,7 @@
 )]
 
 mod clusters;
+mod gauges;
 mod notices;
 mod slot_moves;
 mod status;

@@ -9,8 +9,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
 use ledger::resp::Connection;
 use serde_json::{Value, json};
+use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::install::monitoring::dashboards;
 
 use crate::harness::context::Stage;
@@ -67,6 +71,7 @@ async fn run(stage: &Stage) -> Result<()> {
     let full = stage.apply(&namespace, FULL, limited("32mb")).await?;
     let expiring = stage.apply_tls(&namespace, EXPIRING, json!({ "shards": 1 })).await?;
     let prometheus = tokio::task::block_in_place(|| Prometheus::start(sandbox, SPEED, &stage.progress))?;
+    earlier_clusters_gone(stage).await?;
     prometheus.scrape_operator(&stage.client).await?;
     for cluster in [&starved, &full, &expiring] {
         cluster.ready(cluster.applied, LIMIT).await?;
@@ -88,6 +93,21 @@ async fn run(stage: &Stage) -> Result<()> {
         began.elapsed().as_secs_f64()
     ));
     panels(stage, &prometheus).await
+}
+
+/// Waits until the clusters of earlier stories are gone, whose metrics show the faults of those.
+async fn earlier_clusters_gone(stage: &Stage) -> Result<()> {
+    let terminating = ListParams::default().fields("status.phase=Terminating");
+    eventually("the end of earlier clusters", LIMIT, async || {
+        for namespace in Api::<Namespace>::all(stage.client.clone()).list(&terminating).await? {
+            let name = namespace.name_any();
+            let clusters = Api::<ValkeyCluster>::namespaced(stage.client.clone(), &name);
+            let left = clusters.list_metadata(&ListParams::default()).await?.items.len();
+            ensure!(left == 0, "{left} are left in the namespace {name:?}");
+        }
+        Ok(())
+    })
+    .await
 }
 
 /// Returns a spec with this much memory for the data of each node.
