@@ -3,7 +3,7 @@
 set positional-arguments
 
 # Compiles what plans and what simulates with optimisation
-optimised := "--config profile.dev.package.valkey-cluster-core.opt-level=2 --config profile.dev.package.valkey-cluster-operator.opt-level=2 --config profile.dev.package.simulation.opt-level=2 --config profile.dev.package.testkit.opt-level=2"
+optimised := "--config build.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.package.valkey-cluster-core.opt-level=2 --config profile.dev.package.valkey-cluster-operator.opt-level=2 --config profile.dev.package.simulation.opt-level=2 --config profile.dev.package.testkit.opt-level=2"
 
 # List all commands
 default:
