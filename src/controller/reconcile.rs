@@ -13,8 +13,8 @@ use crate::error::{Error, Result};
 use crate::execute::execute;
 use crate::kubernetes::watch::triggers::key_of;
 use crate::model::{
-    BlockReason, Blocked, Desired, Outcome, Plan, Proposal, Reason, Snapshot, Stage, Step, StepResult,
-    Waiting,
+    BlockReason, Blocked, Desired, Outcome, Phase, Plan, Pod, Proposal, Reason, Snapshot, Stage, Step,
+    StepResult,
 };
 use crate::observe::observe;
 use crate::plan::plan;
@@ -59,7 +59,7 @@ pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> 
     let previous = lock(&memory).published.status.clone().or_else(|| cr.status.clone());
     let report = report(&snapshot, &plan, &done, previous.as_ref());
     publish::publish(&ctx, &cr, &plan, &done, report, previous, &memory).await?;
-    let again = requeue_delay(&plan, &done, repeats);
+    let again = requeue_delay(&snapshot, &plan, &done, repeats);
     let again = if lock(&memory).functions.restless { again.min(FUNCTIONS_DIFFER) } else { again };
     let again = if lock(&memory).published.deferred { again.min(status::PROGRESS_INTERVAL) } else { again };
     let again = if warned { again } else { AFTER_STEP };
@@ -92,7 +92,7 @@ fn standby_pause(cr: &ValkeyCluster, ctx: &Ctx, memory: &Mutex<ClusterMemory>) -
 
 /// Returns the delay until the next pass. Watches and connections trigger passes at once; the delay
 /// covers what they do not show.
-fn requeue_delay(plan: &Plan, done: &[StepResult], repeats: u32) -> Duration {
+fn requeue_delay(snapshot: &Snapshot, plan: &Plan, done: &[StepResult], repeats: u32) -> Duration {
     let acted = done.iter().any(|d| {
         d.outcome == Outcome::Done
             && !matches!(
@@ -104,7 +104,8 @@ fn requeue_delay(plan: &Plan, done: &[StepResult], repeats: u32) -> Duration {
                     | Step::MigrateSlots { .. }
             )
     });
-    let soonest = plan.waiting.iter().map(poll_interval).min();
+    let only_kubelets = done.is_empty() && is_new_and_replies(snapshot);
+    let soonest = plan.waiting.iter().map(|w| poll_interval(w.stage, only_kubelets)).min();
     match (acted, soonest) {
         (true, _) => AFTER_STEP,
         (false, Some(wait)) => (wait * (1 << (repeats / DOUBLING_PASSES).min(8))).min(SLOWEST),
@@ -133,9 +134,9 @@ const FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
 const SLOWEST: Duration = Duration::from_secs(2);
 
 /// Returns how often to check a stage. The progress of Valkey is visible only by polling; Pods
-/// trigger passes by themselves.
-fn poll_interval(w: &Waiting) -> Duration {
-    Duration::from_millis(match w.stage {
+/// trigger passes by themselves. `only_kubelets`: nothing else can add the missing Pods.
+fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
+    Duration::from_millis(match stage {
         Stage::Electing => 30,
         Stage::HandingOver | Stage::MovingSlots | Stage::DroppingKeys => 50,
         Stage::JoiningNodes
@@ -144,9 +145,17 @@ fn poll_interval(w: &Waiting) -> Duration {
         | Stage::SwitchingTls
         | Stage::SwitchingEndpoints => 100,
         Stage::Syncing | Stage::RemovingPods => 200,
+        // For the time limits of a start, which are seconds long.
+        Stage::AddingPods if only_kubelets => 1000,
         Stage::AddingPods => 250,
         Stage::LoadingCertificates => 500,
     })
+}
+
+/// Whether the cluster was never complete, and the node of each running Pod replies.
+fn is_new_and_replies(snapshot: &Snapshot) -> bool {
+    let replies = |pod: &Pod| snapshot.nodes.get(&pod.uid).is_some_and(|node| node.now().is_some());
+    !snapshot.formation_complete && snapshot.pods.values().filter(|p| p.phase == Phase::Running).all(replies)
 }
 
 /// Returns the delay for a settled cluster, as a safety net. It is random, so that many clusters

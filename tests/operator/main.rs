@@ -13,6 +13,7 @@ mod controller;
 mod http_server;
 mod leader_election;
 mod namespace_deletion;
+mod polling;
 mod process;
 mod slot_traffic;
 mod unreadable_objects;

@@ -1,0 +1,38 @@
+//! Tests how soon a pass asks for the next one while the Pods of a new cluster start.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::runtime::controller::Action;
+use serde_json::json;
+use simulation::api_server::ApiServer;
+use simulation::api_server::controller::{cluster, rest, watching, worker};
+use valkey_cluster_operator::controller::reconcile::reconcile;
+use valkey_cluster_operator::kubernetes::watch::Namespaces;
+
+#[tokio::test(start_paused = true)]
+async fn pending_pods_are_left_to_the_watch_and_a_silent_server_is_polled() {
+    let server = ApiServer::default();
+    server.put(&worker("w1"));
+    server.keep_time();
+    let new = Arc::new(server.put(&cluster("ns", "a")));
+    let ctx = watching(&server, &Namespaces::All).await;
+    let pass = async || {
+        let next = Box::pin(reconcile(Arc::clone(&new), Arc::clone(&ctx))).await.unwrap();
+        rest().await;
+        next
+    };
+    let after = |ms| Action::requeue(Duration::from_millis(ms));
+    assert_eq!(pass().await, after(20), "it has created the Pods");
+    assert_eq!(pass().await, after(1000), "all of them are pending");
+
+    let mut pod = server.all::<Pod>().remove(0);
+    let container = json!({ "name": "server", "image": "", "imageID": "", "ready": true, "restartCount": 0,
+        "state": { "running": {} } });
+    pod.status =
+        serde_json::from_value(json!({ "phase": "Running", "containerStatuses": [container] })).unwrap();
+    server.put(&pod);
+    rest().await;
+    assert_eq!(pass().await, after(250), "no watch shows when its server replies");
+}
