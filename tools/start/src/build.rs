@@ -131,6 +131,9 @@ impl<'a> Progress<'a> {
     fn parse_line(&mut self, text: &str) {
         let text = plain(text);
         let verb = text.trim_start().split(' ').next().unwrap_or_default();
+        if matches!(verb, "Updating" | "Downloading" | "Compiling") {
+            self.line.begin("building the sandbox program");
+        }
         match (bar(&text), verb) {
             (Some(bar), _) => {
                 self.whole.get_or_insert(bar.is_early());

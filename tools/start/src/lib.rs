@@ -16,7 +16,7 @@ pub fn root() -> PathBuf {
 }
 
 /// Variable that makes [`cargo`] compile the packages of this repository with optimisation. Set for
-/// `cargo ci`, which computes for longer than that takes.
+/// `cargo ci` and the full suite, which compute for longer than that takes.
 pub const OPTIMISED: &str = "VALKEY_SANDBOX_OPTIMISED";
 /// The packages that compute. `Cargo.toml` says why they are not optimised otherwise.
 const COMPUTING: [&str; 4] = ["valkey-cluster-core", "valkey-cluster-operator", "simulation", "testkit"];
@@ -32,8 +32,8 @@ pub fn cargo() -> Command {
 pub fn cargo_for(optimised: bool) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root());
-    for package in COMPUTING.iter().filter(|_| optimised) {
-        command.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=1"));
+    if optimised {
+        optimise(&mut command);
     }
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
@@ -42,6 +42,18 @@ pub fn cargo_for(optimised: bool) -> Command {
         }
     }
     command
+}
+
+/// Sets the profile of a build that is used once and for long: the libraries that compute are
+/// optimised, and nothing is prepared for a debugger or for a later build.
+fn optimise(cargo: &mut Command) {
+    for package in COMPUTING {
+        for setting in ["opt-level=1", "codegen-units=2"] {
+            cargo.arg("--config").arg(format!("profile.dev.package.{package}.{setting}"));
+        }
+    }
+    cargo.args(["--config", "profile.dev.debug=false"]).env("CARGO_INCREMENTAL", "0");
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", root().join("tools/start/rustc"));
 }
 
 /// Variable in which the `start` program passes on how long it has compiled, in milliseconds.

@@ -32,6 +32,14 @@ impl Line {
         }
     }
 
+    /// Shows the line at once if there was none so far: the operation is known to be long.
+    pub(crate) fn begin(&mut self, what: &str) {
+        if self.shown.is_none() {
+            self.shown = Some(Instant::now());
+            self.write(what, !self.terminal);
+        }
+    }
+
     /// Prints the final line if a line was shown before.
     pub(crate) fn end(&self, what: &str) {
         if self.shown.is_some() {

@@ -16,7 +16,7 @@ fn main() -> ExitCode {
     let began = Instant::now();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let go = go::compile_ahead(&arguments);
-    let optimised = arguments.iter().any(|word| word == "ci") || std::env::var_os(start::OPTIMISED).is_some();
+    let optimised = runs_long(&arguments) || std::env::var_os(start::OPTIMISED).is_some();
     let program = build::sandbox(optimised, go.as_ref());
     match program {
         Ok(program) => {
@@ -34,4 +34,23 @@ fn main() -> ExitCode {
         Err(why) => eprintln!("{why}"),
     }
     ExitCode::FAILURE
+}
+
+/// Whether the command runs for longer than an optimised build takes: `ci`, or the full suite.
+fn runs_long(arguments: &[String]) -> bool {
+    let words: Vec<&str> = arguments.iter().flat_map(|word| word.split('=')).collect();
+    let has = |option: &str, value: &str| words.windows(2).any(|pair| pair == [option, value]);
+    has("--suite", "full") || (words.contains(&"ci") && !has("--suite", "ci"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_suites_run_long() {
+        let long = |line: &str| runs_long(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        assert!(long("ci") && long("--name b ci") && long("test --suite full") && long("test --suite=full"));
+        assert!(!long("demo") && !long("test full") && !long("test --suite ci create"));
+    }
 }
