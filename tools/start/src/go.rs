@@ -10,29 +10,35 @@ use std::time::Duration;
 
 use crate::line::{Line, time};
 
-/// The commands that need a running sandbox and start it if necessary.
-const MAKING: [&str; 4] = ["up", "demo", "test", "ci"];
+/// The commands that start a sandbox first. `ci` has a phase of its own for these programs.
+const MAKING: [&str; 3] = ["up", "demo", "test"];
 /// The refresh interval of the progress line.
 const LOOK: Duration = Duration::from_millis(200);
 /// Packages after which the time for the rest is estimated.
 const SAMPLE: u32 = 50;
 
+/// The folder with the `go.mod` of all programs.
+const MODULE: &str = "tools/sandbox/kubernetes";
+
 /// A Go program that every sandbox needs.
 struct Program {
     /// Its name in the cache of the sandbox.
     name: &'static str,
-    /// The folder with its `go.mod`.
-    module: &'static str,
     package: &'static str,
-    /// The approximate number of packages to compile.
+    /// The approximate number of packages to compile, without those of the program before it.
     size: u32,
 }
 
-const KUBERNETES: Program =
-    Program { name: "kube", module: "tools/sandbox/kubernetes", package: ".", size: 2750 };
-const ETCD: Program = Program { name: "etcd", package: start::ETCD_PACKAGE, size: 600, ..KUBERNETES };
-const COREDNS: Program =
-    Program { name: "coredns", module: "tools/sandbox/addons/coredns", package: ".", size: 550 };
+/// The programs if Kubernetes is compiled.
+const WITH_KUBERNETES: [Program; 2] = [
+    Program { name: "kube", package: ".", size: 2750 },
+    Program { name: "coredns", package: "./coredns", size: 80 },
+];
+/// The programs if it is downloaded.
+const WITHOUT_KUBERNETES: [Program; 2] = [
+    Program { name: "etcd", package: start::ETCD_PACKAGE, size: 560 },
+    Program { name: "coredns", package: "./coredns", size: 410 },
+];
 
 /// A compilation in the background.
 pub(crate) struct Compilation {
@@ -48,7 +54,8 @@ pub(crate) fn compile_ahead(arguments: &[String]) -> Option<Compilation> {
     let other =
         arguments.iter().any(|word| word.starts_with("--context") || word.starts_with("--kubernetes"));
     let cache = start::cache()?;
-    let mut missing = vec![if start::micromamba().is_some() { ETCD } else { KUBERNETES }, COREDNS];
+    let mut missing =
+        Vec::from(if start::micromamba().is_some() { WITHOUT_KUBERNETES } else { WITH_KUBERNETES });
     missing.retain(|program| !cache.join(program.name).exists());
     if !wanted || other || missing.is_empty() {
         return None;
@@ -92,7 +99,7 @@ fn times(elapsed: Duration, done: u32, all: u32) -> String {
 }
 
 fn compile(program: &Program, count: &AtomicU32) -> Option<()> {
-    let module = start::root().join(program.module);
+    let module = start::root().join(MODULE);
     let go = |arguments: &[&str]| {
         // The Rust compiler has priority. It compiles its last crates one by one, which leaves a
         // processor free.

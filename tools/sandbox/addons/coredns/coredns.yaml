@@ -65,7 +65,7 @@ spec:
       nodeSelector: {kubernetes.io/os: linux}
       containers:
       - name: coredns
-        image: localhost/coredns:1.15.0
+        image: localhost/coredns:1.12.2
         imagePullPolicy: Never
         args: ["-conf", "/etc/coredns/Corefile"]
         readinessProbe: {httpGet: {path: /ready, port: 8181}, periodSeconds: 1}

@@ -32,14 +32,14 @@ pub(crate) struct GoProgram {
     pub(crate) slim: Option<fn(&Path) -> Result<()>>,
 }
 
-/// The DNS server.
+/// The DNS server. It is in the module of Kubernetes, so that their libraries are compiled once.
 pub(crate) const COREDNS: GoProgram = GoProgram {
     name: "coredns",
     files: &[
-        ("go.mod", include_bytes!("../../addons/coredns/go.mod")),
-        ("go.sum", include_bytes!("../../addons/coredns/go.sum")),
-        ("main.go", include_bytes!("../../addons/coredns/main.go")),
-        ("dns.go", include_bytes!("../../addons/coredns/dns.go")),
+        ("go.mod", include_bytes!("../../kubernetes/go.mod")),
+        ("go.sum", include_bytes!("../../kubernetes/go.sum")),
+        ("main.go", include_bytes!("../../kubernetes/coredns/main.go")),
+        ("dns.go", include_bytes!("../../kubernetes/coredns/dns.go")),
     ],
     package: ".",
     tags: "",

@@ -26,7 +26,7 @@ pub const OPERATOR: &str = "localhost/valkey-cluster-operator:dev";
 pub const LEDGER: &str = "localhost/valkey-ledger:dev";
 /// The name of the public images of Valkey.
 pub const VALKEY: &str = "docker.io/valkey/valkey";
-const DNS: &str = "localhost/coredns:1.15.0";
+const DNS: &str = "localhost/coredns:1.12.2";
 const METRICS: &str = "localhost/metrics-server:0.9.0";
 
 /// The user of the operator's image. This id is not in use on any host.
