@@ -19,7 +19,7 @@ use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
     name: "at_once",
-    about: "ten clusters that are applied together take at most 2.5 times as long as their Pods alone",
+    about: "ten clusters that are applied together take at most twice as long as their Pods alone",
     run: |stage| run(stage).boxed_local(),
 };
 
@@ -27,9 +27,9 @@ const CLUSTERS: usize = 10;
 /// Pods of three shards with one replica each.
 const MEMBERS: usize = 6;
 /// Limit for the time until all clusters are formed, as a multiple of that of the bare Pods.
-/// Rounds on two cores give 1.8 to 2.3: members also have volumes and Services, and Kubernetes
+/// Rounds on two cores give 1.5 to 1.8: the nodes form a cluster once they run, and Kubernetes
 /// shares the cores with them.
-const SLOWER: f64 = 2.5;
+const SLOWER: f64 = 2.0;
 /// Time for the workers to remove the containers of a round, which would slow down the next one.
 const REST: Duration = Duration::from_secs(15);
 

@@ -93,7 +93,7 @@ pub(crate) fn detached(command: &mut Command, instance: &Instance, part: &str, l
     let out = OpenOptions::new().create(true).append(true).open(log)?;
     let mut child = command
         .env(MARK, instance.mark(part))
-        .env("PATH", search_path())
+        .env("PATH", format!("{}:{}", instance.path("bin").display(), search_path()))
         // Kubernetes collects garbage less often: processor time is scarcer than memory.
         .env("GOGC", "300")
         .current_dir("/")

@@ -20,7 +20,7 @@ const COMPONENTS: [&str; 6] =
 pub(crate) enum Programs {
     /// One program that selects the component by the name under which it is called.
     Compiled(PathBuf),
-    /// A folder with the components, and etcd.
+    /// A folder with the components and crun, and etcd.
     Packaged { folder: PathBuf, etcd: PathBuf },
 }
 
@@ -31,12 +31,7 @@ impl Programs {
     /// If a link cannot be created.
     pub(crate) fn link(&self, bin: &Path) -> Result<()> {
         fs::create_dir_all(bin)?;
-        for name in COMPONENTS.into_iter().chain([ETCD.name]) {
-            let program = match self {
-                Self::Compiled(all) => all.clone(),
-                Self::Packaged { etcd, .. } if name == ETCD.name => etcd.clone(),
-                Self::Packaged { folder, .. } => folder.join(name),
-            };
+        for (name, program) in self.paths() {
             let half = bin.join(".half");
             // Remains after a crash between the next two lines.
             let _ = fs::remove_file(&half);
@@ -44,6 +39,19 @@ impl Programs {
             fs::rename(&half, bin.join(name))?;
         }
         Ok(())
+    }
+
+    /// Returns the path of each program by its name.
+    fn paths(&self) -> Vec<(&'static str, PathBuf)> {
+        match self {
+            Self::Compiled(all) => {
+                COMPONENTS.into_iter().chain([ETCD.name]).map(|name| (name, all.clone())).collect()
+            }
+            Self::Packaged { folder, etcd } => {
+                let packaged = COMPONENTS.into_iter().chain(["crun"]).map(|name| (name, folder.join(name)));
+                packaged.chain([(ETCD.name, etcd.clone())]).collect()
+            }
+        }
     }
 
     /// Returns the program and the first arguments that run kubectl.
@@ -104,8 +112,17 @@ impl fmt::Display for Kubernetes {
 
 const PACKAGES: Packages = Packages {
     name: "kubernetes",
-    specs: &["kubernetes-server==1.34.3", "kubernetes-node==1.34.3", "kubernetes-client==1.34.3"],
-    programs: &COMPONENTS,
+    specs: &[
+        "kubernetes-server==1.34.3",
+        "kubernetes-node==1.34.3",
+        "kubernetes-client==1.34.3",
+        // Replaces Debian's 1.8.1, which compiles the same seccomp filter for every container and
+        // so takes nearly twice the processor time.
+        "crun==1.27",
+        "libcap==2.77",
+        "libseccomp==2.6.0",
+        "yajl==2.1.0",
+    ],
 };
 
 /// Compiled beside [`PACKAGES`]: the packaged etcd 3.4.16 is too old for the API server to serve
