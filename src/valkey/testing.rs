@@ -195,13 +195,6 @@ impl Drop for RealServer {
     }
 }
 
-/// Returns a directory in memory if the machine has one: a node replies to each change of the
-/// topology after it has synced `nodes.conf`, which takes seconds on a disk that a compiler uses.
-fn memory_dir() -> std::path::PathBuf {
-    let shared = std::path::Path::new("/dev/shm");
-    if shared.is_dir() { shared.to_owned() } else { std::env::temp_dir() }
-}
-
 impl RealServer {
     /// Starts `program` at the address `127.<of this process>.<group>.<index>`.
     pub(crate) fn start(
@@ -233,7 +226,8 @@ impl RealServer {
         settings: &[&str],
     ) -> Self {
         let (ip, port) = (addr.ip(), addr.port());
-        let dir = memory_dir().join(format!("valkey-{ip}-{port}"));
+        // With the process id, since a killed run leaves its `nodes.conf` behind.
+        let dir = testkit::memory_dir().join(format!("valkey-{}-{ip}-{port}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         for (name, bytes) in credentials.data(true) {
             std::fs::write(dir.join(name), bytes.0).unwrap();

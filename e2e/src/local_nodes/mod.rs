@@ -90,7 +90,7 @@ impl Processes {
     /// If a server does not start, with the end of its log.
     pub fn start_with(root: &ValkeyRoot, count: usize, config: Config) -> Result<Self> {
         let (block, guard) = claim_block()?;
-        let dir = std::env::temp_dir().join(format!("valkey-processes-{:016x}", rand::random::<u64>()));
+        let dir = testkit::memory_dir().join(format!("valkey-processes-{:016x}", rand::random::<u64>()));
         fs::create_dir(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
         let nodes = Vec::new();
         let mut this = Self { root: root.clone(), config, block, _guard: guard, dir, nodes };

@@ -15,7 +15,7 @@
     reason = "clusters of tests have many flags and short names"
 )]
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub mod cases;
 pub mod defaults;
@@ -29,4 +29,11 @@ pub mod targets;
 /// Returns the root folder of the repository.
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tools/testkit is two folders below")
+}
+
+/// Returns a directory in memory if the machine has one: a node replies to each change of the
+/// topology after it has synced `nodes.conf`, which takes seconds on a disk that a compiler uses.
+pub fn memory_dir() -> PathBuf {
+    let shared = Path::new("/dev/shm");
+    if shared.is_dir() { shared.to_owned() } else { std::env::temp_dir() }
 }

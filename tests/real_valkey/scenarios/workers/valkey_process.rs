@@ -11,8 +11,9 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-/// Paths in the container that map to the directory of the process.
-const PLACES: [&str; 2] = ["/etc/valkey", "/dev/shm"];
+/// Paths in the container that map to the directory of the process. The first comes first
+/// because that directory may be in it.
+const PLACES: [&str; 2] = ["/dev/shm", "/etc/valkey"];
 
 /// One Valkey process.
 pub(crate) struct Server {
@@ -41,7 +42,7 @@ pub(crate) type File = (String, Vec<u8>);
 
 /// Returns the directory of the server at this address.
 pub(crate) fn dir(ip: IpAddr) -> PathBuf {
-    std::env::temp_dir().join(format!("valkey-life-{ip}"))
+    testkit::memory_dir().join(format!("valkey-life-{ip}"))
 }
 
 /// Translates container paths in a text to paths below the directory.
