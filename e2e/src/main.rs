@@ -17,7 +17,7 @@ use sandbox::address::Worker;
 use sandbox::build_cache::Cache;
 use sandbox::progress::Progress;
 use sandbox::valkey_releases;
-use sandbox::{DEFAULT_NAME, IpFamily, Kubernetes, Sandbox, UpOptions, images, init, logs, run_relay};
+use sandbox::{DEFAULT_NAME, IpFamily, Kubernetes, Sandbox, UpOptions, images, init, logs, run_relay, suite};
 
 /// A real Kubernetes of several workers on this machine, in seconds.
 #[derive(Parser)]
@@ -175,6 +175,7 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             );
         }
         Action::Down => {
+            suite::end(&arguments.name)?;
             let ended = Sandbox::down(&arguments.name, &progress)?;
             say(if ended { "the sandbox is gone" } else { "there is no such sandbox" })?;
         }
@@ -207,7 +208,10 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             return judge(runtime()?.block_on(rounds));
         }
         Action::Crd { file } => return judge(ci::crd(&file, &progress)),
-        Action::Ci => return judge(Ok(runtime()?.block_on(ci::ci(&arguments.name, &progress)))),
+        Action::Ci => {
+            let _run = suite::Run::begin(&arguments.name)?;
+            return judge(Ok(runtime()?.block_on(ci::ci(&arguments.name, &progress))));
+        }
         Action::Cut { worker } => open()?.cut(worker)?,
         Action::Heal { worker } => open()?.heal(worker)?,
         Action::Kill { worker } => open()?.kill(worker)?,

@@ -92,6 +92,11 @@ pub fn crd(file: &Path, progress: &Progress) -> Result<Count> {
     Ok(count)
 }
 
+/// Compiles all test programs.
+pub(crate) fn compile_tests(progress: &Progress) -> Result<Count> {
+    check("compile the tests", cargo(["test", "--workspace", "--locked", "--no-run"]), progress)
+}
+
 /// Runs the tests that need no Kubernetes, except for the searches.
 pub(crate) fn tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--", "--include-ignored"];

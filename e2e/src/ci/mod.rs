@@ -4,6 +4,7 @@ mod checks;
 mod fuzz;
 mod leftovers;
 mod phases;
+mod tools;
 
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -17,7 +18,6 @@ use crate::harness::context::Stage;
 use crate::harness::context::Suite;
 use crate::harness::results::Count;
 use crate::harness::setup::{self, Target};
-use crate::scenarios::installation::helm_chart::charts;
 use crate::scenarios::{self, Account, Outcome};
 use sandbox::background::Background;
 use sandbox::progress::Progress;
@@ -86,13 +86,13 @@ fn run_stories(stages: &[Stage], names: &[String], phases: &mut Phases) {
     }
 }
 
-/// Starts the checks that need only processor time. They get what the stories leave.
-fn beside_the_stories(progress: &Progress) -> JoinHandle<Count> {
-    let progress = progress.clone();
+/// Starts the checks that need only processor time. They get what tests and stories leave.
+fn in_the_background(name: &str, progress: &Progress) -> JoinHandle<Count> {
+    let (background, progress) = (Background::new(name), progress.clone());
     std::thread::spawn(move || {
-        let background = Background::new();
         let mut sum = Count::default();
-        for check in [checks::searches, checks::lints, fuzz::all] {
+        // The fuzzers first: they run for a fixed time, and tests leave them more than stories do.
+        for check in [fuzz::all, checks::searches, checks::lints] {
             sum.add(
                 check(&background, &progress).unwrap_or_else(|error| Count::failed(format!("{error:#}"))),
             );
@@ -116,23 +116,28 @@ pub async fn ci(name: &str, progress: &Progress) -> Count {
     phases.add("programs compiled", progress.compile_time(), Count::default());
     let names = || sandboxes(name, SANDBOXES);
     phases.run("sandbox", || remove(names(), progress));
+    phases.run("tools that the cache lacks", || tools::fetch(progress).map(|()| Count::default()));
     phases.run("formatting", || checks::formatting(progress));
-    phases.run("tests", || checks::tests(progress));
-    let beside = beside_the_stories(progress);
     phases.run("the CRD on every Kubernetes", || crd(&crate::root().join(CRD), progress));
-    phases.run("Helm", || charts::build(progress));
+    phases.run("tests compiled", || checks::compile_tests(progress));
+    let beside = in_the_background(name, progress);
+    phases.run("tests", || checks::tests(progress));
     let began = Instant::now();
     let targets: Vec<Target> = names().map(Target::Sandbox).collect();
     let stages = stages(&targets, Suite::Ci, false, progress).await;
     phases.add("sandbox", began.elapsed(), Count::default());
+    let began = Instant::now();
     match stages {
         Ok(stages) => run_stories(&stages, &[], &mut phases),
         Err(error) => phases.count(Count::failed(format!("stories: {error:#}"))),
     }
+    let stories = began.elapsed();
+    // The sandboxes end first, since they would take processor time from the remaining checks.
     phases.run("the end of the sandbox", || remove(names().skip(1), progress));
     phases.run("the end of the sandbox", || Ok(block_in_place(|| leftovers::all(name, progress))));
-    phases.run("checks that the stories have outrun", || {
-        block_in_place(|| beside.join()).map_err(|_| anyhow::anyhow!("they have panicked"))
-    });
+    let began = Instant::now();
+    let checked =
+        block_in_place(|| beside.join()).unwrap_or_else(|_| Count::failed("checks: a panic".to_owned()));
+    phases.add("stories and the checks beside them", stories + began.elapsed(), checked);
     phases.judged()
 }

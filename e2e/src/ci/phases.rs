@@ -8,28 +8,31 @@ use anyhow::Result;
 use crate::harness::results::Count;
 use sandbox::progress::Progress;
 
-/// Seconds that a phase may take on two cores of which each takes [`REFERENCE`] for the measured
-/// work. A phase that takes half as much again fails the run: whatever is added has to save its
-/// time elsewhere. Stories and phases that are not listed have [`OTHERS`].
-const BUDGETS: [(&str, u64); 16] = [
-    ("programs compiled", 800),
+/// The budgets of the phases, which follow each other and share 40 minutes: whatever is added has
+/// to save its time elsewhere. They are seconds on two cores of which each takes [`REFERENCE`] for
+/// the measured work. A phase that takes half as much again fails the run.
+const BUDGETS: [(&str, u64); 8] = [
+    ("programs compiled", 350),
     ("formatting", 10),
-    ("tests", 900),
-    ("the CRD on every Kubernetes", 600),
-    ("Helm", 200),
-    ("sandbox", 200),
-    ("all stories", 1400),
+    ("the CRD on every Kubernetes", 10),
+    ("tests compiled", 150),
+    ("tests", 450),
+    ("sandbox", 70),
+    ("stories and the checks beside them", 1340),
+    ("the end of the sandbox", 20),
+];
+/// The budgets of parts of these phases, and of what only a new machine needs.
+const FURTHER_BUDGETS: [(&str, u64); 8] = [
+    ("tools that the cache lacks", 1200),
+    ("all stories", 1300),
     ("removal of what stories made", 180),
-    ("checks that the stories have outrun", 600),
-    ("the end of the sandbox", 150),
     ("story delete", 180),
     ("story worker", 300),
     ("story crash", 150),
     ("story upgrade", 150),
-    ("story scale", 180),
     ("story tls", 150),
 ];
-/// What everything else may take, in seconds.
+/// What every other story may take, in seconds.
 const OTHERS: u64 = 120;
 /// What took less is not in the table of times.
 const WORTH_A_LINE: Duration = Duration::from_secs(3);
@@ -97,7 +100,7 @@ impl Phases {
 
 /// Why this phase fails the run.
 fn too_long(name: &str, took: Duration, slower: f64) -> Option<String> {
-    let known = BUDGETS.iter().find(|(phase, _)| *phase == name);
+    let known = BUDGETS.iter().chain(&FURTHER_BUDGETS).find(|(phase, _)| *phase == name);
     let budget = Duration::from_secs(known.map_or(OTHERS, |(_, seconds)| *seconds)).mul_f64(slower);
     (took > budget.mul_f64(1.5)).then(|| {
         format!(
@@ -142,6 +145,12 @@ mod tests {
             why.starts_with("story create took 181 s, more than one and a half times its budget of 120 s")
         );
         assert_eq!(too_long("story create", seconds(181), 2.0), None, "on a machine that is half as fast");
+    }
+
+    #[test]
+    fn the_phases_fit_into_forty_minutes() {
+        let sum: u64 = BUDGETS.iter().map(|(_, seconds)| seconds).sum();
+        assert!(sum <= 40 * 60, "the budgets have {sum} s: save elsewhere what a phase needs");
     }
 
     #[test]

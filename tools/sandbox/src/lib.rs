@@ -40,7 +40,7 @@ pub use crate::address::{IpFamily, Worker};
 use crate::build_cache::Cache;
 use crate::command::output;
 use crate::components::{addons, cluster, kubectl, load_images, relay};
-pub use crate::host::{background, init};
+pub use crate::host::{background, init, suite};
 use crate::host::{cgroup, machine, network};
 use crate::instance::{Instance, Machine, Shape};
 pub use crate::programs::kubernetes::Kubernetes;
@@ -348,7 +348,10 @@ impl Sandbox {
             .collect();
         let existing =
             self.kubectl(["get", "pods", "--all-namespaces", "-ojsonpath={.items[*].metadata.uid}"])?;
-        running.iter().filter(|(uid, _)| !existing.contains(uid)).try_for_each(|(_, dir)| cgroup::kill(dir))
+        running
+            .iter()
+            .filter(|(uid, _)| !existing.contains(uid))
+            .try_for_each(|(_, dir)| cgroup::kill("a deleted Pod", dir))
     }
 
     /// Returns the state of all parts of the sandbox.
@@ -367,6 +370,14 @@ impl Sandbox {
         }
         Ok(worker)
     }
+}
+
+/// Installs the Debian packages that a sandbox needs and the host lacks.
+///
+/// # Errors
+/// If the user is not root, or a package cannot be installed.
+pub fn install_packages(progress: &Progress) -> Result<()> {
+    packages::ensure(progress)
 }
 
 /// Returns the program and the first arguments that run the kubectl of the sandbox, which is

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use crate::host::cgroup;
 
-/// Name of the cgroup.
-const GROUP: &str = "valkey-sandbox-background";
+/// Beginning of the name of the cgroup.
+pub(crate) const GROUP: &str = "valkey-sandbox-background";
 /// Files that make a cgroup the last to get the processor, with their values: in Linux 5.15 and
 /// later, then those of cgroup v2 and v1. A cgroup with none of them belongs to another controller.
 const LAST: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
@@ -20,9 +20,10 @@ pub struct Background {
 }
 
 impl Background {
-    /// Creates the cgroup. Where that is not possible, commands run as usual.
-    pub fn new() -> Self {
-        Self { group: cgroup::hierarchies().into_iter().find_map(|root| create(&root.join(GROUP))) }
+    /// Creates the cgroup of this name. Where that is not possible, commands run as usual.
+    pub fn new(name: &str) -> Self {
+        let group = format!("{GROUP}-{name}");
+        Self { group: cgroup::hierarchies().into_iter().find_map(|root| create(&root.join(&group))) }
     }
 
     /// Returns a command that does the same in the cgroup.
@@ -42,12 +43,6 @@ impl Background {
             slow.current_dir(folder);
         }
         slow
-    }
-}
-
-impl Default for Background {
-    fn default() -> Self {
-        Self::new()
     }
 }
 
@@ -92,9 +87,9 @@ mod tests {
     fn commands_run_wherever_the_cgroup_can_be_created_or_not() {
         let mut command = Command::new("cat");
         command.arg("/proc/self/cgroup");
-        let background = Background::new();
+        let background = Background::new("unit-test");
         let output = background.command(command).output().unwrap();
-        let joined = String::from_utf8_lossy(&output.stdout).contains(GROUP);
+        let joined = String::from_utf8_lossy(&output.stdout).contains("valkey-sandbox-background-unit-test");
         assert_eq!(joined, background.group.is_some(), "{output:?}");
     }
 }

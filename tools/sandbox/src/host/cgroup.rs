@@ -13,7 +13,7 @@ use crate::instance::{CGROUP, Instance};
 
 const ROOT: &str = "/sys/fs/cgroup";
 /// Limit for the end of processes after SIGKILL.
-const END: Duration = Duration::from_secs(20);
+pub(crate) const END: Duration = Duration::from_secs(20);
 
 /// Creates the cgroup of a worker: in every hierarchy with cgroup v1, or once with all controllers
 /// enabled with v2.
@@ -85,17 +85,17 @@ pub(crate) fn pods(instance: &Instance, worker: Worker) -> Vec<(String, PathBuf)
     groups.filter_map(|dir| Some((dir.file_name()?.to_str()?.strip_prefix("pod")?.to_owned(), dir))).collect()
 }
 
-/// Kills all processes in a cgroup and below it.
+/// Kills all processes in a cgroup and below it. `what` names them in the error.
 ///
 /// # Errors
 /// If one survives.
-pub(crate) fn kill(dir: &Path) -> Result<()> {
+pub(crate) fn kill(what: &str, dir: &Path) -> Result<()> {
     let find = || {
         let mut found = Vec::new();
         collect(dir, &mut found);
         found
     };
-    procfs::kill_all("a deleted Pod", END, find).map(drop)
+    procfs::kill_all(what, END, find).map(drop)
 }
 
 fn collect(dir: &Path, found: &mut Vec<i32>) {
@@ -106,7 +106,11 @@ fn collect(dir: &Path, found: &mut Vec<i32>) {
     }
 }
 
-fn remove_tree(dir: &Path) -> Result<usize> {
+/// Removes a cgroup and those below it, and returns their number.
+///
+/// # Errors
+/// If one is still in use.
+pub(crate) fn remove_tree(dir: &Path) -> Result<usize> {
     if !dir.is_dir() {
         return Ok(0);
     }

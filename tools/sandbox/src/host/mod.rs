@@ -6,4 +6,5 @@ pub mod init;
 pub(crate) mod machine;
 pub(crate) mod network;
 pub(crate) mod procfs;
+pub mod suite;
 pub(crate) mod sysctl;

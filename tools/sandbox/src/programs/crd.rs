@@ -79,6 +79,14 @@ pub struct Answer {
     pub refusal: Option<String>,
 }
 
+/// Builds the validation of every supported version that is not in the cache.
+///
+/// # Errors
+/// If Go is missing or a build fails.
+pub fn build(cache: &Cache, progress: &Progress) -> Result<()> {
+    RELEASES.iter().try_for_each(|release| golang::build(release, cache, progress).map(drop))
+}
+
 /// Validates the file with every supported version, the oldest first.
 ///
 /// # Errors

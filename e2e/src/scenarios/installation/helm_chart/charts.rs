@@ -15,7 +15,6 @@ use valkey_cluster_operator::install;
 use valkey_cluster_operator::resources::labels::MANAGED_BY;
 
 use crate::harness::operator::operator_install::NAMESPACE;
-use crate::harness::results::Count;
 
 /// The chart of the operator.
 pub(super) const OPERATOR: &str = "manifests/charts/valkey-cluster-operator";
@@ -67,15 +66,6 @@ impl Helm {
         ensure!(said.contains(why), "`helm {}` does not say {why:?}: {said}", arguments.join(" "));
         Ok(())
     }
-}
-
-/// Builds Helm and kubeconform before the story, which would otherwise seem to be slow.
-///
-/// # Errors
-/// If that fails.
-pub(crate) fn build(progress: &Progress) -> Result<Count> {
-    sandbox::kubeconform_program(&Cache::open()?, progress)?;
-    Helm::new(PathBuf::new(), progress).map(|_| Count::default())
 }
 
 /// Checks both charts.

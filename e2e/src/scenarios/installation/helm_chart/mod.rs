@@ -2,7 +2,7 @@
 //! with the operator, and goes back, while an application writes. An uninstall leaves the clusters
 //! alone.
 
-pub(crate) mod charts;
+mod charts;
 mod kubeconform;
 
 use std::collections::BTreeSet;

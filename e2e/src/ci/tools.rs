@@ -1,0 +1,22 @@
+//! Fills the cache of the sandbox before the checks and stories, so that their times are the same
+//! on a new machine.
+
+use anyhow::Result;
+use sandbox::build_cache::Cache;
+use sandbox::progress::Progress;
+use sandbox::{crd, images, prometheus};
+
+/// Downloads or builds the programs of other projects that the suite runs, unless they are cached.
+///
+/// # Errors
+/// If a download or a build fails.
+pub(crate) fn fetch(progress: &Progress) -> Result<()> {
+    let cache = Cache::open()?;
+    sandbox::install_packages(progress)?;
+    sandbox::kubectl_program(&cache, progress)?;
+    images::fixed(&cache, progress)?;
+    sandbox::helm_program(&cache, progress)?;
+    sandbox::kubeconform_program(&cache, progress)?;
+    prometheus::programs(&cache, progress)?;
+    crd::build(&cache, progress)
+}

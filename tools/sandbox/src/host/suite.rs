@@ -1,0 +1,105 @@
+//! The processes that a run of the test suite starts outside of its sandboxes: compilers, tests and
+//! their servers. Those of a killed run would keep addresses, locks and processor time from the
+//! next one.
+//!
+//! A cgroup keeps track of them. A variable cannot: Valkey overwrites its environment with its
+//! process title.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+
+use crate::host::{background, cgroup};
+use crate::wait::wait_for;
+
+/// Beginning of the name of the cgroup.
+const GROUP: &str = "valkey-sandbox-suite";
+
+/// A run. This process and all that it starts belong to it, until it is dropped.
+pub struct Run {
+    group: PathBuf,
+}
+
+impl Run {
+    /// Ends an earlier run on the sandbox of this name, and begins one.
+    ///
+    /// # Errors
+    /// If a process survives SIGKILL, or the user may not create cgroups.
+    pub fn begin(name: &str) -> Result<Self> {
+        end(name)?;
+        Ok(Self { group: join(name, std::process::id())? })
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        // If this fails, the next run removes the cgroup.
+        let _ = fs::write(self.group.with_file_name("cgroup.procs"), std::process::id().to_string());
+        let _ = fs::remove_dir(&self.group);
+    }
+}
+
+/// Moves a process into the cgroup of a run, and returns the cgroup. With cgroup v1 it is in the
+/// hierarchy `pids`, which does not affect scheduling.
+fn join(name: &str, process: u32) -> Result<PathBuf> {
+    let all = cgroup::hierarchies();
+    let root =
+        all.iter().find(|root| root.ends_with("pids")).or(all.last()).context("there are no cgroups")?;
+    let group = root.join(format!("{GROUP}-{name}"));
+    fs::create_dir_all(&group)
+        .and_then(|()| fs::write(group.join("cgroup.procs"), process.to_string()))
+        .with_context(|| format!("cannot use the cgroup {}: run this as root", group.display()))?;
+    Ok(group)
+}
+
+/// Kills what is left of a run on the sandbox of this name, and removes its cgroups.
+///
+/// # Errors
+/// If a process survives SIGKILL.
+pub fn end(name: &str) -> Result<()> {
+    let of = |root: PathBuf| [GROUP, background::GROUP].map(|kind| root.join(format!("{kind}-{name}")));
+    for group in cgroup::hierarchies().into_iter().flat_map(of).filter(|group| group.is_dir()) {
+        cgroup::kill("an earlier run of the test suite", &group)?;
+        // It stays busy until the kernel has cleaned up its last process.
+        wait_for("a cgroup to be free", cgroup::END, || cgroup::remove_tree(&group))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::process::{Child, Command, Stdio};
+
+    use super::*;
+
+    /// Returns a shell that belongs to the run, and has a child without an environment.
+    fn run(name: &str) -> Child {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "read -r _; env -i sleep 600 & echo; wait"]);
+        let mut shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        join(name, shell.id()).unwrap();
+        shell.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+        shell.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        shell
+    }
+
+    #[test]
+    #[ignore = "takes the rights of root"]
+    fn what_a_killed_run_has_left_is_ended_and_other_runs_go_on() {
+        let name = format!("test-{}", std::process::id());
+        let other_name = format!("{name}-2");
+        let (mut killed, mut other) = (run(&name), run(&other_name));
+        killed.kill().unwrap();
+        killed.wait().unwrap();
+        let began = std::time::Instant::now();
+        end(&name).unwrap();
+        // The pipe ends with the last process that has it.
+        assert_eq!(killed.stdout.unwrap().read(&mut [0]).unwrap(), 0);
+        assert!(began.elapsed().as_secs() < 300, "the orphan was not killed");
+        assert!(other.try_wait().unwrap().is_none());
+        end(&other_name).unwrap();
+        assert!(!other.wait().unwrap().success());
+    }
+}
