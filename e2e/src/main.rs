@@ -209,8 +209,8 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Crd { file } => return judge(ci::crd(&file, &progress)),
         Action::Ci => {
-            let _run = suite::Run::begin(&arguments.name)?;
-            return judge(Ok(runtime()?.block_on(ci::ci(&arguments.name, &progress))));
+            let (runtime, run) = (runtime()?, suite::Run::begin(&arguments.name));
+            return judge(run.map(|_run| runtime.block_on(ci::ci(&arguments.name, &progress))));
         }
         Action::Cut { worker } => open()?.cut(worker)?,
         Action::Heal { worker } => open()?.heal(worker)?,
