@@ -4,7 +4,11 @@
 const REMEDIES: &[(&str, &str)] = &[
     ("MemoryFull", "add memory or shards, delete keys, or set a maxmemory-policy that evicts keys"),
     ("WouldNotFit", "add memory, delete keys, or set the field back, as the message says"),
-    ("SlotsStuck", "split the key, or raise cluster-node-timeout as the message says"),
+    (
+        "SlotsStuck",
+        "remove the cause that the message names; for a large key, split it or raise cluster-node-timeout",
+    ),
+    ("SyncFails", "remove the cause that the message names; the operator keeps trying"),
     ("NotEmpty", "delete the Pod if its data can be dropped"),
     ("NoWayBack", "set spec.image to the newer version again, or delete the keys that it needs"),
     ("Unproven", "if the node has stopped for good, run the command of the message"),

@@ -80,7 +80,9 @@ fn publishes_metrics(ctx: &Ctx) -> bool {
 fn count(ctx: &Ctx, cr: &ValkeyCluster, step: &Step) {
     let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
     match step {
-        Step::ForceFailover { by: FailoverBasis::WithoutData(_), .. } | Step::ReassignLostSlots { .. } => {
+        Step::ForceFailover { by: FailoverBasis::WithoutData(_), .. }
+        | Step::ReassignLostSlots { .. }
+        | Step::AcceptStale { .. } => {
             ctx.metrics.shard_lost(&namespace, &name);
         }
         Step::ForceFailover { .. } => ctx.metrics.failover_forced(&namespace, &name),

@@ -101,6 +101,7 @@ fn requeue_delay(snapshot: &Snapshot, plan: &Plan, done: &[StepResult], repeats:
                     | Step::SetRole { .. }
                     | Step::SetAntiAffinityLabel { .. }
                     | Step::SetMetadata { .. }
+                    | Step::GuardFork { .. }
                     | Step::MigrateSlots { .. }
             )
     });

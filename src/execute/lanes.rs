@@ -73,8 +73,11 @@ pub fn may_fail_alone(step: &Step) -> bool {
             | Step::RemoveUser { .. }
             | Step::UpdateReplicationPassword { .. }
             | Step::Library { .. }
+            | Step::MarkStale { .. }
             | Step::CreatePod { .. }
             | Step::DeletePod { .. }
+            // A full sync that is not allowed waits. A slot migration would fork without its guard.
+            | Step::GuardFork { sync_except: Some(_), .. }
             | Step::MigrateSlots { .. }
             | Step::MigrateSlotsByKey { .. }
             | Step::ClearMigrationState { .. }

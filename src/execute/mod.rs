@@ -27,6 +27,7 @@ pub async fn execute(
     plan: &Plan,
     memory: &Arc<std::sync::Mutex<ClusterMemory>>,
 ) -> Vec<StepResult> {
+    let guards = lock(memory).connections.guards.clone();
     let (access, replication, applied, lanes) = {
         let h = lock(memory);
         let replication = h.credentials.system_users.as_ref().map(|c| c.replication.clone());
@@ -45,6 +46,7 @@ pub async fn execute(
             migration_pool: lanes,
             interrupt: ctx.links.lost_since(&s.desired.key),
         })
+        .with_guards(guards)
     });
     let executor = Executor { ctx, s, memory, nodes, owner: OnceCell::new() };
     let done = lanes::run(&plan.steps, |step| executor.effect(step)).await;

@@ -34,6 +34,7 @@ use crate::model::{
     Pod, PodName, PodUid, Role, Shard, Snapshot, Worker, WorkerName, valkey_config,
 };
 use crate::observe::objects::drifted;
+use crate::resources::pod::memory_limit;
 use crate::resources::start_settings::{self, Running};
 use crate::resources::valkey_conf::CONFIG_FILE;
 use crate::resources::{self, labels};
@@ -67,7 +68,12 @@ pub async fn observe(
     let mut pods = ours(ctx, &key.uid, &here)?;
     certificates::prepare(ctx, &desired, &pods, now, memory).await?;
     lock(memory).take_over(cr.status.as_ref(), now);
-    let past = ObservationHistory { slow: ctx.links.slow(&key), ..lock(memory).history.observations.clone() };
+    let guards = lock(memory).connections.guards.states();
+    let past = ObservationHistory {
+        slow: ctx.links.slow(&key),
+        guards,
+        ..lock(memory).history.observations.clone()
+    };
     let access = lock(memory).access();
     let last = last_status(cr, memory);
     let nodes = probe_nodes(ctx, &desired, now, &pods, &last, memory, access.as_ref()).await;
@@ -127,7 +133,7 @@ pub async fn observe(
 }
 
 /// Returns the desired state with what the running nodes add to it: the settings for their file,
-/// and a memory limit that holds their data.
+/// a memory limit that holds their data, and their size.
 fn with_running_state(ctx: &Ctx, desired: Desired, running: Running<'_>) -> Desired {
     let file = ctx.config_map(&desired.key.namespace, &labels::common_name(&desired.key.name));
     let text = file.as_ref().and_then(|f| f.data.as_ref()?.get(CONFIG_FILE)).map(String::as_str);
@@ -139,11 +145,9 @@ fn with_running_state(ctx: &Ctx, desired: Desired, running: Running<'_>) -> Desi
         Role::Replica { of, .. } => !owners.contains(of),
     };
     let led = |uid: &PodUid| running.nodes.get(uid)?.now().filter(is_source)?.memory;
-    resources::pod::memory_limit::that_holds(
-        start_settings::settled(desired, text, running),
-        running.pods,
-        led,
-    )
+    let desired =
+        memory_limit::that_holds(start_settings::settled(desired, text, running), running.pods, led);
+    Desired { node_size: memory_limit::node_size(&desired, running.pods, led), ..desired }
 }
 
 /// Returns the Pods of this cluster, including which of them their workers are about to stop.
@@ -349,7 +353,8 @@ async fn functions(
     seen
 }
 
-/// Observes the addresses of listed nodes without a Pod: a node that replies there is alive.
+/// Observes the addresses of nodes without a Pod that are listed, or whose worker has returned: a
+/// node that replies there is alive.
 async fn probe_podless_nodes(
     ctx: &Ctx,
     s: &Snapshot,
@@ -358,14 +363,15 @@ async fn probe_podless_nodes(
     let Some(access) = access else { return BTreeMap::new() };
     let view = ClusterView::new(s);
     let (mut addresses, mut known) = (BTreeMap::new(), BTreeMap::new());
-    for id in view.listed_ids_without_reply() {
-        let Some(ip) = view.lists().address(id) else { continue };
+    let listed =
+        view.listed_ids_without_reply().iter().filter_map(|id| Some((*id, view.lists().address(id)?)));
+    for (id, ip) in history::returned_nodes(&view).chain(listed) {
         // A Pod's node at this address has just failed to reply: another attempt would cost the
         // pass another timeout.
         let asked = view.at(ip).iter().find(|m| matches!(m.seen, Observed::Unreachable(_)));
         match asked {
-            Some(m) => drop(known.insert((*id).clone(), m.seen.clone())),
-            None => drop(addresses.insert((*id).clone(), SocketAddr::new(ip, ctx.ports.client))),
+            Some(m) => drop(known.insert(id.clone(), m.seen.clone())),
+            None => drop(addresses.insert(id.clone(), SocketAddr::new(ip, ctx.ports.client))),
         }
     }
     let mut seen =

@@ -9,9 +9,11 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use crate::error::Result;
-use crate::model::{Desired, Object, Snapshot};
+use crate::model::{Desired, Evictions, Object, Snapshot};
+use crate::plan::analysis::evictions;
 use crate::resources::{self, labels};
 use crate::state::context::Ctx;
+use crate::view::ClusterView;
 
 /// Returns the objects that are missing or differ from the desired state, and another manager that
 /// uses their names.
@@ -51,7 +53,7 @@ pub(super) async fn drifted(ctx: &Ctx, s: &Snapshot) -> Result<(BTreeSet<Object>
     if !ours || !s.credentials_known {
         out.insert(Object::Secret);
     }
-    if budget_differs(ctx, desired, s.serving(), &mut foreign).await? {
+    if budget_differs(ctx, desired, evictions::allowed(&ClusterView::new(s)), &mut foreign).await? {
         out.insert(Object::Budget);
     }
     Ok((out, foreign))
@@ -62,12 +64,12 @@ pub(super) async fn drifted(ctx: &Ctx, s: &Snapshot) -> Result<(BTreeSet<Object>
 async fn budget_differs(
     ctx: &Ctx,
     desired: &Desired,
-    serving: usize,
+    evictions: Evictions,
     foreign: &mut Option<String>,
 ) -> Result<bool> {
     let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
     match (desired.budget, ctx.budget(namespace, &name)) {
-        (true, Some(live)) => Ok(resources::drifted(&resources::budget(desired, serving), live.as_ref())),
+        (true, Some(live)) => Ok(resources::drifted(&resources::budget(desired, evictions), live.as_ref())),
         (true, None) => {
             if foreign.is_none() {
                 *foreign = conflicting_manager::<PodDisruptionBudget>(ctx, desired, &name).await?;

@@ -165,6 +165,7 @@ async fn brief(
         state_ok: cluster.ok,
         epoch: cluster.my_epoch,
         online_replicas: replication.online().into_iter().collect(),
+        has_waiting: !info.full_syncs().waiting.is_empty(),
         copies: copies(&replication)?,
         slots,
         keys: info.keys()?,

@@ -170,7 +170,7 @@ pub(super) async fn whole(
     let mut burst = vec![
         vec!["CLUSTER", "NODES"],
         vec!["CLUSTER", "INFO"],
-        vec!["INFO", "server", "persistence", "replication", "keyspace", "memory", "errorstats"],
+        vec!["INFO", "server", "persistence", "replication", "keyspace", "memory", "errorstats", "stats"],
         vec!["ACL", "GETUSER", REPLICATION_USER],
         vec!["CLUSTER", "GETSLOTMIGRATIONS"],
         vec!["ACL", "LIST"],
@@ -251,6 +251,7 @@ fn assemble(
         state_ok: cluster.ok,
         epoch: cluster.my_epoch,
         online_replicas,
+        syncs: info.full_syncs(),
         keys: info.keys()?,
         loading: info.is_loading(),
         replication_enabled: admitted,

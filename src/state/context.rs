@@ -205,7 +205,7 @@ impl Ctx {
     }
 }
 
-/// Triggers a pass when a connection is lost or restored, or when the speed of a node changes. The
+/// Triggers a pass when a connection is lost or restored, or when a monitor sees a node change. The
 /// pass observes the facts itself.
 async fn wake_by_links(
     mut events: mpsc::UnboundedReceiver<Event<ClusterKey, PodUid>>,
@@ -215,7 +215,7 @@ async fn wake_by_links(
     while let Some(event) = events.recv().await {
         let (cluster, member) = (&event.cluster.name, &event.member);
         match &event.change {
-            Change::Up => {}
+            Change::Up | Change::Unsettled => {}
             Change::Lost(why) => {
                 metrics.link_lost();
                 tracing::info!(cluster, %member, %why, "lost connection to Valkey node");

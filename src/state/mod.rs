@@ -22,7 +22,7 @@ use crate::model::{FailureBackoff, Moment, NodeId, ObservationHistory, PodName, 
 use crate::resources::Credentials;
 use crate::telemetry::slot_traffic::SlotTraffic;
 use crate::util::mutex::lock;
-use crate::valkey::{ConnectOptions, ConnectionPool};
+use crate::valkey::{ConnectOptions, ConnectionPool, ForkGuards};
 use node_access::{CertificateState, NodeTransport, access};
 use sampling::ReportSampler;
 use user_secrets::UserSecret;
@@ -61,6 +61,8 @@ pub struct Connections {
     pub observation: ConnectionPool,
     /// Further connections, for key-by-key migrations.
     pub migration: ConnectionPool,
+    /// The guards of forks, each with a connection of its own.
+    pub guards: ForkGuards,
 }
 
 /// Passwords and certificates, as last read or written.

@@ -1,16 +1,16 @@
 //! One function for each command that the operator uses. They send and parse; they decide nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::connection::Connection;
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
-use super::protocol::{AclUser, ClusterInfo, Info, NodeLine, cluster_nodes as parse_nodes, shown};
+use super::protocol::{AclUser, ClusterInfo, Info, NodeLine, cluster_nodes as parse_nodes, jobs, shown};
 use crate::model::acl::AclList;
 use crate::model::node::{NODENAME, RELEASED};
-use crate::model::{NodeId, PodUid, Slots, TlsMode};
+use crate::model::{JobState, NodeId, PodUid, Slots, TlsMode};
 
 /// How a replica takes over from its primary.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -189,6 +189,39 @@ pub async fn migrate_slots(node: &dyn Connection, slots: &Slots, to: &NodeId) ->
     node.call(&argv).await?.ok()
 }
 
+/// Whether the node is the source of a running slot migration. Before Valkey 9.0 there are none.
+pub async fn is_exporting_slots(node: &dyn Connection) -> Result<bool, ValkeyError> {
+    match node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]).await {
+        Err(error) if error.is_unknown_command() => Ok(false),
+        reply => Ok(jobs(&reply?, 0)?.iter().any(|job| !job.incoming && job.state == JobState::Running)),
+    }
+}
+
+/// `CLUSTER CANCELSLOTMIGRATIONS`: the slots stay with this node. Succeeds if none runs.
+pub async fn cancel_slot_migrations(node: &dyn Connection) -> Result<(), ValkeyError> {
+    match node.call(&["CLUSTER", "CANCELSLOTMIGRATIONS"]).await {
+        Ok(_) | Err(ValkeyError::Server(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Closes the replication connections whose address is chosen; `None` is the Unix socket.
+pub async fn disconnect_replicas(
+    node: &dyn Connection,
+    is_chosen: impl Fn(Option<IpAddr>) -> bool + Send + Sync,
+) -> Result<(), ValkeyError> {
+    let list = node.call(&["CLIENT", "LIST", "TYPE", "replica"]).await?;
+    let list = list.lossy()?;
+    let field = |line, name| str::split(line, ' ').find_map(|pair| pair.strip_prefix(name));
+    let address = |line| field(line, "addr=")?.parse().ok().map(|addr: SocketAddr| addr.ip().to_canonical());
+    let chosen = list.lines().filter(|line| is_chosen(address(line))).filter_map(|line| field(line, "id="));
+    let burst: Vec<Vec<&str>> = chosen.map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
+    if burst.is_empty() {
+        return Ok(());
+    }
+    node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+}
+
 /// The state that `CLUSTER SETSLOT` gives to a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SlotState<'a> {
@@ -335,6 +368,16 @@ pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyEr
         vec!["ACL", "SETUSER", user, "-flushall"],
     ];
     node.call_many(&burst).await.into_iter().try_for_each(|answer| answer?.ok())
+}
+
+/// Ends the process of the node at once. The user gets the permission only for this call.
+pub async fn shut_down(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
+    acl_setuser(node, user, &["+shutdown"]).await?;
+    match node.call(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]).await {
+        // A node that ends does not reply.
+        Ok(_) | Err(ValkeyError::Reset) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// `CLUSTER RESET`. Refused on a primary that holds keys; the data of a replica is flushed.

@@ -7,14 +7,17 @@
 
 pub mod commands;
 pub mod connection;
+pub mod fork_guard;
 pub mod fred;
 pub mod functions;
 pub mod monitor;
+pub mod pause;
 pub mod pool;
 pub mod tls;
 
 pub use self::fred::FredConnector;
 pub use connection::{CommandTimeouts, ConnectOptions, Connection, Connector, TransportExceptions};
+pub use fork_guard::ForkGuards;
 pub use monitor::connection::{Change, Event, LinkSettings};
 pub use monitor::{HealthMonitors, Interrupt, LinkCounts};
 pub use pool::ConnectionPool;

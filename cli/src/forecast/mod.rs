@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, desired};
 use valkey_cluster_core::model::{Desired, Memory, Shard, Slots, known_faults};
+use valkey_cluster_core::plan::algorithms::room::{Shortage, shortage};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, moves};
-use valkey_cluster_core::plan::analysis::slot_ownership::free_memory_for;
 use valkey_cluster_core::resources::revision;
 
 /// Memory of the primary of each shard, as far as it is known.
@@ -70,7 +70,10 @@ pub fn forecast(old: &ValkeyCluster, new: &ValkeyCluster, sizes: &Sizes) -> Fore
         removed: before.members() - kept,
         at_once: if drops_keys { after.shards } else { after.max_disrupted_shards },
         slots: moved.iter().map(|m| m.slots.len()).sum(),
-        refused: would_not_fit(&before, &after, bytes, sizes).into_iter().collect(),
+        refused: would_not_fit(old, &moved, sizes)
+            .filter(|_| after.shards < before.shards && !drops_keys)
+            .into_iter()
+            .collect(),
         notes: notes(old, &before, &after),
         bytes,
         drops_keys,
@@ -119,29 +122,16 @@ fn bytes(cluster: &ValkeyCluster, moved: &[SlotMove], sizes: &Sizes) -> Option<(
     Some((moved.iter().map(part).sum(), sizes.values().map(|memory| memory.data).sum()))
 }
 
-/// Returns why fewer shards could not hold the data. Nodes that evict keys make room by themselves.
-fn would_not_fit(
-    before: &Desired,
-    after: &Desired,
-    bytes: Option<(u64, u64)>,
-    sizes: &Sizes,
-) -> Option<String> {
-    let (moved, _) = bytes.filter(|_| after.shards < before.shards)?;
-    let staying = || sizes.iter().filter(|(shard, _)| after.wants(**shard)).map(|(_, memory)| memory);
-    let evicts = after.config.get("maxmemory-policy").is_some_and(|policy| policy != "noeviction");
-    if evicts || staying().any(|memory| memory.limit == 0) {
-        return None;
-    }
-    let free: u64 = staying().map(|memory| memory.limit.saturating_sub(memory.used)).sum();
-    let needed = free_memory_for(moved);
+/// Returns why a shard could not hold the data that moves to it.
+fn would_not_fit(cluster: &ValkeyCluster, moved: &[SlotMove], sizes: &Sizes) -> Option<String> {
+    let Shortage { shard, needed, free } =
+        shortage(moved, &owners(cluster), |shard| sizes.get(&shard).copied())?;
     let amount = super::render::text::bytes;
-    (free < needed).then(|| {
-        format!(
-            "WouldNotFit: the remaining shards have {} of free memory and need {}",
-            amount(free),
-            amount(needed)
-        )
-    })
+    Some(format!(
+        "WouldNotFit: shard {shard} has {} of free memory and needs {}",
+        amount(free),
+        amount(needed)
+    ))
 }
 
 fn notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {

@@ -81,6 +81,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         paused: spec.paused || paused_by_annotation,
         paused_by_annotation,
         deleting: cr.metadata.deletion_timestamp.is_some(),
+        node_size: 0,
     };
     check_config(&desired)?;
     Ok(desired)

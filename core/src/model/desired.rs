@@ -54,6 +54,9 @@ pub struct Desired {
     pub paused_by_annotation: bool,
     /// Whether the custom resource is being deleted. Nothing is created then.
     pub deleting: bool,
+    /// Size of the largest node in bytes, as `resources::pod::memory_limit::node_size` gives it; 0
+    /// while it is not known.
+    pub node_size: u64,
 }
 
 /// The parts of the spec that define a Pod.
@@ -237,14 +240,36 @@ impl Desired {
     /// Returns the `cluster-node-timeout` in milliseconds: from `spec.config`, or the default.
     /// Formation may use a lower one.
     pub fn node_timeout_ms(&self) -> u32 {
-        self.config.get("cluster-node-timeout").and_then(|v| v.parse().ok()).unwrap_or(NODE_TIMEOUT_MS)
+        self.config
+            .get("cluster-node-timeout")
+            .and_then(|v| v.parse().ok())
+            .unwrap_or_else(|| self.default_node_timeout_ms())
+    }
+
+    /// Returns a node timeout that allows for the fork of the largest node, and keeps the traffic
+    /// on the cluster bus bounded.
+    fn default_node_timeout_ms(&self) -> u32 {
+        let needed =
+            ((self.node_size >> 30) * TIMEOUT_MS_A_GIB).max(self.members() as u64 * TIMEOUT_MS_A_NODE);
+        u32::try_from(needed).unwrap_or(u32::MAX).clamp(NODE_TIMEOUT_MS, LONGEST_DEFAULT_TIMEOUT_MS)
     }
 }
 
-/// Default of `cluster-node-timeout` in milliseconds. With it, Valkey itself replaces a lost
+/// Lowest default of `cluster-node-timeout` in milliseconds. With it, Valkey itself replaces a lost
 /// primary within 2–4 s. Measured on Valkey 9.1.2: 3.1 s from SIGKILL to the next acknowledged
 /// write.
 pub const NODE_TIMEOUT_MS: u32 = 2000;
+
+/// Highest default of `cluster-node-timeout` in milliseconds: that of Valkey.
+const LONGEST_DEFAULT_TIMEOUT_MS: u32 = 15_000;
+
+/// Milliseconds of node timeout for each GiB of a node: about three times its fork, during which it
+/// does not reply (30 to 45 ms for each GB, measured on Valkey 9.1.2).
+const TIMEOUT_MS_A_GIB: u64 = 125;
+
+/// Milliseconds of node timeout for each node. A node pings each other one twice in that time, so
+/// it sends about 40 pings a second in a cluster of any size.
+const TIMEOUT_MS_A_NODE: u64 = 50;
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,9 @@
 //! time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
+use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::plan::Outcome;
 use super::step::Step;
@@ -57,6 +59,24 @@ pub struct ObservationHistory {
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
     /// Pod name → when a Pod last had it. Clients may still have its address in a DNS cache.
     pub pod_names: BTreeMap<PodName, Moment>,
+    /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
+    pub copies: CopyHistory,
+    /// Pod → the guard of its forks, running or recently ended.
+    pub guards: BTreeMap<PodUid, GuardState>,
+    /// Nodes that were on a worker when it was lost, until they are known to have ended.
+    pub departed: BTreeMap<NodeId, DepartedNode>,
+}
+
+/// A node on a lost worker. It may still run when the worker returns, although its Pod is deleted
+/// and no other node lists it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DepartedNode {
+    /// Its address.
+    pub ip: IpAddr,
+    /// Its worker.
+    pub worker: WorkerName,
+    /// When its worker was seen to be back.
+    pub worker_back_at: Option<Moment>,
 }
 
 /// A worker that the scheduler did not give to a member that was to move there, because something
@@ -132,6 +152,10 @@ impl ObservationHistory {
         let (on, dead) = match step {
             Step::ForceFailover { on, dead, .. } => (on, Some(dead.clone())),
             Step::HandOver { on, .. } => (on, None),
+            Step::AcceptStale { on } => {
+                self.copies.behind.remove(&on.node);
+                return;
+            }
             _ => return,
         };
         let since = dead.as_ref().and_then(|id| self.forced_since(id)).unwrap_or(now);

@@ -7,13 +7,16 @@ pub mod certificates;
 pub mod data_layout;
 pub mod desired;
 pub mod event;
+pub mod full_sync;
 pub mod functions;
 pub mod hand_over_request;
 pub mod history;
 pub mod ids;
 pub mod known_faults;
+pub mod memory_budget;
 pub mod node;
 pub mod node_summary;
+pub mod pacing;
 pub mod peers;
 pub mod placement;
 pub mod plan;
@@ -35,6 +38,7 @@ pub use data_layout::DataLayout;
 pub use desired::{
     ClientAuth, Desired, Exporter, Metadata, Scheduling, Spread, SpreadMode, Template, TlsSettings,
 };
+pub use full_sync::FullSyncs;
 pub use functions::Functions;
 pub use hand_over_request::HandOverRequest;
 pub use history::{ObservationHistory, SyncRecord};
@@ -49,7 +53,7 @@ pub use plan::{
     BlockReason, Blocked, FailureBackoff, Outcome, Plan, Proposal, Reason, Stage, StepFailure, StepResult,
     Waiting,
 };
-pub use pod::{Phase, Pod, PodPlacement, PodProblem};
+pub use pod::{Evictions, Phase, Pod, PodPlacement, PodProblem};
 pub use slot_migration::{JobState, Memory, OpenSlots, SlotMigration};
 pub use slots::{SLOTS, SlotRange, Slots};
 pub use snapshot::Snapshot;

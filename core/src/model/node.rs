@@ -5,10 +5,12 @@ use std::fmt;
 use std::net::IpAddr;
 
 use crate::model::acl::{AclList, Digest};
+use crate::model::full_sync::FullSyncs;
 use crate::model::ids::{NodeId, PodName, PodUid, Version};
 use crate::model::peers::Peers;
 use crate::model::slot_migration::{JobState, Memory, OpenSlots, SlotMigration};
 use crate::model::slots::Slots;
+use crate::model::valkey_config::{DIRECTORY, PRIMARY_USER, STALE_USER};
 
 /// A value that may be missing in this pass.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -97,6 +99,8 @@ pub struct NodeReport {
     pub peers: Peers,
     /// Addresses of the replicas that this node, as their primary, reports as `state=online`.
     pub online_replicas: BTreeSet<IpAddr>,
+    /// The full syncs that it serves.
+    pub syncs: FullSyncs,
     /// Number of keys.
     pub keys: u64,
     /// Whether the node loads its data and cannot serve.
@@ -173,6 +177,17 @@ impl NodeReport {
     /// Whether a slot migration to or from this node is running.
     pub fn runs_jobs(&self) -> bool {
         self.slot_migrations.iter().any(|j| j.state == JobState::Running)
+    }
+
+    /// Whether the operator has marked the node as a stale copy.
+    pub fn is_marked_stale(&self) -> bool {
+        self.config.get(PRIMARY_USER).is_some_and(|user| user == STALE_USER)
+    }
+
+    /// Whether commands such as `SAVE` can write into the memory of its container. That is so for
+    /// nodes that an earlier release has started; later ones have a read-only directory.
+    pub fn can_write_files(&self) -> bool {
+        self.config.get(DIRECTORY).is_some_and(|dir| dir == "/dev/shm")
     }
 
     /// Whether the node is retired: it is never a candidate in an election.

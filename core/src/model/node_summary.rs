@@ -40,6 +40,8 @@ pub struct NodeSummary {
     pub slots: Slots,
     /// Addresses of replicas that it reports as `state=online`.
     pub online_replicas: BTreeSet<IpAddr>,
+    /// Whether a replica or a client waits for a full sync from it.
+    pub has_waiting: bool,
     /// Number of its keys.
     pub keys: u64,
     /// Its memory, if that was requested.
@@ -67,7 +69,7 @@ impl NodeSummary {
     ///
     /// `last` is its last full report, from `ago_ms` milliseconds ago.
     pub fn report(&self, last: &NodeReport, ago_ms: i64, lines: &PeerEntries) -> Option<NodeReport> {
-        if last.id != self.id {
+        if last.id != self.id || self.has_waiting {
             return None;
         }
         let listed = lines.get(&self.id).filter(|l| !l.handshake && l.epoch == self.epoch)?;
@@ -115,6 +117,8 @@ pub fn is_settled(n: &NodeReport) -> bool {
         && !n.loading
         && !n.is_moving_slots()
         && !n.is_retiring()
+        && !n.syncs.is_forked
+        && n.syncs.waiting.is_empty()
 }
 
 /// Returns what both lists have in common. A node on one list only is left out, and different

@@ -71,10 +71,14 @@ pub enum BlockReason {
     NotEmpty,
     /// A Pod exists and its node is unreachable.
     Unseen,
-    /// The data of the shards to be removed does not fit into the remaining ones.
+    /// Data does not fit into the shard, or under the memory limit, that it is to move to.
     WouldNotFit,
     /// The last migration of slots between two shards failed.
     MigrationFailed,
+    /// Migrations of slots between two shards fail again and again.
+    SlotsStuck,
+    /// Full syncs of a shard fail again and again.
+    SyncFails,
     /// Too few copies are in sync to remove one.
     WouldLoseCopy,
     /// The number of shards that lack a copy or have one replaced has reached

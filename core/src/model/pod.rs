@@ -171,3 +171,12 @@ pub struct PodProblem {
     /// Message that belongs to the reason.
     pub message: String,
 }
+
+/// The evictions that the `PodDisruptionBudget` allows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Evictions {
+    /// One of this many serving members, and any Pod that is not ready.
+    OneOf(usize),
+    /// None of this many Pods, whether they are ready or not.
+    NoneOf(usize),
+}

@@ -80,12 +80,13 @@ fn events(flags: &str) -> BTreeSet<char> {
 /// Whether the limits in `wanted` are in force. A node shows the limits of all client classes; a
 /// value contains only those that it changes.
 fn has_limits(shown: &str, wanted: &str) -> bool {
-    let (shown, wanted) = (limits(shown), limits(wanted));
+    let (shown, wanted) = (buffer_limits(shown), buffer_limits(wanted));
     let has = |(class, limit): (&String, &Vec<String>)| shown.get(class) == Some(limit);
     !wanted.is_empty() && wanted.iter().all(has)
 }
 
-fn limits(value: &str) -> BTreeMap<String, Vec<String>> {
+/// Parses `client-output-buffer-limit`: class → hard limit and soft limit in bytes, and seconds.
+pub(super) fn buffer_limits(value: &str) -> BTreeMap<String, Vec<String>> {
     let words: Vec<String> = words(value).collect();
     let class = |name: &str| if name == "slave" { "replica".to_owned() } else { name.to_owned() };
     words.chunks(4).filter_map(|c| Some((class(c.first()?), c.get(1..)?.to_vec()))).collect()

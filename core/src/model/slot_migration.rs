@@ -69,6 +69,10 @@ pub struct Memory {
     pub limit: u64,
     /// Whether the `maxmemory-policy` can evict keys to free memory.
     pub evicts: bool,
+    /// Whether the policy evicts only keys with a TTL (`volatile-*`).
+    pub is_volatile: bool,
+    /// Share of the keys that have a TTL, from 0 to 100, rounded down.
+    pub expiring_percent: u8,
     /// Number of writes refused because of too little memory since the node started.
     pub refused: u64,
     /// Number of databases, up to the last one that has a key.

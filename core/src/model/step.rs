@@ -1,7 +1,7 @@
 //! A step is one effect on the cluster. It can be repeated safely, and it contains the
 //! preconditions that are checked again when it is executed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use super::certificates::PublishedCertificates;
 use super::data_layout::DataLayout;
 use super::functions::LibraryDigest;
 use super::ids::{Fingerprint, NodeId, PodName, PodRef, Shard, WorkerName};
+use super::pacing::ForkLimits;
 use super::placement::PlacementConstraints;
 use super::slots::Slots;
 use super::tls_mode::TlsMode;
@@ -236,6 +237,39 @@ pub enum Step {
         /// Its primary.
         primary: NodeId,
     },
+    /// Starts or renews the guard that paces the writers of a primary, so that its forks fit into
+    /// its memory limit. The guard ends by itself after the copy.
+    GuardFork {
+        /// The primary.
+        on: Target,
+        /// What a fork has to fit into.
+        limits: ForkLimits,
+        /// Allows one full sync, unless a replica at one of these addresses asks for it, too.
+        /// `None` allows none.
+        sync_except: Option<BTreeSet<IpAddr>>,
+    },
+    /// Marks a replica as stale: it is not elected, and asks for no further sync.
+    MarkStale {
+        /// The replica.
+        on: Target,
+        /// Its primary, which disconnects it if it waits for a fork.
+        primary: Target,
+        /// Whether it is stale whatever its link does. Otherwise it must still wait for a fork.
+        deposed: bool,
+    },
+    /// Removes the mark from a stale copy that has become a primary. The writes that it lacks are
+    /// lost.
+    AcceptStale {
+        /// The node.
+        on: Target,
+    },
+    /// Ends the process of a podless node.
+    Shutdown {
+        /// Id of the node.
+        id: NodeId,
+        /// Its address.
+        at: IpAddr,
+    },
     /// Retires a replica: it cannot be elected any more. Can be undone.
     Retire {
         /// The node.
@@ -333,7 +367,9 @@ impl Step {
             | Step::DropPreviousPassword => ExecutionLane::Aside,
             Step::MarkFormed | Step::Apply(_) | Step::PublishCertificates(_) => ExecutionLane::First,
             Step::ForceFailover { .. } => ExecutionLane::Urgent,
-            Step::Forget { id, .. } | Step::ForgetLostPrimary { id, .. } => ExecutionLane::Gone(id.clone()),
+            Step::Forget { id, .. } | Step::ForgetLostPrimary { id, .. } | Step::Shutdown { id, .. } => {
+                ExecutionLane::Gone(id.clone())
+            }
             _ => self.member().map_or(ExecutionLane::Aside, |(_, shard)| ExecutionLane::Shard(shard)),
         }
     }
@@ -364,6 +400,9 @@ impl Step {
             | Step::SetEpoch { on, .. }
             | Step::Meet { on, .. }
             | Step::Replicate { on, .. }
+            | Step::GuardFork { on, .. }
+            | Step::MarkStale { on, .. }
+            | Step::AcceptStale { on }
             | Step::Retire { on }
             | Step::CancelRetirement { on }
             | Step::ForceFailover { on, .. }
@@ -376,6 +415,7 @@ impl Step {
             | Step::SwitchTlsMode { .. }
             | Step::RotatePasswords
             | Step::DropPreviousPassword
+            | Step::Shutdown { .. }
             | Step::Forget { .. }
             | Step::ForgetLostPrimary { .. } => None,
         }
@@ -445,6 +485,10 @@ impl Step {
             | Step::AssignSlots { .. }
             | Step::SetEpoch { .. }
             | Step::Replicate { .. }
+            | Step::GuardFork { .. }
+            | Step::MarkStale { .. }
+            | Step::AcceptStale { .. }
+            | Step::Shutdown { .. }
             | Step::Retire { .. }
             | Step::CancelRetirement { .. }
             | Step::HandOver { .. }

@@ -38,6 +38,10 @@ impl Step {
             Step::SetEpoch { .. } => "SetEpoch",
             Step::Meet { .. } => "Meet",
             Step::Replicate { .. } => "Replicate",
+            Step::GuardFork { .. } => "GuardFork",
+            Step::MarkStale { .. } => "MarkStale",
+            Step::AcceptStale { .. } => "AcceptStale",
+            Step::Shutdown { .. } => "Shutdown",
             Step::Retire { .. } => "Retire",
             Step::CancelRetirement { .. } => "Keep",
             Step::HandOver { .. } => "HandOver",
@@ -125,6 +129,14 @@ impl fmt::Display for Step {
             Step::SetEpoch { on, epoch } => write!(f, "epoch {} {epoch}", on.pod),
             Step::Meet { on, with } => write!(f, "meet {} with {}", on.pod, pods(with)),
             Step::Replicate { on, primary } => write!(f, "replicate {} of {primary}", on.pod),
+            Step::GuardFork { on, limits, sync_except } => {
+                let purpose = if sync_except.is_some() { " for a full sync" } else { "" };
+                let care = if limits.cautious { ", cautiously" } else { "" };
+                write!(f, "guard the fork of {}{purpose}{care}", on.pod)
+            }
+            Step::MarkStale { on, .. } => write!(f, "mark {} as stale", on.pod),
+            Step::AcceptStale { on } => write!(f, "accept the stale copy {}", on.pod),
+            Step::Shutdown { id, .. } => write!(f, "shut down {id}"),
             Step::Retire { on } => write!(f, "retire {}", on.pod),
             Step::CancelRetirement { on } => write!(f, "keep {}", on.pod),
             Step::HandOver { on, from } => write!(f, "hand over {} to {}", from.pod, on.pod),

@@ -72,6 +72,41 @@ pub const MAXMEMORY: &str = "maxmemory";
 /// replicas that reconnect after a short interruption.
 pub const BACKLOG: &str = "repl-backlog-size";
 
+/// Setting with the limits for the output that waits for one client, by its class.
+pub const BUFFER_LIMITS: &str = "client-output-buffer-limit";
+
+/// Setting with the limit for the buffers of all clients together.
+pub const CLIENT_MEMORY: &str = "maxmemory-clients";
+
+/// Setting that compresses values in a full sync. With values of 8 to 30 kB the child then takes as
+/// much memory again as the data (Valkey 8.1.1 and 9.1.2), and a sync takes twice as long.
+pub const COMPRESSION: &str = "rdbcompression";
+
+/// Setting with the seconds that a primary waits before it forks for a full sync.
+pub const SYNC_DELAY: &str = "repl-diskless-sync-delay";
+
+/// The highest [`SYNC_DELAY`]. Replicas wait, and keep their keys, until the operator lowers it.
+pub const SYNCS_WAIT: &str = "2147483647";
+
+/// Setting with the way in which a replica with keys receives a full sync.
+pub const SYNC_LOAD: &str = "repl-diskless-load";
+
+/// Settings that keep a node from writing files, which would count as memory of its container.
+/// `swapdb` is the only way to load a full sync that needs no file and keeps the old keys until it
+/// is complete.
+pub const WITHOUT_FILES: [(&str, &str); 4] =
+    [("appendonly", "no"), ("save", ""), ("repl-diskless-sync", "yes"), (SYNC_LOAD, "swapdb")];
+
+/// Setting with the directory for files. It cannot be changed on a running node.
+pub const DIRECTORY: &str = "dir";
+
+/// Setting with the user as which a replica logs in to its primary.
+pub const PRIMARY_USER: &str = "primaryuser";
+
+/// The [`PRIMARY_USER`] of a stale replica. No such user exists, so the replica keeps an open link
+/// but gets no new one.
+pub const STALE_USER: &str = "_stale";
+
 /// First version that can change `io-threads` on a running node.
 const LIVE_THREADS_SINCE: Version = Version::new(9, 0, 0);
 
@@ -129,7 +164,14 @@ pub fn asked<'a>(desired: &'a Desired, pods: impl IntoIterator<Item = &'a Pod>) 
         MAXMEMORY,
         BACKLOG,
         CLUSTER_DATABASES,
+        BUFFER_LIMITS,
+        CLIENT_MEMORY,
+        COMPRESSION,
+        SYNC_DELAY,
+        DIRECTORY,
+        PRIMARY_USER,
     ];
+    let managed: Vec<&str> = managed.into_iter().chain(WITHOUT_FILES.map(|(key, _)| key)).collect();
     let announced = super::announcement::SETTINGS;
     let mut keys: Vec<String> = managed.iter().chain(&announced).map(|k| (*k).to_owned()).collect();
     let pods: Vec<&Pod> = pods.into_iter().collect();

@@ -7,6 +7,7 @@
 pub mod algorithms;
 pub mod analysis;
 pub mod configuration;
+pub mod copies;
 pub mod failover;
 mod limits;
 pub mod members;
@@ -35,12 +36,15 @@ const RULES: &[(&str, Rule)] = &[
     ("enable replication", topology::enable_replication::rule),
     ("formation", topology::formation::rule),
     ("meet nodes", topology::meet::rule),
+    ("stale copies", copies::stale::rule),
+    ("full syncs", copies::full_sync::rule),
     ("replicate the primary", topology::replicate::rule),
     ("forced failover", failover::forced_failover::rule),
     ("hand over from podless primaries", failover::podless_primary::rule),
     ("restart lost shards", failover::lost_shard::rule),
     ("delete finished Pods", members::finished_pods::rule),
     ("replace unreachable members", members::unreachable::rule),
+    ("shut down podless nodes", members::podless::rule),
     ("let terminating members go", members::terminating::rule),
     ("purge keys", slots::purge_keys::rule),
     ("merge duplicate slot owners", slots::duplicate_owners::rule),

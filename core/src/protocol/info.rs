@@ -5,10 +5,15 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use super::error::ValkeyError;
-use crate::model::{Memory, ReplicationLink, Version};
+use crate::model::pacing::{Child, ForkSample};
+use crate::model::{FullSyncs, Memory, ReplicationLink, Version};
 
 /// Far more lines than `INFO` and `CLUSTER INFO` have (Valkey 9.1.2: about 250 with `everything`).
 const MAX_LINES: usize = 20_000;
+
+/// Bytes by which the replication buffer may exceed the backlog while all replicas keep up: it is
+/// freed in whole blocks, each as large as the largest write in it.
+const BUFFER_BLOCKS: u64 = 2 << 20;
 
 /// The values of a reply by name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -122,14 +127,18 @@ impl Info {
     pub fn memory(&self) -> Option<Memory> {
         let bytes = |name: &str| self.get(name)?.parse::<u64>().ok();
         let apart = bytes("mem_not_counted_for_evict").unwrap_or(0);
-        let expires = |(_, name, line)| field::<u64>(name, line, "expires").is_ok_and(|n| n > 0);
+        let count = |(_, name, line)| field::<u64>(name, line, "expires").unwrap_or(0);
+        let expiring = self.databases().map(count).fold(0, u64::saturating_add);
         let policy = self.get("maxmemory_policy").unwrap_or_default();
+        let is_volatile = policy.starts_with("volatile-");
         Some(Memory {
             used: bytes("used_memory")?.saturating_sub(apart),
             data: bytes("used_memory_dataset")?,
             limit: bytes("maxmemory")?,
-            evicts: policy.starts_with("allkeys-")
-                || (policy.starts_with("volatile-") && self.databases().any(expires)),
+            evicts: policy.starts_with("allkeys-") || (is_volatile && expiring > 0),
+            is_volatile,
+            expiring_percent: u8::try_from(expiring.saturating_mul(100) / self.keys().unwrap_or(0).max(1))
+                .unwrap_or(100),
             refused: self
                 .get("errorstat_OOM")
                 .and_then(|n| n.strip_prefix("count=")?.parse().ok())
@@ -190,10 +199,68 @@ impl Info {
     /// through the Unix socket (`valkey-cli -s … --rdb`) is listed with the path of the socket as
     /// its address. Skipping an entry is safe: an uncounted replica is never relied on.
     fn replicas(&self) -> Vec<ReplicaLine> {
-        let lines = self.0.iter().filter(|(name, _)| {
+        self.replica_lines().filter_map(|(name, line)| replica(name, line).ok()).collect()
+    }
+
+    fn replica_lines(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.fields().filter(|(name, _)| {
             name.strip_prefix("slave").is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
-        });
-        lines.filter_map(|(name, line)| replica(name, line).ok()).collect()
+        })
+    }
+
+    /// Returns a counter or a size; 0 if the node does not report it.
+    pub fn count(&self, name: &str) -> u64 {
+        self.number(name).unwrap_or(0)
+    }
+
+    /// Whether a child process runs (section `persistence`). That of a slot migration shows only in
+    /// the number of keys that it has to send (Valkey 9.1.2).
+    fn is_forked(&self) -> bool {
+        let kinds = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "module_fork_in_progress"];
+        kinds.into_iter().any(|kind| self.flag(kind)) || self.count("current_save_keys_total") > 0
+    }
+
+    /// Returns the full syncs that the node serves (sections `replication`, `persistence` and
+    /// `stats`).
+    pub fn full_syncs(&self) -> FullSyncs {
+        let waits = |(name, line): &(&str, &str)| {
+            field::<String>(name, line, "state").is_ok_and(|s| s == "wait_bgsave")
+        };
+        FullSyncs {
+            waiting: self
+                .replica_lines()
+                .filter(waits)
+                .map(|(name, line)| field(name, line, "ip").ok())
+                .collect(),
+            is_forked: self.is_forked(),
+            requested: self.count("sync_full"),
+            overflows: self.count("client_output_buffer_limit_disconnections"),
+        }
+    }
+
+    /// Returns what the pace of the writers depends on (sections `memory`, `persistence`,
+    /// `replication` and `stats`). `at_ms` is the time of the reply.
+    pub fn fork_sample(&self, at_ms: u64) -> ForkSample {
+        let changes =
+            ["rdb_changes_since_last_save", "evicted_keys", "expired_keys"].map(|name| self.count(name));
+        let sent = self.count("current_save_keys_processed").saturating_mul(100);
+        let beyond_backlog = self.count("mem_clients_slaves");
+        let backlog = if beyond_backlog > BUFFER_BLOCKS { self.count("repl_backlog_size") } else { 0 };
+        ForkSample {
+            at_ms,
+            resident: self.count("used_memory_rss"),
+            allocated: self.count("used_memory"),
+            unread: beyond_backlog.saturating_add(backlog),
+            written: self.count("master_repl_offset"),
+            changes: changes.into_iter().fold(0, u64::saturating_add),
+            child: self.is_forked().then(|| Child {
+                number: self.count("total_forks"),
+                copied: self.count("current_cow_size"),
+                // The age is in whole seconds.
+                copied_age_ms: self.count("current_cow_size_age").saturating_add(1).saturating_mul(1000),
+                percent_done: sent.checked_div(self.count("current_save_keys_total")).unwrap_or(0),
+            }),
+        }
     }
 }
 

@@ -160,6 +160,10 @@ fn event_for_step(p: &Proposal, new: bool) -> Option<(usize, &'static str, &'sta
         Step::HandOver { on, from } => {
             (5, "HandOverStarted", "Planned failover:", format!("{} to {} ({})", from.pod, on.pod, p.note))
         }
+        Step::MarkStale { on, .. } => {
+            (1, "ReplicaStale", "Replacing stale replicas:", format!("{} ({})", on.pod, p.note))
+        }
+        Step::Shutdown { id, .. } => (6, "PodlessNodeStopped", "Shut down", format!("node {id}")),
         Step::AllowTermination { on, .. } => (7, "PodReleased", "Allowed termination of", on.pod.to_string()),
         // Without the number of slots: the status contains it, and each new number would be another
         // event.
@@ -197,6 +201,8 @@ fn event_for_step(p: &Proposal, new: bool) -> Option<(usize, &'static str, &'sta
         | Step::UpdateReplicationPassword { .. }
         | Step::Library { .. }
         | Step::SetEpoch { .. }
+        | Step::GuardFork { .. }
+        | Step::AcceptStale { .. }
         | Step::Retire { .. }
         | Step::CancelRetirement { .. } => return None,
     })
@@ -237,6 +243,8 @@ fn pod_of(step: &Step) -> Option<&PodName> {
         | Step::Configure { on: Target { pod, .. }, .. }
         | Step::SetUser { on: Target { pod, .. }, .. }
         | Step::RemoveUser { on: Target { pod, .. }, .. }
+        | Step::MarkStale { on: Target { pod, .. }, .. }
+        | Step::AcceptStale { on: Target { pod, .. } }
         | Step::HandOver { on: Target { pod, .. }, .. }
         | Step::AllowTermination { on: Target { pod, .. }, .. }
         | Step::ForceFailover { on: Target { pod, .. }, .. }
@@ -256,21 +264,29 @@ fn purged(d: &StepResult) -> Option<Note> {
     (d.outcome == Outcome::Done).then(|| warning("KeysPurged", note))
 }
 
-/// Returns the warning that the data of a shard is lost.
+/// Returns the warning that the data of a shard, or its last writes, are lost.
 fn lost(d: &StepResult) -> Option<Note> {
     if d.outcome != Outcome::Done {
         return None;
     }
-    let note = match &d.proposal.step {
+    let (reason, note) = match &d.proposal.step {
         Step::ReassignLostSlots { on, slots } => {
-            format!("Data of slots {slots} was lost; {} now serves them without data", on.pod)
+            ("ShardLost", format!("Data of slots {slots} was lost; {} now serves them without data", on.pod))
         }
-        Step::ForceFailover { on, by: FailoverBasis::WithoutData(_), .. } => {
-            format!("Data of shard {} was lost; {} now serves its slots without data", on.shard, on.pod)
-        }
+        Step::ForceFailover { on, by: FailoverBasis::WithoutData(_), .. } => (
+            "ShardLost",
+            format!("Data of shard {} was lost; {} now serves its slots without data", on.shard, on.pod),
+        ),
+        Step::AcceptStale { on } => (
+            "WritesLost",
+            format!(
+                "The last writes of shard {} were lost; its new primary {} is a stale copy",
+                on.shard, on.pod
+            ),
+        ),
         _ => return None,
     };
-    Some((event(true, "ShardLost", note), pod_of(&d.proposal.step).cloned()))
+    Some((event(true, reason, note), pod_of(&d.proposal.step).cloned()))
 }
 
 /// Returns a warning for steps that Kubernetes refuses, and for settings and users that a node

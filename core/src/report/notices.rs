@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use crate::api::ValkeyClusterStatus;
 use crate::model::functions::Newest;
 use crate::model::{Snapshot, Version, known_faults};
+use crate::plan::analysis::forks;
 use crate::view::ClusterView;
 
 /// Type of the condition, which is also its reason, and the message.
@@ -13,12 +14,19 @@ pub(super) type Notice = (&'static str, String);
 
 const FAULT: &str = "KnownFault";
 const FUNCTIONS: &str = "FunctionsDiffer";
+const OVERCOMMITTED: &str = "MemoryOvercommitted";
+const GRACE: &str = "GracePeriodTooShort";
 /// Types of these conditions.
-pub(super) const TYPES: [&str; 2] = [FAULT, FUNCTIONS];
+pub(super) const TYPES: [&str; 4] = [FAULT, FUNCTIONS, OVERCOMMITTED, GRACE];
 
 /// Returns all current notices.
 pub(super) fn notices(v: &ClusterView<'_>) -> impl Iterator<Item = Notice> {
-    let all = [(FAULT, known_faults(v)), (FUNCTIONS, functions_differ(v))];
+    let all = [
+        (FAULT, known_faults(v)),
+        (FUNCTIONS, functions_differ(v)),
+        (OVERCOMMITTED, memory_overcommitted(v)),
+        (GRACE, grace_period_too_short(v)),
+    ];
     all.into_iter().filter_map(|(type_, message)| Some((type_, message?)))
 }
 
@@ -58,4 +66,30 @@ fn functions_differ(v: &ClusterView<'_>) -> Option<String> {
             super::types::listed(names)
         )
     })
+}
+
+/// Returns a message if values of `spec.config` let a node use more than its memory limit.
+fn memory_overcommitted(v: &ClusterView<'_>) -> Option<String> {
+    let budgets = v.all().filter_map(|m| forks::budget(m, &v.snapshot.desired));
+    let budget =
+        budgets.min_by_key(|budget| budget.limit).filter(|budget| budget.committed() > budget.limit)?;
+    let [limit, data, replicas, clients, server] =
+        [budget.limit, budget.data, budget.replica_buffer, budget.client_buffers, budget.server]
+            .map(|bytes| bytes >> 20);
+    Some(format!(
+        "With spec.config a node may exceed its memory limit of {limit} MiB and be killed: {data} MiB for data (maxmemory), \
+         {replicas} for replicas (client-output-buffer-limit), {clients} for clients (maxmemory-clients) and {server} for \
+         the server; lower or remove these settings, or raise spec.resources.limits.memory"
+    ))
+}
+
+/// Returns a message if a terminating Pod would end before its replacement has the data. The time
+/// is rounded up to a power of two, so that the message seldom changes.
+fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
+    let seconds = forks::sync_beyond_grace_s(v)?.checked_next_power_of_two()?;
+    Some(format!(
+        "A full sync of the largest shard takes up to {seconds} s at the measured rate, so a deleted or evicted Pod ends \
+         before its replacement is in sync; set spec.terminationGracePeriodSeconds to {} or more",
+        seconds * 2
+    ))
 }

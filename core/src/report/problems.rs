@@ -212,6 +212,8 @@ pub(crate) fn persistent(scheduling: &Scheduling, blocked: &Blocked) -> Option<P
         | BlockReason::NotEmpty
         | BlockReason::Unseen
         | BlockReason::WouldNotFit
+        | BlockReason::SlotsStuck
+        | BlockReason::SyncFails
         | BlockReason::CrashLoop
         | BlockReason::NoWorker
         | BlockReason::PrimariesUneven
@@ -244,6 +246,7 @@ pub(super) fn step_reason(kind: &str) -> Option<&'static str> {
         "Latch" => Some("StatusFailed"),
         "Renew" | "Settle" => Some("PasswordsFailed"),
         "Carry" => Some("SlotsStuck"),
+        "GuardFork" => Some("WouldNotFit"),
         "Switch" => Some("SwitchFailed"),
         _ => None,
     }

@@ -12,7 +12,7 @@ use super::labels::{self, CLUSTER, CLUSTER_UID, GIVEN, common_name, nodes_name, 
 use super::metadata;
 use super::system_users::Credentials;
 use super::valkey_conf::{self, BUS_PORT, CLIENT_PORT, CONFIG_FILE};
-use crate::model::Desired;
+use crate::model::{Desired, Evictions};
 
 /// Returns both Services: the one for clients, and the one that lists all nodes whatever their
 /// state.
@@ -68,13 +68,16 @@ fn headless(desired: &Desired, all: bool) -> ServiceSpec {
     }
 }
 
-/// Returns the budget for evictions: all serving members but one must stay.
+/// Returns the budget that allows these evictions.
 ///
 /// The minimum is a number, never a percentage: Kubernetes would compute a percentage from the
-/// scale subresource, which counts shards. `serving` is the number of members that are Ready and
-/// not terminating.
-pub fn budget(desired: &Desired, serving: usize) -> PodDisruptionBudget {
-    let least = serving.min(desired.members()).saturating_sub(1);
+/// scale subresource, which counts shards.
+pub fn budget(desired: &Desired, evictions: Evictions) -> PodDisruptionBudget {
+    let (least, unready) = match evictions {
+        Evictions::OneOf(serving) => (serving.saturating_sub(1), "AlwaysAllow"),
+        // More than can be ready, so that a Pod that becomes ready allows no eviction by itself.
+        Evictions::NoneOf(pods) => (pods.max(desired.members()) + 1, "IfHealthyBudget"),
+    };
     PodDisruptionBudget {
         metadata: owned(desired),
         spec: Some(PodDisruptionBudgetSpec {
@@ -83,7 +86,7 @@ pub fn budget(desired: &Desired, serving: usize) -> PodDisruptionBudget {
                 match_labels: Some(BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())])),
                 match_expressions: None,
             }),
-            unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
+            unhealthy_pod_eviction_policy: Some(unready.to_owned()),
             ..Default::default()
         }),
         status: None,

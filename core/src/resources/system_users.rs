@@ -33,6 +33,10 @@ const OPERATOR_RIGHTS: &str = "resetchannels -@all +ping +info +role +dbsize +cl
 /// Permissions of the operator's user for key-by-key migration. The source node also logs in to the
 /// target as this user (`MIGRATE … AUTH2`). Measured on Valkey 8.0.1 and 8.1.1.
 const KEY_MIGRATION_RIGHTS: &str = "+migrate +select +restore-asking +memory|usage ~*";
+/// Permissions to pause writers during a fork and a hand-over, and to find the connection of a stale
+/// replica.
+const PACING_RIGHTS: &str = "+client|pause +client|unpause +client|list +wait";
+
 /// Permissions for function libraries. Each node has its own, and the operator copies them to every
 /// other primary. Without `fcall`: the operator runs none of them.
 const LIBRARY_RIGHTS: &str = "+function|list +function|load +function|delete";
@@ -60,9 +64,9 @@ const EXPORTER_RIGHTS: &str = "resetchannels -@all +ping +info +client|setname +
 /// Returns the permissions of a system user, as in the ACL file.
 pub fn rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
     let rights = match user {
-        OPERATOR_USER => [OPERATOR_RIGHTS, KEY_MIGRATION_RIGHTS, LIBRARY_RIGHTS],
-        REPLICATION_USER => [REPLICATION_RIGHTS, "", ""],
-        _ => [EXPORTER_RIGHTS, "", ""],
+        OPERATOR_USER => [OPERATOR_RIGHTS, KEY_MIGRATION_RIGHTS, LIBRARY_RIGHTS, PACING_RIGHTS],
+        REPLICATION_USER => [REPLICATION_RIGHTS, "", "", ""],
+        _ => [EXPORTER_RIGHTS, "", "", ""],
     };
     rights.into_iter().flat_map(str::split_whitespace)
 }

@@ -10,6 +10,7 @@ use std::fmt::Write;
 use super::quantity;
 use super::tls::secret;
 use crate::model::certificates::AUTH_CLIENTS;
+use crate::model::memory_budget::{MemoryBudget, USUAL_BACKLOG};
 use crate::model::{Desired, valkey_config};
 
 /// Port for clients.
@@ -34,22 +35,13 @@ pub const SOCKET: &str = "/dev/shm/valkey.sock";
 /// Line above the settings of `spec.config`, at the end of the file.
 const FROM_SPEC: &str = "# From spec.config, as far as a running server does not change it.";
 
-/// Share of the memory limit for data, in percent. The rest is for what `maxmemory` does not count:
-/// replication backlog and buffers, copies of pages while a child process writes, and
-/// fragmentation.
-const MAXMEMORY_PERCENT: u64 = 65;
-/// Replication backlog without a memory limit, in bytes. After an interruption of seconds, a
-/// partial sync is still possible.
-const BACKLOG: u64 = 64 << 20;
-/// Smallest replication backlog, in bytes.
-const BACKLOG_LEAST: u64 = 1 << 20;
-/// Divisor of the memory limit for the replication backlog, which is not part of `maxmemory`.
-const BACKLOG_SHARE: u64 = 32;
-
 /// Returns the text of `valkey.conf` for this cluster.
 pub fn valkey_conf(desired: &Desired) -> String {
-    let limit = memory_limit(desired);
-    let backlog = limit.map_or(BACKLOG, backlog);
+    // `spec.config` is set live, and the budget then follows it.
+    let budget = memory_limit(desired).map(|limit| MemoryBudget::new(limit, &BTreeMap::new()));
+    let backlog = budget.map_or(USUAL_BACKLOG, |budget| budget.backlog);
+    let replica_buffer =
+        budget.map_or("512mb 256mb 60".to_owned(), |budget| format!("{} 0 0", budget.replica_buffer));
     let timeout = desired.node_timeout_ms();
     let mut text = format!(
         r#"# Written by {operator}. Changes made here are overwritten: set spec.config instead.
@@ -62,25 +54,26 @@ tcp-keepalive 60
 
 # Membership. The operator decides who leads and who follows; a replica that never held the data is never elected.
 cluster-enabled yes
-cluster-config-file nodes.conf
+cluster-config-file /dev/shm/nodes.conf
 cluster-node-timeout {timeout}
 cluster-require-full-coverage no
 cluster-allow-replica-migration no
 cluster-replica-validity-factor 10
 
-# No disk. /dev/shm holds nodes.conf, which must not outlive the process.
-dir /dev/shm
+# No disk. The directory is read-only, because files would count as memory of the container.
+dir {CONFIG_DIR}
 save ""
 appendonly no
 repl-diskless-sync yes
 repl-diskless-sync-delay 0
-repl-diskless-load on-empty-db
+repl-diskless-load swapdb
+rdbcompression no
 
 # Replication.
 repl-backlog-size {backlog}
 repl-timeout 20
 repl-ping-replica-period 2
-client-output-buffer-limit replica 512mb 256mb 60
+client-output-buffer-limit replica {replica_buffer}
 dual-channel-replication-enabled yes
 
 # Users. The replication user is off until the operator has adopted the process.
@@ -90,11 +83,10 @@ include {ACCESS_DIR}/{PRIMARY_FILE}
         operator = super::labels::OPERATOR,
         ports = ports(desired),
     );
-    if let Some(bytes) = limit {
+    if let Some(MemoryBudget { data, client_buffers, .. }) = budget {
         let _ = write!(
             text,
-            "\n# {MAXMEMORY_PERCENT} % of the container's memory limit.\nmaxmemory {}\n",
-            share(bytes)
+            "\n# Shares of the container's memory limit.\nmaxmemory {data}\nmaxmemory-clients {client_buffers}\n"
         );
     }
     let mut settings = valkey_config::at_start(desired).peekable();
@@ -130,21 +122,6 @@ fn ports(desired: &Desired) -> String {
 pub fn memory_limit(desired: &Desired) -> Option<u64> {
     let limits = desired.template.resources.limits.as_ref()?;
     quantity::whole(&limits.get("memory")?.0).filter(|bytes| *bytes > 0)
-}
-
-/// Returns the default of `maxmemory` under this memory limit, both in bytes. Rounded down.
-pub fn share(bytes: u64) -> u64 {
-    bytes / 100 * MAXMEMORY_PERCENT + bytes % 100 * MAXMEMORY_PERCENT / 100
-}
-
-/// Returns the lowest memory limit with this default of `maxmemory`, both in bytes. Rounded up.
-pub fn limit_for(maxmemory: u64) -> u64 {
-    maxmemory / MAXMEMORY_PERCENT * 100 + (maxmemory % MAXMEMORY_PERCENT * 100).div_ceil(MAXMEMORY_PERCENT)
-}
-
-/// Returns the replication backlog under this memory limit, both in bytes.
-pub fn backlog(limit: u64) -> u64 {
-    (limit / BACKLOG_SHARE).clamp(BACKLOG_LEAST, BACKLOG)
 }
 
 /// Returns a value as one argument in the configuration file (`sdssplitargs`): in double quotes,
@@ -184,12 +161,5 @@ mod tests {
         let at_start = config.iter().filter(|(k, _)| *k != "maxmemory").map(|(k, v)| (k.clone(), v.clone()));
         assert_eq!(given(&valkey_conf(&with(&config))), at_start.collect());
         assert_eq!(given(&valkey_conf(&with(&BTreeMap::new()))), BTreeMap::new());
-    }
-
-    #[test]
-    fn the_share_of_any_limit_fits() {
-        assert_eq!(share(100), 65);
-        assert_eq!(share(1 << 30), 697_932_185);
-        assert!(share(u64::MAX) < u64::MAX);
     }
 }

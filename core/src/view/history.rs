@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::ClusterView;
-use crate::model::history::{DNS_CACHE_MS, HAND_OVER_MS, ObservationHistory, SyncRecord};
-use crate::model::ids::{NodeId, PodUid, Shard, Version};
-use crate::model::node::{NodeReport, Observed, Role, distinct};
+use super::{ClusterView, copy_history};
+use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
+use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
+use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, distinct};
 use crate::model::pod::Pod;
 use crate::model::snapshot::Snapshot;
+use crate::model::worker::Worker;
 
 /// Updates the history with a snapshot.
 pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
@@ -21,6 +22,8 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     }
     record_workers(past, s);
     record_replication(past, s, &reports);
+    copy_history::record_copies(past, s);
+    record_departed_nodes(past, s, &reports);
     record_unreachable_nodes(past, s);
     record_cluster_down(past, s);
     record_loading(past, s);
@@ -38,6 +41,7 @@ fn drop_unlisted_nodes(past: &mut ObservationHistory, reports: &[&NodeReport]) {
     let is_known = |id: &NodeId| there.contains(id) || lists.iter().any(|n| n.peers.contains_key(id));
     past.synced.retain(|id, _| is_known(id));
     past.worker_of_node.retain(|id, _| is_known(id));
+    past.copies.retain(is_known);
 }
 
 fn record_workers(past: &mut ObservationHistory, s: &Snapshot) {
@@ -76,6 +80,32 @@ fn record_replication(past: &mut ObservationHistory, s: &Snapshot, reports: &[&N
     }
     past.version_behind_primary_since = older;
 }
+
+/// Records the listed nodes on lost workers, until their address refuses connections, their worker
+/// is removed, or it has been back for some time.
+fn record_departed_nodes(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let is_lost = |worker: &WorkerName| s.workers.get(worker).is_some_and(Worker::is_given_up);
+    for (id, worker) in past.worker_of_node.iter().filter(|(_, worker)| is_lost(worker)) {
+        if let Some(ip) = reports.iter().find_map(|node| node.peers.get(id)?.ip) {
+            past.departed
+                .insert(id.clone(), DepartedNode { ip, worker: worker.clone(), worker_back_at: None });
+        }
+    }
+    past.departed.retain(|id, node| {
+        node.worker_back_at = (!is_lost(&node.worker)).then(|| node.worker_back_at.unwrap_or(s.now));
+        let may_run = match s.podless_nodes.get(id) {
+            Some(Observed::Reported(_)) => true,
+            Some(Observed::Unreachable(ProbeFailure::Refused)) => false,
+            _ => node.worker_back_at.is_none_or(|at| s.now.since(at) < RETURN_MS),
+        };
+        let is_member = s.nodes.values().filter_map(Observed::now).any(|member| member.id == *id);
+        may_run && !is_member && s.workers.contains_key(&node.worker)
+    });
+}
+
+/// How long after the return of a worker its former nodes are looked for, in milliseconds. The
+/// routes to its Pods may come back later than its kubelet.
+const RETURN_MS: i64 = 60_000;
 
 fn record_unreachable_nodes(past: &mut ObservationHistory, s: &Snapshot) {
     past.unreachable_since.retain(|uid, _| matches!(s.nodes.get(uid), Some(Observed::Unreachable(_))));
@@ -148,6 +178,17 @@ fn record_pod_names(past: &mut ObservationHistory, s: &Snapshot) {
 /// its primary, in milliseconds.
 fn vote_cooldown_ms(s: &Snapshot) -> i64 {
     2 * i64::from(s.desired.node_timeout_ms())
+}
+
+/// Returns the nodes that were on a worker when it was lost and may run again, with their
+/// addresses. They have no Pod any more.
+pub fn returned_nodes<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a NodeId, IpAddr)> {
+    let s = v.snapshot;
+    let is_back =
+        |node: &DepartedNode| s.workers.get(&node.worker).is_some_and(|worker| !worker.is_given_up());
+    let returned =
+        s.history.departed.iter().filter(move |(_, node)| is_back(node) && v.at(node.ip).is_empty());
+    returned.map(|(id, node)| (id, node.ip))
 }
 
 /// Returns the shards whose last hand-over is so recent that nodes with Valkey before 8.1 refuse

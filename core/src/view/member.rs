@@ -28,6 +28,11 @@ impl<'a> Member<'a> {
         !self.is_stopping() && !matches!(self.pod.phase, Phase::Finished { .. })
     }
 
+    /// Whether the node is a replica that cannot become equal to its primary.
+    pub fn is_stale(&self) -> bool {
+        self.outdated == Some(Reason::Repair)
+    }
+
     /// Whether the Pod is terminating, evicted, or on a worker that shuts down.
     pub fn is_stopping(&self) -> bool {
         self.pod.terminating || self.pod.disrupted
@@ -83,4 +88,5 @@ pub fn in_sync_with(member: &Member<'_>, primary: &NodeReport) -> bool {
     member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync())
         && member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip))
         && !member.node().is_some_and(|n| n.loading || n.is_retiring())
+        && !member.is_stale()
 }

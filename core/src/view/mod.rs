@@ -2,6 +2,7 @@
 //!
 //! This is the only module that matches the state of Kubernetes with that of Valkey.
 
+mod copy_history;
 pub mod history;
 pub mod member;
 pub mod peer_lists;
@@ -10,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::model::ids::{NodeId, Shard, WorkerName};
-use crate::model::node::{NodeReport, Observed};
+use crate::model::node::{NodeReport, Observed, Role};
 use crate::model::peers::Peer;
 use crate::model::plan::Reason;
 use crate::model::pod::Pod;
@@ -51,7 +52,12 @@ impl<'a> ClusterView<'a> {
             s.desired.shards().map(|sh| (sh, Vec::new())).collect();
         for pod in s.pods.values() {
             let seen = s.nodes.get(&pod.uid).unwrap_or(NOT_PROBED);
-            let member = Member { pod, seen, outdated: outdated(s, pod) };
+            let is_stale = seen.now().is_some_and(|node| is_stale(s, pod, node));
+            let member = Member {
+                pod,
+                seen,
+                outdated: is_stale.then_some(Reason::Repair).or_else(|| outdated(s, pod)),
+            };
             shards.entry(pod.shard).or_default().push(member);
         }
         // In the order of the shards, so that results do not depend on the names of the Pods.
@@ -151,8 +157,8 @@ impl<'a> ClusterView<'a> {
         self.ids.get(id)
     }
 
-    /// Returns why a working member needs a replacement: its worker is draining, it is outdated, or
-    /// it would be better placed elsewhere.
+    /// Returns why a working member needs a replacement: it is stale, its worker is draining, it is
+    /// outdated, or it would be better placed elsewhere.
     pub fn replacement_reason(&self, member: &Member<'_>) -> Option<Reason> {
         let is_misplaced = || self.misplaced.as_ref().is_some_and(|m| m.uid == member.pod.uid);
         member.outdated.or_else(|| is_misplaced().then_some(Reason::Placement))
@@ -232,6 +238,16 @@ pub(crate) fn outdated(s: &Snapshot, pod: &Pod) -> Option<Reason> {
         return Some(Reason::Evacuate);
     }
     s.is_outdated(pod).then_some(Reason::Upgrade)
+}
+
+/// Whether the node is a replica that is marked as stale, or was deposed while it ran.
+fn is_stale(s: &Snapshot, pod: &Pod, node: &NodeReport) -> bool {
+    let Role::Replica { of, .. } = &node.role else { return false };
+    let may_differ = || {
+        let successor = s.nodes.values().filter_map(Observed::now).find(|other| other.id == *of);
+        successor.is_none_or(|successor| copy_history::may_differ(pod, node, successor))
+    };
+    node.is_marked_stale() || (s.history.copies.silent_owners.contains(&node.id) && may_differ())
 }
 
 /// Returns the lines about node ids that belong to no member that replied.

@@ -10,8 +10,10 @@ use std::fmt::Write as _;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use testkit::{cases, plan_world};
 use valkey_cluster_core::model::{FailureBackoff, Observed, PodUid, Snapshot, Step};
+use valkey_cluster_core::plan::analysis::evictions;
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources;
+use valkey_cluster_core::view::ClusterView;
 
 /// Separates a case from its plan.
 const RULER: &str = "----\n";
@@ -53,42 +55,52 @@ fn is_harmless(step: &Step, s: &Snapshot) -> bool {
     }
 }
 
-/// A cluster, the lines that change it, and how many members must stay available.
-type Left = (&'static str, &'static [&'static str], i32);
+/// A cluster, the lines that change it, and how many Pods may be evicted at once.
+type Allowed = (&'static str, &'static [&'static str], usize);
 
-/// Evictions leave all but one of the wanted members that serve. A member that is not ready, is
-/// terminating, or is one too many does not protect the others.
+/// One serving member may be evicted while every shard is whole, and none while a shard has a
+/// stopping member or lacks a copy. A drain goes on with the members of whole shards.
 #[test]
-fn evictions_leave_all_but_one_of_those_that_serve() {
-    let cases: &[Left] = &[
-        ("cluster 3x1 new", &[], 0),
-        ("cluster 3x1 pending", &[], 0),
-        ("cluster 3x1 healthy", &[], 5),
-        ("cluster 3x0 healthy", &[], 2),
-        ("cluster 1x0 healthy", &[], 0),
-        // More members are wanted than exist: only those that serve count.
-        ("cluster 3x1 healthy", &["spec shards=4"], 5),
-        ("cluster 3x1 healthy", &["spec replicas=2", "pod 0-2 pending"], 5),
-        ("cluster 3x1 healthy", &["spec replicas=2", "member 0-2"], 6),
-        // Fewer members are wanted: those that will be removed anyway do not prevent evictions.
-        ("cluster 3x1 healthy", &["spec shards=2"], 3),
-        ("cluster 3x1 healthy", &["spec replicas=0"], 2),
-        // A replacement beside the member that it replaces: before it serves, after that, and after
-        // the old member was deleted.
-        ("cluster 3x1 healthy", &["pod 0-2 pending"], 5),
-        ("cluster 3x1 healthy", &["member 0-2"], 5),
-        ("cluster 3x1 healthy", &["member 0-2", "pod 0-1 terminating"], 5),
-        ("cluster 1x0 healthy", &["member 0-1"], 0),
-        ("cluster 3x1 healthy", &["pod 0-1 terminating"], 4),
-        ("cluster 3x1 healthy", &["pod 0-1 disrupted"], 4),
-        ("cluster 3x1 healthy", &["pod 0-1 gate=false"], 4),
-        ("cluster 3x1 healthy", &["pod 0-1 gate=none", "pod 1-1 finished=1000:10"], 3),
-        ("cluster 2x0 healthy", &["all pods gate=false"], 0),
+fn evictions_wait_for_the_data() {
+    let cases: &[Allowed] = &[
+        ("cluster 3x1 healthy", &[], 1),
+        ("cluster 1x0 healthy", &[], 1),
+        ("cluster 3x1 healthy", &["member 0-2"], 1),
+        ("cluster 3x1 healthy", &["member 0-2", "pod 0-1 terminating"], 0),
+        (
+            "cluster 3x1 healthy",
+            &[
+                "member 0-2",
+                "pod 0-1 terminating",
+                "node 0-1 config.cluster-announce-human-nodename=released:u0-1",
+            ],
+            1,
+        ),
+        ("cluster 1x1 healthy", &["pod 0-1 terminating"], 0),
+        ("cluster 3x1 healthy", &["pod 0-1 disrupted"], 0),
+        ("cluster 3x1 healthy", &["pod 0-1 gate=false", "node 0-1 link=syncing"], 0),
+        ("cluster 3x1 healthy", &["pod 0-1 absent"], 0),
+        ("cluster 3x1 healthy", &["node 0-0 silent=Timeout"], 0),
+        (
+            "cluster 3x1 healthy",
+            &["pod 0-1 absent", "pod 0-0 worker=w1", "pod 1-1 worker=w2", "worker w2 cordoned"],
+            1,
+        ),
+        (
+            "cluster 3x1 healthy",
+            &["pod 0-1 absent", "pod 0-0 worker=w2", "pod 1-1 worker=w2", "worker w2 cordoned"],
+            0,
+        ),
+        ("cluster 1x0 healthy", &["spec grace=30", "node 0-0 data=1000", "past sync 1000 10000"], 1),
+        ("cluster 1x0 healthy", &["spec grace=30", "node 0-0 data=2000", "past sync 1000 10000"], 0),
     ];
-    for (cluster, lines, left) in cases {
+    for (cluster, lines, allowed) in cases {
         let world: Vec<&str> = [*cluster].into_iter().chain(lines.iter().copied()).collect();
         let s = plan_world::world(&world).unwrap();
-        let budget = resources::budget(&s.desired, s.serving()).spec.unwrap();
-        assert_eq!(budget.min_available, Some(IntOrString::Int(*left)), "{world:?}");
+        let budget = resources::budget(&s.desired, evictions::allowed(&ClusterView::new(&s))).spec.unwrap();
+        let Some(IntOrString::Int(least)) = budget.min_available else { panic!("{budget:?}") };
+        assert_eq!(s.serving().saturating_sub(usize::try_from(least).unwrap()), *allowed, "{world:?}");
+        let spares_unready = budget.unhealthy_pod_eviction_policy.as_deref() == Some("IfHealthyBudget");
+        assert_eq!(spares_unready, *allowed == 0, "{world:?}");
     }
 }

@@ -10,6 +10,7 @@ use std::fmt::Write as _;
 use serde_json::{Map, Value, json};
 use testkit::large_cluster;
 use valkey_cluster_core::api::{self, ValkeyCluster};
+use valkey_cluster_core::model::Evictions;
 use valkey_cluster_core::model::{
     DataLayout, Desired, FailureBackoff, PlacementConstraints, PodName, Shard, Snapshot,
 };
@@ -201,7 +202,7 @@ fn effects(spec: &Value) -> Result<String, String> {
         serde_json::to_value(resources::service(&d)),
         serde_json::to_value(resources::config_map(&d)),
         serde_json::to_value(resources::secret(&d, &Credentials::new("a", "b", "c"))),
-        serde_json::to_value(d.budget.then(|| resources::budget(&d, 6))),
+        serde_json::to_value(d.budget.then(|| resources::budget(&d, Evictions::OneOf(6)))),
         serde_json::to_value(resources::policy(&d)),
         serde_json::to_value(resources::pod(&d, &revision, &pod)),
     ];

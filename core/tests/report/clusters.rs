@@ -8,9 +8,9 @@ use testkit::defaults::{self, START};
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::{
-    ClusterKey, Desired, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Outcome, Peer,
-    Phase, Plan, Pod, PodName, PodUid, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, StepResult,
-    Version, WorkerName,
+    ClusterKey, Desired, FullSyncs, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots,
+    Outcome, Peer, Phase, Plan, Pod, PodName, PodUid, ReplicationLink, Revision, Role, Shard, Slots,
+    Snapshot, StepResult, Version, WorkerName,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
@@ -137,6 +137,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
         state_ok: true,
         epoch: u64::from(shard * 10 + index + 1),
         peers: peers.collect(),
+        syncs: FullSyncs::default(),
         online_replicas: if index == 0 {
             (1..=replicas).map(|i| ip(shard, i)).collect()
         } else {

@@ -11,8 +11,8 @@ use serde_json::Value;
 use testkit::golden;
 use valkey_cluster_core::install;
 use valkey_cluster_core::model::{
-    ClientAuth, ClusterKey, Desired, Exporter, Metadata, PlacementConstraints, Scheduling, Shard, Spread,
-    SpreadMode, Template, TlsSettings,
+    ClientAuth, ClusterKey, Desired, Evictions, Exporter, Metadata, PlacementConstraints, Scheduling, Shard,
+    Spread, SpreadMode, Template, TlsSettings,
 };
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan, labels};
 
@@ -113,7 +113,10 @@ fn service() {
 /// cluster. A Pod that is not ready may always be evicted.
 #[test]
 fn disruption_budget() {
-    golden::check("core/tests/golden/disruption-budget.yaml", &yaml(&resources::budget(&minimal(), 6)));
+    golden::check(
+        "core/tests/golden/disruption-budget.yaml",
+        &yaml(&resources::budget(&minimal(), Evictions::OneOf(6))),
+    );
 }
 
 #[test]

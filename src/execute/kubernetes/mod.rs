@@ -24,9 +24,11 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates, Step, WorkerName};
 use crate::observe::kubernetes as read;
 use crate::observe::pod_identity::altered;
+use crate::plan::analysis::evictions;
 use crate::resources::pod::sidecars;
 use crate::resources::{self, PodPlan, labels, metadata};
 use crate::util::mutex::lock;
+use crate::view::ClusterView;
 
 impl Executor<'_> {
     pub(super) async fn kubernetes(&self, step: &Step) -> Outcome {
@@ -108,7 +110,8 @@ impl Executor<'_> {
     /// Applies the `PodDisruptionBudget`, or deletes it if none is wanted.
     async fn budget(&self) -> kube::Result<Outcome> {
         if self.s.desired.budget {
-            return self.apply(&resources::budget(&self.s.desired, self.s.serving())).await;
+            let evictions = evictions::allowed(&ClusterView::new(self.s));
+            return self.apply(&resources::budget(&self.s.desired, evictions)).await;
         }
         let name = labels::common_name(&self.s.desired.key.name);
         match self.api::<PodDisruptionBudget>().delete(&name, &DeleteParams::default()).await {

@@ -266,6 +266,29 @@ pub fn retire(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.primary.is_some() { Ok(()) } else { Err("it has become a primary".to_owned()) }
 }
 
+/// Checks that a node may be marked as stale: it is a replica of this primary, and it was deposed,
+/// or has keys and `waits` for a full sync.
+pub fn mark_stale(facts: &NodeFacts, primary: &NodeId, deposed: bool, waits: bool) -> Result<(), String> {
+    if facts.own.primary.as_ref() != Some(primary) {
+        return Err(format!("it does not copy from {primary} any more"));
+    }
+    if deposed || (waits && facts.keys > 0) { Ok(()) } else { Err("it needs no second full sync".to_owned()) }
+}
+
+/// Checks that a podless node may be shut down: it has this id, and has not just taken over slots.
+/// A former primary may still claim its slots, but no replica follows it.
+pub fn shut_down(facts: &NodeFacts, id: &NodeId) -> Result<(), String> {
+    if facts.own.id != *id {
+        return Err(format!("another node answers at the address of {id}"));
+    }
+    if !facts.own.slots.is_empty()
+        && facts.known().any(|n| n.primary.as_ref() == Some(id) && facts.reaches(n))
+    {
+        return Err(format!("{id} owns slots, and a replica follows it"));
+    }
+    Ok(())
+}
+
 /// Checks that a node may forget this id: it must not be the id of its own primary. An id that is
 /// still listed with slots may go only if no node of the step holds a key (`all_empty`): then no
 /// data is lost.

@@ -8,13 +8,18 @@ use tokio::time::{Instant, sleep};
 use super::outcome::{Done, refused, silent, stale};
 use super::{ValkeyExecutor, guard};
 use crate::model::Target;
+use crate::model::memory_budget::USUAL_BACKLOG;
 use crate::valkey::commands::{self, Failover};
 use crate::valkey::connection::Connection;
+use crate::valkey::pause;
 use crate::valkey::protocol::Replication;
 
 /// How long a replica may take to receive what its primary has written. In a healthy network it
 /// takes less than 1 ms.
 const CATCH_UP_LIMIT: Duration = Duration::from_millis(200);
+
+/// How long clients wait at the former primary at most, in milliseconds.
+const HOLD_MS: u64 = 700;
 
 /// Pause between two reads of the replication offset.
 const BETWEEN: Duration = Duration::from_millis(10);
@@ -25,8 +30,44 @@ impl ValkeyExecutor {
         let (replica, facts) = self.facts(on).await?;
         let (primary, owner) = self.facts(from).await?;
         guard::hand_over(&facts, &owner).map_err(|why| stale(on, &why))?;
-        wait_for_writes(replica.as_ref(), on, primary.as_ref(), from).await?;
-        commands::failover(replica.as_ref(), Failover::Planned).await.map_err(|e| refused(on, &e))
+        let info = commands::info(primary.as_ref(), &["replication"]).await.map_err(|e| silent(from, &e))?;
+        let guard = self.guards.suspend(&from.uid).await;
+        let holds = guard.is_some() || (1..USUAL_BACKLOG).contains(&info.count("repl_backlog_size"));
+        if holds {
+            pause::writes(primary.as_ref(), HOLD_MS).await.map_err(|e| refused(from, &e))?;
+        }
+        let mut started = wait_for_writes(replica.as_ref(), on, primary.as_ref(), from).await;
+        if started.is_ok() {
+            started =
+                commands::failover(replica.as_ref(), Failover::Planned).await.map_err(|e| refused(on, &e));
+        }
+        if holds {
+            let links = info.replication().map_or(1, |before| before.online().len());
+            let has_changed = started.is_ok() && wait_for_links(replica.as_ref(), links).await;
+            // Otherwise the node may still be forked, and its guard goes on.
+            if has_changed || guard.is_none() {
+                pause::lift(primary.as_ref()).await.map_err(|e| refused(from, &e))?;
+            }
+        }
+        started
+    }
+}
+
+/// Waits until the new primary has this many replicas, at most for [`HOLD_MS`]. Returns whether it
+/// has taken over.
+///
+/// The other copies of the shard reconnect within 100 ms. A fast client writes more in that time
+/// than a small backlog holds, and all of them would need a full sync. So clients wait at the former
+/// primary until then.
+async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
+    let until = Instant::now() + Duration::from_millis(HOLD_MS);
+    loop {
+        let state = commands::info(new_primary, &["replication"]).await.and_then(|info| info.replication());
+        let leads = state.ok().filter(|state| matches!(state, Replication::Primary { .. }));
+        if leads.as_ref().is_some_and(|state| state.online().len() >= links) || Instant::now() >= until {
+            return leads.is_some();
+        }
+        sleep(BETWEEN / 2).await;
     }
 }
 

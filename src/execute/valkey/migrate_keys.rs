@@ -17,6 +17,7 @@ use futures::FutureExt;
 
 use super::outcome::{Done, StepError, refused, stale};
 use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard, is_itself};
+use crate::model::valkey_config::CLIENT_MEMORY;
 use crate::model::{NodeId, Slots};
 use crate::util::parallel;
 use crate::valkey::commands::{self, Key, SlotState};
@@ -174,6 +175,10 @@ impl ValkeyExecutor {
         if stands > patience {
             return Err(StepError::Failed(too_large(on.at, key, bytes, stands, patience)));
         }
+        // The target holds the key in the buffer of a client, and would disconnect it. The next pass
+        // restores the limit.
+        let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
+        commands::config_set(to.first.as_ref(), &unlimited).await.map_err(|e| refused(to.at, &e))?;
         let limit = patience.max(BATCH_TIME);
         let limits = CommandTimeouts { long_reply: limit + Duration::from_secs(1), ..self.access.limits };
         let access = ConnectOptions { limits, ..self.access.clone() };

@@ -4,6 +4,7 @@
 //! All steps of a pass share one connection per node. It is bound to one process, so that no
 //! command reaches another node that gets the address in between.
 
+mod copies;
 pub mod failover;
 pub mod failover_guard;
 mod functions;
@@ -31,8 +32,9 @@ use crate::resources::system_users::{IMPORT_RIGHT, IMPORT_RIGHTS, REPLICATION_US
 use crate::util::mutex::lock;
 use crate::util::parallel;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
+use crate::valkey::fork_guard::Order;
 use crate::valkey::protocol::error::ValkeyError;
-use crate::valkey::{ConnectionPool, Interrupt, Ports, commands};
+use crate::valkey::{ConnectionPool, ForkGuards, Interrupt, Ports, commands};
 use failover_guard::FailoverRequest;
 use guard::NodeFacts;
 
@@ -73,6 +75,7 @@ pub struct ValkeyExecutor {
     replication_password: Option<String>,
     migration_pool: ConnectionPool,
     interrupt: Interrupt,
+    guards: ForkGuards,
     open: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
 }
 
@@ -95,8 +98,15 @@ impl ValkeyExecutor {
             replication_password: options.replication_password,
             migration_pool: options.migration_pool,
             interrupt: options.interrupt,
+            guards: ForkGuards::default(),
             open: Mutex::default(),
         }
+    }
+
+    /// Returns the executor with the guards that earlier passes have started.
+    #[must_use]
+    pub fn with_guards(self, guards: ForkGuards) -> Self {
+        Self { guards, ..self }
     }
 
     /// Executes one step.
@@ -115,6 +125,12 @@ impl ValkeyExecutor {
             Step::SetEpoch { on, epoch } => self.set_epoch(on, *epoch).await,
             Step::Meet { on, with } => self.meet(on, with).await,
             Step::Replicate { on, primary } => self.replicate(on, primary).await,
+            Step::GuardFork { on, limits, sync_except } => {
+                self.guard_fork(on, Order { limits: *limits, sync_except: sync_except.clone() }).await
+            }
+            Step::MarkStale { on, primary, deposed } => self.mark_stale(on, primary, *deposed).await,
+            Step::AcceptStale { on } => self.accept_stale(on).await,
+            Step::Shutdown { id, at } => self.shut_down(id, *at).await,
             Step::Retire { on } => self.retire(on).await,
             Step::CancelRetirement { on } => self.cancel_retirement(on).await,
             Step::MigrateSlots { on, to, slots } => self.migrate(on, to, slots).await,

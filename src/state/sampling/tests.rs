@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::*;
 use crate::model::node_summary::NodeSummary;
 use crate::model::step::Target;
-use crate::model::{OpenSlots, PodName, ReplicationLink, Role, Slots, Stage, Version};
+use crate::model::{FullSyncs, OpenSlots, PodName, ReplicationLink, Role, Slots, Stage, Version};
 
 const SHARDS: u16 = 30;
 const COPIES: u16 = 2;
@@ -87,6 +87,7 @@ impl Cluster {
             epoch: 1,
             peers: Peers::shared(Arc::new(self.lines.clone()), id(n)),
             online_replicas: BTreeSet::new(),
+            syncs: FullSyncs::default(),
             keys: 0,
             loading: false,
             replication_enabled: true,
@@ -111,6 +112,7 @@ impl Cluster {
                 copies: primary(n).map(|of| (ip(of), UP)),
                 slots: own_slots(n),
                 online_replicas: BTreeSet::new(),
+                has_waiting: false,
                 keys: 0,
                 memory: None,
                 primary_password: None,

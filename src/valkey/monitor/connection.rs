@@ -1,5 +1,6 @@
-//! Monitors one node over a connection that only sends `PING`. It detects the end of a process
-//! within milliseconds (the socket closes) and that of a worker within seconds (no reply).
+//! Monitors one node over a connection that sends `PING` and a short `INFO`. It detects the end of a
+//! process within milliseconds (the socket closes), that of a worker within seconds (no reply), and
+//! within a second that a node forks or waits for a sync.
 //!
 //! It decides nothing: a report is a reason to observe the cluster, never a fact about it.
 
@@ -10,7 +11,6 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::valkey::commands;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
 
@@ -77,7 +77,19 @@ pub enum Change {
     Lost(ValkeyError),
     /// Whether the node has become slow, or is no longer so.
     Slow(bool),
+    /// The node shows one of the [`UNSETTLED`] signs, and did not before.
+    Unsettled,
 }
+
+/// Parts of `INFO` that need a pass: a full sync waits for the operator, a replica has lost its
+/// primary, or a client has made the node write a file.
+pub const UNSETTLED: [&str; 5] = [
+    "state=wait_bgsave",
+    "master_link_status:down",
+    "rdb_bgsave_in_progress:1",
+    "aof_rewrite_in_progress:1",
+    "aof_enabled:1",
+];
 
 /// Which of the last replies of a node were slow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -155,6 +167,8 @@ impl HealthMonitor {
     async fn watch(&self, node: &dyn Connection, report: &mut impl FnMut(Change)) -> ValkeyError {
         let mut tick = interval(self.settings.interval);
         let mut pace = LatencyWindow::default();
+        let mut signs = UNSETTLED.map(|_| false);
+        let burst = [vec!["PING"], vec!["INFO", "persistence", "replication"]];
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -162,13 +176,19 @@ impl HealthMonitor {
                 _ = tick.tick() => {}
             }
             let asked = Instant::now();
-            let answer = tokio::select! {
+            let answers = tokio::select! {
                 () = node.closed() => return ValkeyError::Reset,
-                answer = commands::ping(node) => answer,
+                answers = node.call_many(&burst) => answers,
             };
-            match answer {
-                Err(why) if why.is_connection() => return why,
-                Ok(()) | Err(_) => {}
+            if let Some(why) =
+                answers.iter().find_map(|answer| answer.as_ref().err().filter(|why| why.is_connection()))
+            {
+                return why.clone();
+            }
+            let info = answers.last().and_then(|info| info.as_ref().ok()?.lossy().ok()).unwrap_or_default();
+            let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| info.contains(sign)));
+            if signs.iter().zip(before).any(|(now, before)| *now && !before) {
+                report(Change::Unsettled);
             }
             if let Some(slow) = pace.see(asked.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));

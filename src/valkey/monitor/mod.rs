@@ -54,6 +54,7 @@ impl State {
             Change::Up => Self { up: true, slow: false },
             Change::Lost(_) => Self { up: false, slow: false },
             Change::Slow(slow) => Self { slow: *slow, ..self },
+            Change::Unsettled => self,
         }
     }
 }

@@ -60,6 +60,7 @@ pub fn brief(
         state_ok: report.state_ok,
         epoch: report.epoch,
         online_replicas: report.online_replicas,
+        has_waiting: !report.syncs.waiting.is_empty(),
         keys: report.keys,
         memory: None,
         primary_password: report.primary_password,

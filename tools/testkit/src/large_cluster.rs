@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use valkey_cluster_core::model::acl::SystemUserHashes;
 use valkey_cluster_core::model::{
-    Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer, Peers, Phase, Pod, PodName,
-    PodUid, ProbeFailure, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, SyncRecord, Version,
-    Worker, WorkerName, Zone, valkey_config,
+    FullSyncs, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer, Peers, Phase, Pod,
+    PodName, PodUid, ProbeFailure, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, SyncRecord,
+    Version, Worker, WorkerName, Zone, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users::of_file;
 
@@ -241,6 +241,7 @@ pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
         epoch: u64::from(shard.0) + 1,
         peers: Peers::default(),
         online_replicas: BTreeSet::new(),
+        syncs: FullSyncs::default(),
         keys: 10,
         loading: false,
         replication_enabled: true,

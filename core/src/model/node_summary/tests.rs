@@ -1,7 +1,7 @@
 use std::net::Ipv4Addr;
 
 use super::*;
-use crate::model::{OpenSlots, Version};
+use crate::model::{FullSyncs, OpenSlots, Version};
 
 fn ip(n: u8) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, 0, n))
@@ -47,6 +47,7 @@ fn last(n: u8) -> NodeReport {
         epoch: 7,
         peers: Peers::default(),
         online_replicas: BTreeSet::new(),
+        syncs: FullSyncs::default(),
         keys: 0,
         loading: false,
         replication_enabled: true,
@@ -65,6 +66,7 @@ fn brief(n: u8, slots: &str, copies: Option<u8>) -> NodeSummary {
         copies: copies.map(|of| (ip(of), UP)),
         slots: slots.parse().unwrap(),
         online_replicas: BTreeSet::from([ip(2)]),
+        has_waiting: false,
         keys: 12,
         memory: None,
         primary_password: None,

@@ -1,5 +1,6 @@
 //! Pure algorithms: they read no cluster state and are tested by properties.
 
 pub mod even_spread;
+pub mod room;
 pub(crate) mod setting_spelling;
 pub mod slot_moves;

@@ -9,18 +9,19 @@ use crate::plan::analysis::users::UserRules;
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
-/// Returns the copies that a shard has or will have: members that stay and are not missing.
+/// Returns the copies that a shard has or will have: members that stay, and are neither missing nor
+/// stale.
 pub(crate) fn expected_members<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
 ) -> impl Iterator<Item = &'v Member<'a>> {
-    v.staying(shard).filter(|m| !is_missing(v, m))
+    v.staying(shard).filter(|m| !m.is_stale() && !is_missing(v, m))
 }
 
-/// Whether the member is retired and owns no slots. It counts as removed: what follows its removal
-/// need not wait for it.
+/// Whether the member is stale, or retired without slots. It counts as removed: what follows its
+/// removal need not wait for it.
 pub(crate) fn is_leaving(m: &Member<'_>) -> bool {
-    m.node().is_some_and(|n| n.is_retiring() && n.slots().is_empty())
+    m.is_stale() || m.node().is_some_and(|n| n.is_retiring() && n.slots().is_empty())
 }
 
 /// Returns the workers with a missing member. New members are not placed there, whatever Kubernetes
@@ -111,6 +112,9 @@ pub(crate) fn verdict(
     // A member that is already in service stays in service while a user changes.
     if member.pod.gate != Some(true) && !user_rules.complete(node) {
         return Err("users of the spec are missing");
+    }
+    if member.is_stale() {
+        return Err("it is stale");
     }
     if node.is_retiring() {
         return Err("it is retired");

@@ -61,11 +61,15 @@ pub(crate) fn about<'v, 'a>(v: &'v ClusterView<'a>, id: &'a NodeId, slots: Slots
 /// Returns the Pods to keep as evidence while slots have no owner that replies: nothing else than
 /// an ended Pod shows which node is dead.
 pub(crate) fn pods_needed_as_evidence<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a PodUid> {
-    if v.missing_slot_owners().is_empty() {
+    if v.missing_slot_owners().is_empty() && (v.owned().is_all() || !v.snapshot.formation_complete) {
         return BTreeSet::new();
     }
     let addresses = v.listed_ids_without_reply().iter().filter_map(|id| v.lists().address(id));
-    addresses.filter_map(|ip| pod_at(v, ip)).map(|m| &m.pod.uid).collect()
+    // The nodes that list a dead member may themselves not reply for a moment.
+    let has_silent =
+        |shard| v.members(shard).iter().any(|m| m.pod.phase == Phase::Running && m.node().is_none());
+    let unlisted = v.all().filter(|m| v.primary(m.pod.shard).is_none() && has_silent(m.pod.shard));
+    addresses.filter_map(|ip| pod_at(v, ip)).chain(unlisted).map(|m| &m.pod.uid).collect()
 }
 
 fn reachability(

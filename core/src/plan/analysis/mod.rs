@@ -1,7 +1,9 @@
 //! Queries about the cluster that several rules share. Nothing here proposes a step.
 
 pub mod declared_dead;
+pub mod evictions;
 pub(crate) mod failover_candidates;
+pub mod forks;
 pub mod formation;
 pub(crate) mod members;
 pub(crate) mod missing_primaries;

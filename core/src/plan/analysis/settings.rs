@@ -5,8 +5,11 @@ pub(crate) mod host_names;
 
 use std::collections::BTreeMap;
 
+use super::forks;
+use crate::model::memory_budget::MemoryBudget;
 use crate::model::valkey_config::{
-    BACKLOG, CLUSTER_DATABASES, DATABASES, MAXMEMORY, fits, holds, is_live, is_live_on, refusal,
+    CLUSTER_DATABASES, COMPRESSION, DATABASES, MAXMEMORY, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES,
+    fits, holds, is_live, is_live_on, refusal,
 };
 use crate::model::{NodeReport, setting_values};
 use crate::plan::algorithms::setting_spelling::better;
@@ -86,18 +89,42 @@ fn above_limit(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value: &str)
     ))
 }
 
-/// Returns the settings that follow from the memory limit of this member, unless the spec sets
-/// them: the maximum size of the data, and the replication backlog.
-pub(crate) fn of_limit(
+/// Returns the settings that keep a node within its memory and without files, except those that the
+/// spec sets instead.
+pub(crate) fn of_memory(
     v: &ClusterView<'_>,
     member: &Member<'_>,
     node: &NodeReport,
 ) -> BTreeMap<String, String> {
-    let Some(limit) = member.pod.memory_limit else { return BTreeMap::new() };
-    let data = follows(v, member, node, limit).then(|| (MAXMEMORY, valkey_conf::share(limit)));
-    let backlog = !v.snapshot.desired.config.contains_key(BACKLOG);
-    let all = data.into_iter().chain(backlog.then(|| (BACKLOG, valkey_conf::backlog(limit))));
-    all.map(|(key, bytes)| (key.to_owned(), bytes.to_string())).collect()
+    let desired = &v.snapshot.desired;
+    let mut all: BTreeMap<_, _> = WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    if let Some(budget) = forks::budget(member, desired) {
+        all.extend(budget.buffer_settings(&desired.config));
+        let own = || MemoryBudget::new(budget.limit, &BTreeMap::new()).data;
+        all.extend(follows(v, member, node, budget.limit).then(|| (MAXMEMORY.to_owned(), own().to_string())));
+    }
+    let is_gated = forks::is_gated(v, member);
+    let delay = if is_gated { SYNCS_WAIT.to_owned() } else { forks::sync_delay_s(v, node).to_string() };
+    for (key, value) in [(SYNC_DELAY, delay), (COMPRESSION, "no".to_owned())] {
+        if !desired.config.contains_key(key) || is_overridden(v, member, key) {
+            all.insert(key.to_owned(), value);
+        }
+    }
+    if forks::running_guard(v, member).is_some() {
+        all.remove(SYNC_DELAY);
+    }
+    all
+}
+
+/// Whether the operator sets this key on the member whatever the spec says, because a full sync
+/// could otherwise kill it or never end.
+pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
+    match key {
+        SYNC_LOAD => true,
+        SYNC_DELAY => forks::is_gated(v, member),
+        COMPRESSION => forks::running_guard(v, member).is_some(),
+        _ => false,
+    }
 }
 
 /// Whether `maxmemory` follows the memory limit. A value of the spec that cannot be set changes

@@ -1,6 +1,10 @@
 //! Shards: which have slots, which should have slots, and how many there will be.
 
+use std::collections::BTreeMap;
+
 use crate::model::{BlockReason, Blocked, Memory, NodeReport, Role, Shard, Slots};
+use crate::plan::algorithms::room::{Shortage, shortage};
+use crate::plan::algorithms::slot_moves::moves;
 use crate::plan::placement::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
 
@@ -39,15 +43,6 @@ pub(crate) fn count_shards_with_slots(v: &ClusterView<'_>) -> u16 {
     }
 }
 
-/// Free memory that is needed for the data that moves in, in percent of its size. Buffers and
-/// fragmentation need the rest.
-const ROOM_PERCENT: u64 = 150;
-
-/// Returns the free memory that shards need before data of this size moves to them, in bytes.
-pub fn free_memory_for(bytes: u64) -> u64 {
-    bytes / 100 * ROOM_PERCENT + bytes % 100 * ROOM_PERCENT / 100
-}
-
 /// Returns how many shards there should be: as many as the spec asks for, or as many as there are
 /// while fewer could not hold the data.
 pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
@@ -57,35 +52,32 @@ pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
     }
 }
 
-/// Whether a full node evicts keys of its own choice.
-pub(crate) fn evicts(v: &ClusterView<'_>) -> bool {
-    v.snapshot.desired.config.get("maxmemory-policy").is_some_and(|policy| policy.trim() != "noeviction")
-}
-
-/// Returns why the number of shards cannot be reduced: the free memory of the remaining shards is
-/// less than one and a half times the data that must move.
+/// Returns why the number of shards cannot be reduced: a remaining shard has no room for its part of
+/// the data.
 pub(crate) fn would_not_fit(v: &ClusterView<'_>) -> Option<Blocked> {
-    // No data has to be kept, or the cache makes room by itself.
-    if v.snapshot.desired.purge || evicts(v) {
+    let (wanted, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
+    if v.snapshot.desired.purge || served <= wanted {
         return None;
     }
-    let served = count_shards_with_slots(v);
-    let (stay, leave) = (v.snapshot.desired.shards.min(served), served);
-    let memory = |shard: u16| v.primary(Shard(shard)).and_then(|(_, n)| n.memory);
-    let moves: u64 = (stay..leave).filter_map(memory).map(|m| m.data).sum();
-    // A shard whose primary does not reply counts as full. A node without a limit accepts
-    // everything.
-    let rooms: Vec<Memory> = (0..v.snapshot.desired.shards).filter_map(memory).collect();
-    if moves == 0 || rooms.iter().any(|m| m.limit == 0) {
-        return None;
+    let mut owners: BTreeMap<Shard, Slots> = BTreeMap::new();
+    let mut taken = Slots::none();
+    for (shard, (_, node)) in v.shards().filter_map(|(shard, _)| Some((shard, v.primary(shard)?))) {
+        // Both ends report the slots of a migration that has just ended.
+        owners.insert(shard, node.slots().minus(&taken));
+        taken = taken.or(node.slots());
     }
-    let free: u64 = rooms.iter().map(|m| m.limit.saturating_sub(m.used)).sum();
-    let needed = free_memory_for(moves);
-    (free < needed).then(|| Blocked::new(BlockReason::WouldNotFit, None, format!(
-            "spec.shards {}: {moves} bytes would move and need {needed} bytes of free memory, and the remaining shards \
-             have {free} bytes free under maxmemory; raise the memory limits, delete keys, or set spec.shards back to {served}",
-            v.snapshot.desired.shards
-        )))
+    // A shard whose primary does not reply counts as full.
+    let silent = Memory { limit: 1, used: 1, ..Memory::default() };
+    let memory = |shard| match v.primary(shard) {
+        Some((_, node)) => node.memory,
+        None => has_slots(v, shard).then_some(silent),
+    };
+    let Shortage { shard, needed, free } = shortage(&moves(&owners, wanted), &owners, memory)?;
+    let message = format!(
+        "spec.shards {wanted}: shard {shard} needs {needed} bytes of free memory for keys that it may not evict, and has \
+         {free} bytes under maxmemory; raise the memory limits, delete keys, or set spec.shards back to {served}"
+    );
+    Some(Blocked::new(BlockReason::WouldNotFit, None, message))
 }
 
 /// Returns the slots that no node owns and for which none lists an owner.

@@ -8,8 +8,6 @@ use crate::plan::algorithms::slot_moves::{SlotMove, moves};
 use crate::plan::analysis::shards::{self, count_shards_with_slots, has_slots};
 use crate::view::{ClusterView, Member};
 
-pub use crate::plan::analysis::shards::free_memory_for;
-
 /// Whether slots are on their way to or from a member of this shard. A hand-over would end the slot
 /// migration: its slots stay where they were, and all of it is repeated (measured).
 pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {

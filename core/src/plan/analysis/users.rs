@@ -9,11 +9,16 @@ use crate::view::ClusterView;
 /// The user of clients that log in without a name.
 pub(crate) const DEFAULT_USER: &str = "default";
 
+/// Rules that deny the commands which write the data into a file.
+const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
+
 /// The rules of the users of the spec and of the user `default`.
 pub struct UserRules<'v, 'a> {
     v: &'v ClusterView<'a>,
     /// The rules by user name; `None` while the passwords of a user are missing.
     pub(crate) rules: BTreeMap<&'v str, Option<AclRules>>,
+    /// The same for nodes that can write files.
+    without_files: BTreeMap<&'v str, Option<AclRules>>,
 }
 
 /// What is to be done about one user of the spec on one node.
@@ -27,7 +32,11 @@ impl<'v, 'a> UserRules<'v, 'a> {
     /// Reads the users from the present spec.
     pub fn new(v: &'v ClusterView<'a>) -> Self {
         let users = v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]);
-        Self { v, rules: users.map(|user| (user, rules(v, user).map(AclRules::new))).collect() }
+        let rules: BTreeMap<_, _> = users.map(|user| (user, rules(v, user).map(AclRules::new))).collect();
+        let denied =
+            |rules: &AclRules| AclRules::new([&rules.words[..], &FILE_COMMANDS.map(str::to_owned)].concat());
+        let without_files = rules.iter().map(|(user, rules)| (*user, rules.as_ref().map(denied))).collect();
+        Self { v, rules, without_files }
     }
 
     /// Whether the node has every user that can be set.
@@ -38,7 +47,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
 
     pub(crate) fn on(&self, node: &NodeReport, shown: &AclList, user: &str) -> UserChange {
         let line = shown.get(user);
-        let Some(Some(rules)) = self.rules.get(user) else { return self.copied(node, line, user) };
+        let all = if node.can_write_files() { &self.without_files } else { &self.rules };
+        let Some(Some(rules)) = all.get(user) else { return self.copied(node, line, user) };
         let applied = &self.v.snapshot.applied;
         if holds(&node.id, user, line, rules, applied) {
             return UserChange::Holds;

@@ -122,18 +122,19 @@ fn managed(
     ));
 }
 
-/// Limits the data to the memory that the Pod really has, before there is any data.
+/// Limits data and buffers to the memory that the Pod really has, and undoes settings that would
+/// write files.
 fn memory(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, plan: &mut Plan) {
     let differs = |(key, bytes): &(String, String)| {
         node.config.contains_key(key) && !holds(node, key, bytes, &v.snapshot.applied)
     };
     let settings: BTreeMap<String, String> =
-        settings::of_limit(v, member, node).into_iter().filter(differs).collect();
+        settings::of_memory(v, member, node).into_iter().filter(differs).collect();
     let Some(on) = member.target().filter(|_| !settings.is_empty()) else { return };
     plan.steps.push(Proposal::new(
         Step::Configure { on, settings, only_empty: false },
         if v.snapshot.formation_complete { Reason::Settings } else { Reason::Form },
-        "derived from the memory limit of its Pod",
+        "they keep the node within the memory of its Pod",
     ));
 }
 
@@ -142,7 +143,8 @@ fn memory(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, plan: &mu
 fn users(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, plan: &mut Plan) -> Vec<String> {
     let mut refused = Vec::new();
     // The node-timeout is a managed setting, because the formation may lower it.
-    for (key, value) in v.snapshot.desired.config.iter().filter(|(key, _)| *key != "cluster-node-timeout") {
+    let is_managed = |key: &str| key == "cluster-node-timeout" || settings::is_overridden(v, member, key);
+    for (key, value) in v.snapshot.desired.config.iter().filter(|(key, _)| !is_managed(key)) {
         let value = match settings::wanted(v, member, node, key, value) {
             Wanted::Holds => continue,
             Wanted::Refused(why) => {
@@ -168,9 +170,13 @@ fn users(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, plan: &mut
 
 /// Restores the original value of the keys that were removed from `spec.config`.
 fn removed(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, plan: &mut Plan) {
-    let (still, ours) = (&v.snapshot.desired.config, settings::of_limit(v, member, node));
+    if member.pod.original_config.is_empty() {
+        return;
+    }
+    let (still, ours) = (&v.snapshot.desired.config, settings::of_memory(v, member, node));
     for (key, before) in member.pod.original_config.iter().filter(|(key, _)| !still.contains_key(*key)) {
         if ours.contains_key(key)
+            || settings::is_overridden(v, member, key)
             || !node.config.contains_key(key)
             || holds(node, key, before, &v.snapshot.applied)
         {

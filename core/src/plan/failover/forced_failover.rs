@@ -11,6 +11,9 @@
 //! or the others refuse their votes, a replica takes over without votes only when its primary is
 //! proven dead.
 //!
+//! A stale replica is the last resort: it takes over only when the primary and all other copies are
+//! proven dead.
+//!
 //! Only one failover is forced at a time: simultaneous candidates take votes from each other, and a
 //! running election is not visible to the operator. Shards take turns, so that an election without
 //! a chance does not block the others.
@@ -41,6 +44,9 @@ const ELECTIONS: i64 = 5;
 
 /// Milliseconds that a node must have been unreachable before a user is asked to act.
 const PATIENCE_MS: i64 = 5_000;
+
+/// Why a shard with replicas that reply is not served.
+const ONLY_STALE: &str = "only a stale copy is responding, which lacks writes";
 
 pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -129,7 +135,11 @@ fn decide(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
     let Some(synced) = most_data(&candidates, |c| c.last_synced_offset.is_some()) else {
         return match proof {
             Some(proof) => decide_without_synced_replica(v, primary, proof, &candidates),
-            None if timed_out && answering_owners(v).count() < quorum(v) => unproven(v, primary),
+            None if timed_out
+                && (answering_owners(v).count() < quorum(v) || has_only_stale_copies(primary)) =>
+            {
+                unproven(v, primary)
+            }
             None => Decision::Wait("waiting for the replicas to elect a new primary"),
         };
     };
@@ -180,7 +190,13 @@ fn decide_without_synced_replica(
             None => Decision::Nothing,
         };
     }
-    let has_voters = |m: &&Member<'_>| m.node().is_some_and(|n| votes(v, &n.id, primary.id) >= quorum(v));
+    let only_stale = has_only_stale_copies(primary);
+    if only_stale && possibly_alive_replicas(v, primary).next().is_some() {
+        return explain_unconfirmed_failures(v, primary, ONLY_STALE)
+            .map_or(Decision::Nothing, Decision::Blocked);
+    }
+    let has_voters =
+        |m: &&Member<'_>| !only_stale && m.node().is_some_and(|n| votes(v, &n.id, primary.id) >= quorum(v));
     // A former primary whose new primary died before they were in sync has the data and is never
     // elected: for Valkey it has never replicated anything.
     if replicas.iter().any(has_voters) && !election_overdue(v, v.snapshot.history.primary_missing_since) {
@@ -190,6 +206,12 @@ fn decide_without_synced_replica(
         Some(on) => Decision::Promote { on, by: FailoverBasis::WithoutVotes(proof), offset: 0 },
         None => Decision::Wait("waiting for its replicas to finish their syncs"),
     }
+}
+
+/// Whether replicas with keys reply, and all of them are stale. Valkey elects none of them.
+fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
+    let mut copies = primary.candidates.iter().filter(|m| m.node().is_some_and(|n| n.keys > 0)).peekable();
+    copies.peek().is_some() && copies.all(|m| m.is_stale())
 }
 
 /// Returns the replicas that could take over. Those with a link to the primary are left out, unless
@@ -205,22 +227,33 @@ fn candidates<'v, 'a>(
         if link.syncing || node.loading || (link.up && !ignore_links) {
             continue;
         }
-        let last_synced_offset =
-            v.snapshot.history.synced_with(&node.id, primary.id).filter(|synced| link.offset >= *synced);
+        let last_synced_offset = v
+            .snapshot
+            .history
+            .synced_with(&node.id, primary.id)
+            .filter(|synced| link.offset >= *synced && !member.is_stale());
         found.push(Candidate { member, node, offset: link.offset, last_synced_offset });
     }
     found
 }
 
 /// Returns the accepted candidate with the most data, even if it is about to leave: only that one
-/// may have a write that two nodes acknowledged. A replica whose process is ending comes last.
+/// may have a write that two nodes acknowledged. Stale replicas and those whose process is ending
+/// come last.
 fn most_data<'c, 'v, 'a>(
     candidates: &'c [Candidate<'v, 'a>],
     accept: impl Fn(&Candidate<'_, '_>) -> bool,
 ) -> Option<&'c Candidate<'v, 'a>> {
     candidates.iter().filter(|c| accept(c)).max_by_key(|c| {
         let released = c.node.is_released(&c.member.pod.uid);
-        (!released, c.offset, c.member.is_staying(), !c.node.is_retiring(), Reverse(c.member.pod.index))
+        (
+            !c.member.is_stale(),
+            !released,
+            c.offset,
+            c.member.is_staying(),
+            !c.node.is_retiring(),
+            Reverse(c.member.pod.index),
+        )
     })
 }
 
@@ -293,6 +326,8 @@ fn unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
     }
     let why = if primary.candidates.is_empty() {
         "no copy of them is responding"
+    } else if has_only_stale_copies(primary) {
+        ONLY_STALE
     } else if answering_owners(v).count() < quorum(v) {
         "too few primaries are responding to elect a replica"
     } else {
@@ -309,7 +344,8 @@ fn explain_unconfirmed_failures(
     why: &str,
 ) -> Option<String> {
     let owner = primary.proof(v).is_none().then_some(primary.id);
-    let copies = possibly_alive_replicas(v, primary).filter(|_| primary.candidates.is_empty());
+    let copies = possibly_alive_replicas(v, primary)
+        .filter(|_| primary.candidates.is_empty() || has_only_stale_copies(primary));
     let open: Vec<MissingPrimary<'_, '_>> =
         owner.into_iter().chain(copies).map(|id| about(v, id, Slots::none())).collect();
     if open.is_empty() {

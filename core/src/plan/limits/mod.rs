@@ -62,6 +62,8 @@ struct Limits<'v, 'a> {
     migrating: BTreeSet<Shard>,
     /// The settings, by Pod, whose original value could not be recorded.
     without_backup: BTreeSet<(PodUid, String)>,
+    /// The Pods whose forks cannot be guarded now.
+    unguarded: BTreeSet<PodUid>,
     disruptions: DisruptionLimits,
 }
 
@@ -84,6 +86,7 @@ impl<'v, 'a> Limits<'v, 'a> {
             leaving: leaving(steps),
             migrating: steps.iter().filter_map(|p| migration_shards(&p.step)).flatten().collect(),
             without_backup: settings_without_backup(steps, view, attempts),
+            unguarded: steps.iter().filter_map(|p| guarded_pod(&p.step).filter(|_| held_back(p))).collect(),
             disruptions: DisruptionLimits::new(view, steps),
         }
     }
@@ -97,7 +100,7 @@ impl<'v, 'a> Limits<'v, 'a> {
         if let Some(no) = refusal(self.view, p, self.attempts) {
             return Err(Rejection::Blocked(no));
         }
-        if self.is_halted(&p.step) || self.lacks_backup(&p.step) {
+        if self.is_halted(&p.step) || self.lacks_backup(&p.step) || self.lacks_guard(&p.step) {
             return Err(Rejection::Postponed);
         }
         self.disruptions.check_budget(p)?;
@@ -141,6 +144,11 @@ impl<'v, 'a> Limits<'v, 'a> {
         self.halted && !matches!(step.lane(), ExecutionLane::First | ExecutionLane::Urgent)
     }
 
+    /// Whether the step forks a primary whose guard could not be started.
+    fn lacks_guard(&self, step: &Step) -> bool {
+        matches!(step, Step::MigrateSlots { on, .. } if self.unguarded.contains(&on.uid))
+    }
+
     /// Whether the step sets a key whose original value is not recorded, so that it could never be
     /// restored.
     fn lacks_backup(&self, step: &Step) -> bool {
@@ -151,6 +159,10 @@ impl<'v, 'a> Limits<'v, 'a> {
             _ => false,
         }
     }
+}
+
+fn guarded_pod(step: &Step) -> Option<PodUid> {
+    if let Step::GuardFork { on, .. } = step { Some(on.uid.clone()) } else { None }
 }
 
 /// Removes duplicate steps. The reason of the earliest rule is kept.
@@ -208,7 +220,10 @@ fn refusal(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff) -> Opti
     if v.snapshot.desired.deleting && !matches!(p.step, Step::AllowTermination { .. }) {
         return blocked(BlockReason::Deleting, "Cluster is being deleted; no further changes".to_owned());
     }
-    if v.snapshot.desired.paused && !matches!(p.step, Step::SetGate { .. }) {
+    // Without a guard no replica of a paused cluster could sync again, as Valkey would do by itself.
+    let goes_on =
+        matches!((&p.step, p.why), (Step::SetGate { .. }, _) | (Step::GuardFork { .. }, Reason::Repair));
+    if v.snapshot.desired.paused && !goes_on {
         return blocked(BlockReason::Paused, v.snapshot.desired.pause_message().to_owned());
     }
     if let (Step::CreatePod { .. }, Some(Certificates { wanted: Err(why), given: None, .. }), true) =

@@ -5,6 +5,7 @@ pub(crate) mod missing;
 pub(crate) mod new_member;
 pub(crate) mod obsolete;
 pub(crate) mod pod_labels;
+pub(crate) mod podless;
 pub mod readiness_gate;
 pub(crate) mod removal_order;
 pub mod surplus;

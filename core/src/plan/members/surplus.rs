@@ -96,7 +96,7 @@ fn cancel_retirement(
 ) -> Vec<Proposal> {
     let retiring =
         |m: &&Member<'_>| m.node().is_some_and(NodeReport::is_retiring) && !replicates_other_shard(v, m);
-    let retired = v.staying(shard).filter(|m| retiring(m) && which(m));
+    let retired = v.staying(shard).filter(|m| retiring(m) && !m.is_stale() && which(m));
     retired
         .filter_map(Member::target)
         .map(|on| {

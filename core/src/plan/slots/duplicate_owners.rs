@@ -4,7 +4,8 @@
 //! keys, before the shards are balanced.
 
 use super::migrate;
-use crate::model::{Plan, Proposal, Reason, Slots, Stage, Waiting};
+use super::next_migration::{self, Move};
+use crate::model::{Plan, Reason, Slots, Stage, Waiting};
 use crate::plan::analysis::shards::others;
 use crate::view::ClusterView;
 
@@ -35,10 +36,10 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
             // gets no more slots.
             let settled = [node, there].iter().all(|n| !n.slots().overlaps(&twice));
             if idle && settled && there.state_ok && ClusterView::know_each_other(node, there) {
-                for step in migrate::steps(member, leader, there, node.slots(), 1, &mut plan) {
-                    let note = format!("shard {shard} has two slot owners");
-                    plan.steps.push(Proposal::new(step, Reason::Repair, note));
-                }
+                let note = &format!("shard {shard} has two slot owners");
+                let all =
+                    Move { source: member, target: leader, slots: node.slots(), why: Reason::Repair, note };
+                next_migration::propose(v, &all, 1, &mut plan);
             }
         }
     }

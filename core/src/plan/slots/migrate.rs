@@ -7,41 +7,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::valkey_config::{self, JOBS_SINCE};
+use super::next_migration::{self, Move, until_replaced};
 use crate::model::{
-    BlockReason, Blocked, JobState, NodeId, NodeReport, Plan, Proposal, Reason, Role, Shard, SlotMigration,
-    Slots, Stage, Step, Target, Waiting,
+    JobState, NodeId, NodeReport, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Step, Target, Waiting,
+    valkey_config,
 };
 use crate::plan::algorithms::slot_moves::SlotMove;
 use crate::plan::analysis::members;
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::shards::{self, primary_or_designated};
-use crate::plan::analysis::slot_ownership::{can_import_from, first, left};
+use crate::plan::analysis::shards::primary_or_designated;
+use crate::plan::analysis::slot_ownership::{can_import_from, left};
 use crate::view::member::in_sync_with;
 use crate::view::{ClusterView, Member};
-
-/// The largest number of bytes that one migration moves. At its end the source deletes the moved
-/// keys, and all its clients wait: 120–130 ms for 200 MB (measured on Valkey 9.1.2). A quarter of
-/// that is far below what clients notice.
-const JOB_BYTES: u64 = 64 << 20;
-
-/// The largest number of keys that one migration moves: deleting them takes time for each key, too.
-const JOB_KEYS: u64 = 100_000;
 
 /// The number of migrations that a source has at the same time. It runs them one after another (one
 /// snapshot at a time), so that it is never idle until the next pass. A hand-over, which waits for
 /// them, does not wait for long (see docs/design/slot-migration.md).
 const QUEUED_MIGRATIONS: usize = 3;
-
-/// The delay after a failed migration, in milliseconds. It doubles with each further failure in a
-/// row.
-const PAUSE_MS: i64 = 500;
-
-/// The longest delay, in milliseconds.
-const LONGEST_PAUSE_MS: i64 = 30_000;
-
-/// The age in milliseconds from which a failure is no longer reported.
-const REPORTED_MS: i64 = 120_000;
 
 /// Proposes those of these moves that can begin now, and reports what the others wait for and why a
 /// failed one is not repeated at once.
@@ -58,10 +40,7 @@ pub(crate) fn propose(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str, plan
         let Some((source, owner)) = v.primary(from) else { continue };
         let mut capacity = if source.is_staying() { migration_capacity(owner) } else { 0 };
         for m in order.filter(|m| !closing.contains(&m.from) && !closing.contains(&m.to)) {
-            let begun = begin(v, source, m, capacity, plan);
-            let by_key = begun.iter().any(|step| matches!(step, Step::MigrateSlotsByKey { .. }));
-            capacity = if by_key { 0 } else { capacity.saturating_sub(begun.len()) };
-            plan.steps.extend(begun.into_iter().map(|step| Proposal::new(step, Reason::Scale, note)));
+            capacity -= begin(v, source, m, capacity, note, plan);
         }
     }
 }
@@ -76,11 +55,18 @@ fn migration_capacity(owner: &NodeReport) -> usize {
     QUEUED_MIGRATIONS.saturating_sub(running().count())
 }
 
-/// Returns the steps that begin a move, at most `most`. There are none while the target shard is
-/// not complete, or shortly after a failed migration.
-fn begin(v: &ClusterView<'_>, source: &Member<'_>, m: &SlotMove, most: usize, plan: &mut Plan) -> Vec<Step> {
+/// Begins a move with at most `most` migrations, and returns how much of that it uses. There are
+/// none while the target shard is not complete.
+fn begin(
+    v: &ClusterView<'_>,
+    source: &Member<'_>,
+    m: &SlotMove,
+    most: usize,
+    note: &str,
+    plan: &mut Plan,
+) -> usize {
     if most == 0 {
-        return Vec::new();
+        return 0;
     }
     if let Some(why) = why_not_ready_for_slots(v, m.to) {
         let message = format!("Shard {} gets no slots yet: {why}", m.to);
@@ -88,95 +74,15 @@ fn begin(v: &ClusterView<'_>, source: &Member<'_>, m: &SlotMove, most: usize, pl
         if !plan.waiting.contains(&entry) {
             plan.waiting.push(entry);
         }
-        return Vec::new();
+        return 0;
     }
-    let Some((target, there)) = shards::primary_or_designated(v, m.to) else { return Vec::new() };
-    steps(source, target, there, &m.slots, most, plan)
-}
-
-/// Returns at most `most` slot migrations, or one key-by-key migration if either end is older than
-/// Valkey 9.0. After a failure there is only one at a time.
-pub(crate) fn steps(
-    source: &Member<'_>,
-    target: &Member<'_>,
-    there: &NodeReport,
-    slots: &Slots,
-    most: usize,
-    plan: &mut Plan,
-) -> Vec<Step> {
-    let (Some(node), Some(on), Some(to)) = (source.node(), source.target(), target.target()) else {
-        return Vec::new();
-    };
-    if !can_import_from(there, node) {
-        plan.waiting.push(until_replaced(&on, &to));
-        return Vec::new();
-    }
-    if node.version < JOBS_SINCE || there.version < JOBS_SINCE {
-        return vec![Step::MigrateSlotsByKey { on, to, slots: slots.clone() }];
-    }
-    // Valkey refuses a slot migration while either end has partly migrated slots. Those are
-    // finished first.
-    if !there.open_slots.is_empty() {
-        return Vec::new();
-    }
-    let most = match failed(node, &on, &to) {
-        None => most,
-        // The next attempt is under way.
-        Some(_) if is_exporting_to(node, &to) => 0,
-        Some((failure, delay)) => {
-            plan.blocked.push(failure);
-            usize::from(delay <= 0)
-        }
-    };
-    let (mut out, mut left) = (Vec::new(), slots.clone());
-    while out.len() < most && !left.is_empty() {
-        let slots = first(&left, chunk(node));
-        left = left.minus(&slots);
-        out.push(Step::MigrateSlots { on: on.clone(), to: to.clone(), slots });
-    }
-    out
-}
-
-fn until_replaced(on: &Target, to: &Target) -> Waiting {
-    let message = format!(
-        "Slots of {} stay until {} is replaced: versions older than {JOBS_SINCE} cannot import keys of newer versions",
-        on.pod, to.pod
-    );
-    Waiting { shard: Some(to.shard), stage: Stage::MovingSlots, message }
-}
-
-/// Whether the node runs a slot migration to this target.
-fn is_exporting_to(node: &NodeReport, to: &Target) -> bool {
-    let gives = |j: &SlotMigration| !j.incoming && j.other.as_ref() == Some(&to.node);
-    node.slot_migrations.iter().any(|j| gives(j) && j.state == JobState::Running)
-}
-
-/// Returns how many slots one migration moves, estimated from the average slot of the source.
-fn chunk(node: &NodeReport) -> u16 {
-    let slots = u64::from(node.slots().len()).max(1);
-    let by = |limit: u64, amount: u64| limit.saturating_mul(slots).checked_div(amount).unwrap_or(slots);
-    let bytes = node.memory.map_or(0, |m| m.data);
-    let most = by(JOB_BYTES, bytes).min(by(JOB_KEYS, node.keys)).clamp(1, slots);
-    u16::try_from(most).unwrap_or(u16::MAX)
-}
-
-/// Returns the message of the last migration between the two if it failed, and how many
-/// milliseconds are left until the next attempt.
-fn failed(node: &NodeReport, on: &Target, to: &Target) -> Option<(Blocked, i64)> {
-    let ended = |j: &&SlotMigration| {
-        !j.incoming && j.other.as_ref() == Some(&to.node) && j.state != JobState::Running
-    };
-    let mut row =
-        node.slot_migrations.iter().filter(ended).take_while(|j| j.state == JobState::Failed).peekable();
-    let last = (*row.peek()?).clone();
-    if last.age_ms > REPORTED_MS {
-        return None;
-    }
-    let shift = u32::try_from(row.count().saturating_sub(1)).unwrap_or(0).min(16);
-    let left = (PAUSE_MS << shift).min(LONGEST_PAUSE_MS) - last.age_ms;
-    let words = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
-    let message = format!("Slot migration from {} to {} failed: {words}", on.pod, to.pod);
-    Some((Blocked::new(BlockReason::MigrationFailed, Some(on.shard), message), left))
+    let Some((target, _)) = primary_or_designated(v, m.to) else { return 0 };
+    next_migration::propose(
+        v,
+        &Move { source, target, slots: &m.slots, why: Reason::Scale, note },
+        most,
+        plan,
+    )
 }
 
 /// Finishes partly migrated slots towards their target, whatever is wanted now: nothing else

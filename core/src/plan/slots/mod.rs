@@ -2,6 +2,7 @@
 
 pub(crate) mod duplicate_owners;
 pub mod migrate;
+mod next_migration;
 pub mod purge_keys;
 pub(crate) mod rebalance;
 pub(crate) mod scale_in;

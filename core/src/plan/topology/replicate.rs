@@ -7,7 +7,7 @@
 
 use crate::model::{NodeReport, Plan, Proposal, Reason, Role, Shard, Stage, Step, Waiting};
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::shards;
+use crate::plan::analysis::{forks, shards};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
@@ -16,8 +16,12 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     for (shard, members) in v.shards() {
         let served = shards::has_slots(v, shard);
         match shards::primary_or_designated(v, shard) {
-            Some((_, primary)) => {
-                plan.steps.extend(members.iter().filter_map(|m| point(v, m, primary, by_name)));
+            Some((source, primary)) => {
+                let attached: Vec<Proposal> =
+                    members.iter().filter_map(|m| point(v, m, primary, by_name)).collect();
+                // A sync that is allowed beforehand forks at once, and one that waits up to a second later.
+                plan.steps.extend(attached.first().and_then(|p| forks::allow_sync(v, source, p.why)));
+                plan.steps.extend(attached);
                 plan.waiting.extend(syncing(v, shard, primary));
             }
             None if v.snapshot.formation_complete && served => {

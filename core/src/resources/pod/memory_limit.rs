@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
+use crate::model::memory_budget::MemoryBudget;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::model::{Desired, Memory, Phase, Pod, PodName, PodUid};
 use crate::resources::{revision, valkey_conf};
@@ -67,12 +68,24 @@ pub fn that_holds(
     kept
 }
 
+/// Returns the size of the largest node, in bytes: the highest memory limit of the spec and of the
+/// Pods. A Pod without one counts with the memory that its node uses, rounded up to a power of two
+/// so that the size seldom changes.
+pub fn node_size(
+    desired: &Desired,
+    pods: &BTreeMap<PodName, Pod>,
+    memory_of: impl Fn(&PodUid) -> Option<Memory>,
+) -> u64 {
+    let size = |pod: &Pod| pod.memory_limit.or_else(|| memory_of(&pod.uid)?.used.checked_next_power_of_two());
+    pods.values().filter_map(size).chain(valkey_conf::memory_limit(desired)).max().unwrap_or(0)
+}
+
 /// Returns the lowest limit, in bytes, that holds this much data and allows writes. Writes are not
 /// considered for caches, which make room themselves, nor if the spec sets `maxmemory`.
 fn least(desired: &Desired, memory: Memory) -> u64 {
     let held = memory.used + memory.used / 20 + SERVER;
     let is_own = memory.evicts || desired.config.contains_key(MAXMEMORY);
-    let written = if is_own { 0 } else { valkey_conf::limit_for(memory.used) };
+    let written = if is_own { 0 } else { MemoryBudget::limit_for(memory.used) };
     held.max(written)
 }
 

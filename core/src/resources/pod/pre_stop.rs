@@ -84,6 +84,11 @@ pub(crate) fn grace_seconds(asked: i64) -> i64 {
     asked.max(MIN_GRACE_SECONDS)
 }
 
+/// Returns for how many seconds a terminating Pod serves at most, from the grace period of the spec.
+pub(crate) fn serving_seconds(asked: i64) -> i64 {
+    grace_seconds(asked) - RESERVED_SECONDS
+}
+
 /// Returns the hook of a Pod with this grace period, in seconds.
 pub(crate) fn lifecycle(grace_seconds: i64) -> Lifecycle {
     let script = SCRIPT.replace("MARK", RELEASED).replace("SOCKET", SOCKET);

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::model::{Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, acl};
+use crate::model::{FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, acl};
 use crate::resources::revision;
 use crate::resources::valkey_conf::valkey_conf;
 
@@ -40,6 +40,7 @@ impl Cluster {
             epoch: 1,
             peers: Peers::default(),
             online_replicas: BTreeSet::new(),
+            syncs: FullSyncs::default(),
             keys: 0,
             loading: false,
             replication_enabled: true,

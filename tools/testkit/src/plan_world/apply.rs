@@ -119,6 +119,7 @@ fn spec(s: &mut Snapshot, word: &str) -> Done {
         "replicas" => s.desired.replicas = parse(value)?,
         "maxDisruptedShards" => s.desired.max_disrupted_shards = parse(value)?,
         "purge" => s.desired.purge = parse(value)?,
+        "grace" => s.desired.template.termination_grace_period_seconds = parse(value)?,
         "paused" => s.desired.paused = parse(value)?,
         "deleting" => s.desired.deleting = parse(value)?,
         "revision" => s.revision = Revision::new(value),

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, described};
 use valkey_cluster_core::model::announcement::HOST_NAME;
 use valkey_cluster_core::model::{
-    Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer, Peers, Phase, Pod, PodName,
-    PodUid, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, Version, Worker, WorkerName,
+    FullSyncs, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer, Peers, Phase, Pod,
+    PodName, PodUid, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, Version, Worker, WorkerName,
     valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users;
@@ -195,6 +195,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
         state_ok: healthy,
         epoch: if healthy { u64::from(shard.0) + 1 } else { 0 },
         peers: Peers::default(),
+        syncs: FullSyncs::default(),
         online_replicas: if healthy && index == 0 {
             (1..=s.desired.replicas).map(|i| ip(shard, i)).collect()
         } else {

@@ -1,5 +1,6 @@
 //! Parses the lines about the cluster memory, and about how other nodes see a node.
 
+use valkey_cluster_core::model::full_sync::{GuardFailure, GuardState, MeasuredSync, SyncAttempts};
 use valkey_cluster_core::model::history::RoleChange;
 use valkey_cluster_core::model::{
     Moment, NodeId, ObservationHistory, Observed, PodName, PodUid, Shard, Snapshot, WorkerName, acl,
@@ -9,7 +10,8 @@ use super::base::{NOW, node_id};
 use super::words::{Done, parse, place};
 
 /// Changes the cluster memory: `lost`, `refused w1`, `home 1-0 w2`, `headless <ms ago>`, `flight
-/// <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`, `name <pod> <ms ago>`.
+/// <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`, `name <pod> <ms ago>`, `sync
+/// <bytes> <ms>`, `deposed 1-0`, `behind 1-1`, `failures 1-0 <count> <ms ago>`, `guard 1-0 <state>`.
 pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
     let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
     match words {
@@ -29,10 +31,45 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
             let (shard, index) = place(at)?;
             s.history.unreachable_since.insert(PodUid::new(format!("u{shard}-{index}")), ago(text)?);
         }
+        ["sync", bytes, ms] => {
+            s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? })
+        }
+        ["deposed", at] => drop(s.history.copies.silent_owners.insert(id_at(at)?)),
+        ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),
+        ["failures", at, count, text] => {
+            let attempts =
+                SyncAttempts { failures: parse(count)?, failed_at: ago(text)?, ..SyncAttempts::default() };
+            s.history.copies.attempts.insert(id_at(at)?, attempts);
+        }
+        ["guard", at, state] => {
+            let (shard, index) = place(at)?;
+            s.history.guards.insert(PodUid::new(format!("u{shard}-{index}")), guard(shard, state)?);
+        }
         ["name", name, text] => drop(s.history.pod_names.insert(PodName::new(*name), ago(text)?)),
         _ => return Err("unknown line".to_owned()),
     }
     Ok(())
+}
+
+fn id_at(text: &str) -> Result<NodeId, String> {
+    place(text).map(|(shard, index)| node_id(shard, index))
+}
+
+/// Parses the state of a guard: `allows`, `slows`, or why it has ended: `lost`, `slow`.
+fn guard(shard: Shard, state: &str) -> Result<GuardState, String> {
+    let failure = match state {
+        "allows" | "slows" => None,
+        "lost" => Some(GuardFailure::SourceLost),
+        "slow" => Some(GuardFailure::TooSlow),
+        _ => return Err(format!("unknown state of a guard {state:?}")),
+    };
+    Ok(GuardState {
+        shard,
+        is_running: failure.is_none(),
+        allows_sync: state == "allows",
+        slows_writers: state == "slows",
+        failure,
+    })
 }
 
 /// Records that every node has refused this value.

@@ -1,7 +1,8 @@
 //! Applies the words of a plan case that describe one node.
 
+use valkey_cluster_core::model::valkey_config::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_core::model::{
-    CertificateSet, Fingerprint, JobState, NodeId, NodeReport, Observed, PodUid, ProbeFailure,
+    CertificateSet, Fingerprint, JobState, Memory, NodeId, NodeReport, Observed, PodUid, ProbeFailure,
     ReplicationLink, Role, SlotMigration, Slots, Snapshot, TlsMode,
 };
 use valkey_cluster_core::resources::tls::secret as files;
@@ -82,6 +83,14 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
         "data" => n.memory.get_or_insert_default().data = parse(value)?,
         "used" => n.memory.get_or_insert_default().used = parse(value)?,
         "limit" => n.memory.get_or_insert_default().limit = parse(value)?,
+        "policy" => policy(n.memory.get_or_insert_default(), value)?,
+        "waiting" => drop(n.syncs.waiting.insert(value.parse().ok())),
+        "forked" => n.syncs.is_forked = true,
+        "overflows" => n.syncs.overflows = parse(value)?,
+        "stale" => n.config.extend(
+            [(PRIMARY_USER, STALE_USER), ("cluster-replica-no-failover", "yes")]
+                .map(|(k, v)| (k.into(), v.into())),
+        ),
         "out" => drop(n.open_slots.outgoing.insert(far_end(value)?.0, far_end(value)?.1)),
         "in" => drop(n.open_slots.incoming.insert(far_end(value)?.0, far_end(value)?.1)),
         "job" | "incoming" => {
@@ -112,6 +121,15 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
             None => node_users(n, key, value)?,
         },
     }
+    Ok(())
+}
+
+/// Parses `allkeys`, or `volatile:<percentage of keys with a TTL>`.
+fn policy(memory: &mut Memory, value: &str) -> Done {
+    if let Some(share) = value.strip_prefix("volatile:") {
+        (memory.is_volatile, memory.expiring_percent) = (true, parse(share)?);
+    }
+    memory.evicts = value == "allkeys" || memory.expiring_percent > 0;
     Ok(())
 }
 

@@ -1,0 +1,140 @@
+//! Full syncs: what a primary reports about them, the state of the guard of its forks, and what
+//! earlier passes have seen of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+
+use super::ids::{Moment, NodeId, Shard};
+use super::pacing::LONGEST_HOLD_MS;
+
+/// What a primary reports about the full syncs that it serves.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct FullSyncs {
+    /// Addresses of the connections that wait for a fork, or receive from the running one; `None`
+    /// stands for a client on the Unix socket.
+    pub waiting: BTreeSet<Option<IpAddr>>,
+    /// Whether a child process runs, for any purpose.
+    pub is_forked: bool,
+    /// Number of full syncs that were requested since the start (`sync_full`).
+    pub requested: u64,
+    /// Number of connections that were closed because their output exceeded its limit.
+    pub overflows: u64,
+}
+
+impl FullSyncs {
+    /// Whether the node at this address waits for a fork that has not begun.
+    pub fn is_due_for(&self, ip: IpAddr) -> bool {
+        !self.is_forked && self.waiting.contains(&Some(ip))
+    }
+}
+
+/// The state of the guard that paces the writers of a primary while it forks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct GuardState {
+    /// The shard of the primary.
+    pub shard: Shard,
+    /// Whether the guard still runs.
+    pub is_running: bool,
+    /// Whether the next full sync may fork.
+    pub allows_sync: bool,
+    /// Whether it has delayed writers.
+    pub slows_writers: bool,
+    /// Why its copy did not complete.
+    pub failure: Option<GuardFailure>,
+}
+
+/// Why a guarded copy did not complete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GuardFailure {
+    /// The fork does not fit into the memory limit, even without writes.
+    NoRoom,
+    /// The writes had used up the free memory, and the copy did not end while they were paused.
+    TooSlow,
+    /// The primary stopped replying during its fork.
+    SourceLost,
+}
+
+impl fmt::Display for GuardFailure {
+    /// Writes the cause and the remedy.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoRoom => f.write_str(
+                "its memory limit leaves no room for a fork; delete keys, lower maxmemory, or resize its Pod in place",
+            ),
+            Self::TooSlow => write!(
+                f,
+                "writes had used up the free memory, and the copy did not end within {} s of paused writes; write less \
+                 for a while, and check the speed of the network and of the replica",
+                LONGEST_HOLD_MS / 1000
+            ),
+            Self::SourceLost => f.write_str("it stopped responding during its fork; check its log and its worker"),
+        }
+    }
+}
+
+/// What earlier passes have seen of the copies of the data.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CopyHistory {
+    /// Primary → the full syncs that were requested from it.
+    pub attempts: BTreeMap<NodeId, SyncAttempts>,
+    /// Slot owners that did not reply. One that comes back as a replica was deposed while it ran.
+    pub silent_owners: BTreeSet<NodeId>,
+    /// Replica that was in sync → since when its primary runs without it.
+    pub unlinked_since: BTreeMap<NodeId, Moment>,
+    /// Replicas that are known to lack writes of their primary.
+    pub behind: BTreeSet<NodeId>,
+    /// Replica → when its primary was first seen forked for it.
+    pub copying_since: BTreeMap<NodeId, Moment>,
+    /// The last full sync that completed, or a running one that is slower already.
+    pub measured: Option<MeasuredSync>,
+}
+
+/// The full syncs that were requested from one primary.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SyncAttempts {
+    /// [`FullSyncs::requested`] at the last observation.
+    pub requested: u64,
+    /// [`FullSyncs::overflows`] before the first failure.
+    pub overflows: u64,
+    /// The other nodes that were seen in its shard.
+    pub members: BTreeSet<NodeId>,
+    /// Number of first syncs that new members have yet to request.
+    pub expected: u64,
+    /// Number of further syncs: each follows one that failed, or a replica that fell behind.
+    pub failures: u32,
+    /// Time of the last of them.
+    pub failed_at: Moment,
+}
+
+impl SyncAttempts {
+    /// Number of failures from which syncs are delayed and reported.
+    pub const REPEATED: u32 = 2;
+    /// Longest delay, in seconds.
+    const LONGEST_DELAY_S: u32 = 60;
+
+    /// Returns how many seconds the next sync waits after the last failure: 2, 4 … 60.
+    pub fn delay_s(&self) -> u32 {
+        self.failures
+            .checked_sub(Self::REPEATED)
+            .map_or(0, |more| (2 << more.min(8)).min(Self::LONGEST_DELAY_S))
+    }
+}
+
+/// Size and duration of a full sync.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MeasuredSync {
+    /// Size of the data, in bytes.
+    pub bytes: u64,
+    /// Its duration, in milliseconds.
+    pub ms: u64,
+}
+
+impl MeasuredSync {
+    /// Returns how many milliseconds a sync of this many bytes takes at the same rate. `None` for
+    /// more than four times the measured size: the time of a small sync is mostly its start.
+    pub fn ms_for(self, bytes: u64) -> Option<u64> {
+        let ms = (u128::from(self.ms) * u128::from(bytes)).checked_div(u128::from(self.bytes))?;
+        u64::try_from(ms).ok().filter(|_| bytes / 4 <= self.bytes)
+    }
+}

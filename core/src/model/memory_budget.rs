@@ -1,0 +1,199 @@
+//! The division of a Pod's memory limit: data, buffers, slot migrations and the reserve for a fork.
+
+use std::collections::BTreeMap;
+
+use super::setting_values::{buffer_limits, bytes, unquoted};
+use super::valkey_config::{BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, MAXMEMORY};
+
+/// Share of the limit for `maxmemory`, in percent. It must never sink: running caches would evict
+/// keys, and stores would refuse writes.
+pub const DATA_PERCENT: u64 = 65;
+/// Replication backlog without a memory limit, in bytes.
+pub const USUAL_BACKLOG: u64 = 64 << 20;
+/// Divisor of the limit for the backlog, and for the data of one slot migration.
+///
+/// The source of a migration stands still twice: for the fork (30 to 45 µs for each MB that it has)
+/// and while it deletes the moved keys (600 µs for each MB; both measured on Valkey 9.1.2). With
+/// this share both take about the same time.
+const SMALL_SHARE: u64 = 32;
+/// Smallest backlog and smallest slot migration, in bytes.
+const LEAST: u64 = 1 << 20;
+/// Memory of a server without data that the kernel cannot reclaim, in bytes (Valkey 8.0.1 to 9.1.2
+/// have 4 to 8 MB).
+const EMPTY_SERVER: u64 = 8 << 20;
+/// Fragmentation that is allowed for, in percent of the data.
+const FRAGMENTATION_PERCENT: u64 = 5;
+/// Share of the spare memory for the replica buffer, in percent.
+const REPLICA_PERCENT: u64 = 45;
+/// Share of the spare memory for the buffers of clients, in percent. The rest is for a fork.
+const CLIENT_PERCENT: u64 = 30;
+/// Valkey's own limits for the output of clients that are no replicas.
+const OTHER_CLASSES: [(&str, &str); 2] = [("normal", "0 0 0"), ("pubsub", "33554432 8388608 60")];
+
+/// What a node may use of the memory limit of its container. All sizes are in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryBudget {
+    /// The limit of the container.
+    pub limit: u64,
+    /// `maxmemory`: keys, values and the backlog.
+    pub data: u64,
+    /// `repl-backlog-size`: recent writes for replicas that reconnect. Valkey counts it as data.
+    pub backlog: u64,
+    /// The server itself, and fragmentation.
+    pub server: u64,
+    /// Writes that replicas have not read yet; all replicas share them. A replica that is further
+    /// behind is disconnected.
+    pub replica_buffer: u64,
+    /// `maxmemory-clients`: the buffers of all clients. Beyond it the largest are disconnected.
+    pub client_buffers: u64,
+    /// The data that one slot migration moves. It passes through the replica buffer of the target.
+    pub migration: u64,
+}
+
+impl MemoryBudget {
+    /// Divides a limit. Values in `config` (`spec.config`) win; one that means "unlimited" counts
+    /// as the whole limit, and a `maxmemory` above the limit is ignored, because it is never set.
+    pub fn new(limit: u64, config: &BTreeMap<String, String>) -> Self {
+        let given = |key: &str| config.get(key).map(|value| unquoted(value));
+        let or_all = |size: u64| if size == 0 { limit } else { size };
+        let given_data = given(MAXMEMORY).and_then(bytes).filter(|size| *size <= limit).map(or_all);
+        let share = (limit / SMALL_SHARE).max(LEAST);
+        // A backlog above the usual one is added to `maxmemory`, so that it displaces no keys.
+        let own_backlog = if given_data.is_some() { share.min(USUAL_BACKLOG) } else { share };
+        let own_data = percent(limit, DATA_PERCENT) + share.saturating_sub(USUAL_BACKLOG);
+        let data = given_data.unwrap_or(own_data);
+        let usual_spare = spare(limit, own_data);
+        let spare = spare(limit, data).clamp(usual_spare / 2, usual_spare);
+        let given_clients = given(CLIENT_MEMORY).and_then(|value| client_memory(value, data));
+        let given_buffer = given(BUFFER_LIMITS).and_then(replica_limit);
+        Self {
+            limit,
+            data,
+            backlog: given(BACKLOG).and_then(bytes).unwrap_or(own_backlog),
+            server: server(limit, data),
+            replica_buffer: given_buffer.map_or(percent(spare, REPLICA_PERCENT), or_all),
+            client_buffers: given_clients.map_or(percent(spare, CLIENT_PERCENT), or_all),
+            migration: share.min(data / 8).max(LEAST),
+        }
+    }
+
+    /// Returns what the node may use without a fork. Only values of `spec.config` can raise it
+    /// above the limit.
+    pub fn committed(&self) -> u64 {
+        [self.server, self.replica_buffer, self.client_buffers]
+            .into_iter()
+            .fold(self.data, u64::saturating_add)
+    }
+
+    /// Returns what is left for the pages that a fork copies while all buffers are full. A fork
+    /// also gets what data and buffers leave unused.
+    pub fn fork_reserve(&self) -> u64 {
+        self.limit.saturating_sub(self.committed())
+    }
+
+    /// Returns the settings that keep the buffers of a node within this budget, except those that
+    /// `config` sets itself.
+    pub fn buffer_settings(&self, config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let given = config.get(BUFFER_LIMITS).map(|value| buffer_limits(unquoted(value))).unwrap_or_default();
+        let replica = format!("{} 0 0", self.replica_buffer);
+        let classes = OTHER_CLASSES.into_iter().chain([("replica", replica.as_str())]);
+        let classes = classes.filter(|(class, _)| !given.contains_key(*class));
+        let classes: Vec<String> = classes.map(|(class, limits)| format!("{class} {limits}")).collect();
+        let sizes = [(BACKLOG, self.backlog), (CLIENT_MEMORY, self.client_buffers)];
+        let sizes = sizes.into_iter().filter(|(key, _)| !config.contains_key(*key));
+        let mut settings: BTreeMap<_, _> =
+            sizes.map(|(key, size)| (key.to_owned(), size.to_string())).collect();
+        settings.extend((!classes.is_empty()).then(|| (BUFFER_LIMITS.to_owned(), classes.join(" "))));
+        settings
+    }
+
+    /// Returns the lowest limit whose share for data is at least this size.
+    pub fn limit_for(data: u64) -> u64 {
+        data / DATA_PERCENT * 100 + (data % DATA_PERCENT * 100).div_ceil(DATA_PERCENT)
+    }
+}
+
+/// Returns a share of a size, rounded down.
+pub fn percent(size: u64, percent: u64) -> u64 {
+    size / 100 * percent + size % 100 * percent / 100
+}
+
+fn server(limit: u64, data: u64) -> u64 {
+    EMPTY_SERVER.min(limit / 8) + percent(data, FRAGMENTATION_PERCENT)
+}
+
+/// Returns what is left for buffers and a fork.
+fn spare(limit: u64, data: u64) -> u64 {
+    limit.saturating_sub(data).saturating_sub(server(limit, data))
+}
+
+/// Parses `maxmemory-clients`: a size, or a percentage of `maxmemory`.
+fn client_memory(value: &str, data: u64) -> Option<u64> {
+    match value.strip_suffix('%') {
+        Some(share) => share.parse().ok().filter(|share| *share <= 100).map(|share| percent(data, share)),
+        None => bytes(value),
+    }
+}
+
+/// Returns the hard limit for replicas in a value of `client-output-buffer-limit`.
+fn replica_limit(value: &str) -> Option<u64> {
+    buffer_limits(value).get("replica")?.first()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn config(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn every_limit_holds_its_budget_and_as_many_keys_as_in_earlier_releases() {
+        for limit in (25..64).flat_map(|bits| [1 << bits, (1 << bits) + (1 << (bits - 1)) + 7]) {
+            let budget = MemoryBudget::new(limit, &BTreeMap::new());
+            assert!(budget.fork_reserve() >= limit / 25, "{budget:?}");
+            assert!(budget.backlog < budget.replica_buffer, "{budget:?}");
+            assert!(budget.migration * 3 <= budget.replica_buffer, "{budget:?}");
+            let earlier = percent(limit, 65) - (limit / 32).min(64 * MIB);
+            assert_eq!(budget.data - budget.backlog, earlier, "{budget:?}");
+            assert!(percent(MemoryBudget::limit_for(earlier), 65) >= earlier);
+        }
+        assert_eq!(MemoryBudget::new(1 << 30, &BTreeMap::new()).data, 697_932_185);
+    }
+
+    #[test]
+    fn values_of_the_spec_win_and_the_buffers_give_way() {
+        let with = |pairs| MemoryBudget::new(1024 * MIB, &config(pairs));
+        let (usual, larger) = (with(&[]), with(&[("maxmemory", "800mb")]));
+        assert_eq!(larger.data, 800 * MIB);
+        assert!(larger.replica_buffer < usual.replica_buffer && larger.fork_reserve() > 0);
+        assert_eq!(with(&[("maxmemory", "2gb")]), usual);
+        assert_eq!(with(&[("maxmemory", "500mb"), ("maxmemory-clients", "10%")]).client_buffers, 50 * MIB);
+        for too_much in [
+            &[("maxmemory", "950mb")],
+            &[("maxmemory", "0")],
+            &[("maxmemory-clients", "0")],
+            &[("client-output-buffer-limit", "normal 0 0 0 slave 512mb 256mb 60")],
+        ] {
+            assert!(with(too_much).committed() > 1024 * MIB, "{too_much:?}");
+        }
+    }
+
+    #[test]
+    fn a_maxmemory_of_the_spec_keeps_its_room_for_keys() {
+        assert_eq!(MemoryBudget::new(64 << 30, &config(&[("maxmemory", "40gb")])).backlog, 64 * MIB);
+    }
+
+    #[test]
+    fn only_what_the_spec_leaves_open_is_set() {
+        let given = config(&[("client-output-buffer-limit", "pubsub 1mb 0 0"), ("maxmemory-clients", "5mb")]);
+        let expected = config(&[
+            ("client-output-buffer-limit", "normal 0 0 0 replica 15401484 0 0"),
+            ("repl-backlog-size", "4194304"),
+        ]);
+        assert_eq!(MemoryBudget::new(128 * MIB, &given).buffer_settings(&given), expected);
+    }
+}

@@ -1,0 +1,251 @@
+//! How fast clients may write while a primary forks for a full sync or a slot migration.
+//!
+//! Each write during a fork copies pages, and waits in a buffer until the copy is complete. A client
+//! can use up the free memory in 10 ms, and the child reports its pages once a second at most. So
+//! the writers are paused by default, and admitted for short times that the free memory can bear.
+//! The free memory is spread over the time that the copy still needs.
+
+use std::collections::VecDeque;
+
+use super::full_sync::GuardFailure;
+
+/// Memory that one changed key may copy, in bytes: pages of the hash table, the key and the
+/// allocator. Small values copied one to three pages of 4 kB (measured on Valkey 9.1.2).
+const BYTES_A_CHANGE: u64 = 16 << 10;
+/// How often written bytes may be in memory: in the client's buffer, the value and the replica
+/// buffer.
+const COPIES_OF_A_WRITE: u64 = 3;
+/// The fastest growth of memory, in bytes per millisecond: one page fault each microsecond.
+const FASTEST_GROWTH: u64 = 4 << 20;
+/// Part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
+const CODE: u64 = 8 << 20;
+/// Memory of the child besides copied pages and page tables, in bytes.
+const CHILD: u64 = 2 << 20;
+/// Speed of a copy until it reports its progress, in bytes per millisecond (measured on two cores:
+/// 40 MB/s for values of 100 bytes, 240 MB/s for large ones).
+const ASSUMED_SPEED: u64 = 50_000;
+/// Wanted time from one admission of the writers to the next, in milliseconds.
+const CYCLE_MS: u64 = 100;
+/// Longest admission, in milliseconds.
+const LONGEST_ADMISSION_MS: u64 = 50;
+/// Longest pause between two admissions while memory is left, in milliseconds.
+const LONGEST_WAIT_MS: u64 = 400;
+/// Pause while replicas are far behind, in milliseconds. It only slows the writers, because the
+/// replica may be dead.
+const CATCH_UP_MS: u64 = 50;
+/// Longest pause that ends by itself, in milliseconds.
+pub const LONGEST_PAUSE_MS: u64 = 20_000;
+/// Time without any admission after which the copy is ended, in milliseconds.
+pub const LONGEST_HOLD_MS: u64 = 30_000;
+
+/// What a fork has to fit into. Sizes are in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ForkLimits {
+    /// The memory limit of the container.
+    pub memory: u64,
+    /// The writes that can wait for a replica.
+    pub replica_buffer: u64,
+    /// The size of the copy.
+    pub copy: u64,
+    /// Whether an earlier source in this shard died during a copy. Writes then count four times.
+    pub cautious: bool,
+}
+
+impl ForkLimits {
+    /// Returns how long one pause of the writers lasts unless it is lifted, in milliseconds. If the
+    /// operator dies, the copy can end in this time, or another operator can take over.
+    pub fn pause_ms(&self) -> u64 {
+        (self.copy / ASSUMED_SPEED + 2_000).min(LONGEST_PAUSE_MS)
+    }
+}
+
+/// The state of a primary at one moment. Sizes are in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ForkSample {
+    /// Time of the sample in milliseconds, from any start.
+    pub at_ms: u64,
+    /// Memory of the server process (`used_memory_rss`); up to 100 ms old.
+    pub resident: u64,
+    /// Memory that it has allocated (`used_memory`).
+    pub allocated: u64,
+    /// Writes that replicas have not read; 0 while the backlog holds them.
+    pub unread: u64,
+    /// Bytes of all writes so far (`master_repl_offset`).
+    pub written: u64,
+    /// Number of keys that were changed, evicted or have expired so far.
+    pub changes: u64,
+    /// The child process, if one runs.
+    pub child: Option<Child>,
+}
+
+/// The child process of a primary, by its last report.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Child {
+    /// Number of the fork (`total_forks`).
+    pub number: u64,
+    /// Pages that it no longer shares with the server, in bytes (`current_cow_size`).
+    pub copied: u64,
+    /// Greatest possible age of that value, in milliseconds.
+    pub copied_age_ms: u64,
+    /// Share of the keys that it has sent, from 0 to 100.
+    pub percent_done: u64,
+}
+
+/// What happens to the writers until the next sample.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Pace {
+    /// They are not paused: the fork fits even if it copies every page.
+    Free,
+    /// They wait, and are then admitted for a time.
+    Slowed {
+        /// The wait, in milliseconds; 0 for writers that are slow enough by themselves.
+        wait_ms: u64,
+        /// The admission, in milliseconds; at least 1.
+        admit_ms: u64,
+    },
+    /// They stay paused.
+    Held,
+    /// The copy has to end, or must not begin.
+    Abort(GuardFailure),
+}
+
+/// Decides the pace of the writers of one primary from its samples.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Pacer {
+    /// The previous sample, and for how many milliseconds writers were admitted after it.
+    last: Option<(ForkSample, u64)>,
+    /// What the writers cost in each millisecond of their last admission.
+    rate: Cost,
+    fork: Option<Fork>,
+    /// When the writers were last admitted.
+    admitted_at_ms: u64,
+}
+
+/// Memory and replica buffer, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Cost {
+    memory: u64,
+    buffer: u64,
+}
+
+impl Cost {
+    /// Returns the most that the writes between two samples can have cost.
+    fn between(earlier: &ForkSample, later: &ForkSample, limits: &ForkLimits) -> Self {
+        let buffer = later.written.saturating_sub(earlier.written);
+        let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_A_CHANGE);
+        let memory = pages.saturating_add(buffer.saturating_mul(COPIES_OF_A_WRITE));
+        Self { memory: memory.saturating_mul(if limits.cautious { 4 } else { 1 }), buffer }
+    }
+
+    /// Returns how often `part` fits into this.
+    fn times(self, part: Self) -> u64 {
+        let times = |all: u64, one: u64| all.checked_div(one).unwrap_or(u64::MAX);
+        times(self.memory, part.memory).min(times(self.buffer, part.buffer))
+    }
+}
+
+/// A running fork.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Fork {
+    number: u64,
+    /// The last sample before it.
+    start: ForkSample,
+    /// The samples since the last one that the report of the child covers, that one included.
+    unreported: VecDeque<ForkSample>,
+}
+
+impl Pacer {
+    /// Returns the pace until the next sample.
+    pub fn pace(&mut self, now: ForkSample, limits: &ForkLimits) -> Pace {
+        self.record(now, limits);
+        let pace = self.decide(&now, limits);
+        let admit_ms = match pace {
+            Pace::Slowed { admit_ms, .. } => admit_ms,
+            Pace::Free | Pace::Held | Pace::Abort(_) => 0,
+        };
+        if pace != Pace::Held {
+            self.admitted_at_ms = now.at_ms;
+        }
+        self.last = Some((now, admit_ms));
+        pace
+    }
+
+    fn record(&mut self, now: ForkSample, limits: &ForkLimits) {
+        let (before, admitted_ms) = self.last.unwrap_or((now, 0));
+        let cost = Cost::between(&before, &now, limits);
+        if let Some((memory, buffer)) =
+            cost.memory.checked_div(admitted_ms).zip(cost.buffer.checked_div(admitted_ms))
+        {
+            // An admission may miss a writer, so the rate sinks only by half.
+            let (memory, buffer) = (memory.max(self.rate.memory / 2), buffer.max(self.rate.buffer / 2));
+            self.rate = Cost { memory, buffer };
+        }
+        self.fork = now.child.map(|child| {
+            let known = self.fork.take().filter(|fork| fork.number == child.number);
+            let new = || Fork { number: child.number, start: before, unreported: [before].into() };
+            let mut fork = known.unwrap_or_else(new);
+            fork.unreported.push_back(now);
+            let is_reported = |s: &ForkSample| child.copied > 0 && s.at_ms + child.copied_age_ms <= now.at_ms;
+            while fork.unreported.get(1).is_some_and(is_reported) {
+                fork.unreported.pop_front();
+            }
+            fork
+        });
+    }
+
+    fn decide(&self, now: &ForkSample, limits: &ForkLimits) -> Pace {
+        let server = now.resident.saturating_sub(CODE).max(now.allocated);
+        let copied = now.child.map_or(0, |child| child.copied);
+        // Both processes have page tables: 8 bytes for each page of 4 kB.
+        let Some(left) = limits.memory.checked_sub(server + server / 256 + CHILD + copied) else {
+            return Pace::Abort(GuardFailure::NoRoom);
+        };
+        let left = left.saturating_sub(limits.memory / 32);
+        let copies_all_pages = left.saturating_add(copied) >= server + limits.replica_buffer;
+        let (unreported, buffered) = self.fork.as_ref().map_or((0, 0), |fork| {
+            let since_report = Cost::between(fork.unreported.front().unwrap_or(now), now, limits);
+            (since_report.memory.min(server), Cost::between(&fork.start, now, limits).buffer)
+        });
+        if copies_all_pages && !limits.cautious && buffered.max(now.unread) < limits.replica_buffer / 4 {
+            return Pace::Free;
+        }
+        let free = Cost {
+            memory: left.saturating_sub(unreported),
+            buffer: limits.replica_buffer.saturating_sub(buffered),
+        };
+        let safe_ms = (free.memory / 4 / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS);
+        match self.remaining_ms(now, limits) {
+            Some(_) if free.memory == 0 || free.times(self.rate) < 2 => self.hold(now),
+            Some(remaining_ms) => spread(free.times(self.rate), remaining_ms, safe_ms),
+            None if now.unread > limits.replica_buffer / 3 => {
+                Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 }
+            }
+            // The fork may begin during the admission.
+            None => Pace::Slowed { wait_ms: 0, admit_ms: (free.times(self.rate) / 4).clamp(1, safe_ms) },
+        }
+    }
+
+    fn hold(&self, now: &ForkSample) -> Pace {
+        let is_over = now.at_ms.saturating_sub(self.admitted_at_ms) >= LONGEST_HOLD_MS;
+        if is_over { Pace::Abort(GuardFailure::TooSlow) } else { Pace::Held }
+    }
+
+    /// Estimates how long the running fork still lasts. One that reports no progress and has
+    /// outlasted the assumed speed is taken to be half done.
+    fn remaining_ms(&self, now: &ForkSample, limits: &ForkLimits) -> Option<u64> {
+        let elapsed = now.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
+        let done = now.child?.percent_done.min(100);
+        let assumed = || (limits.copy / ASSUMED_SPEED).saturating_sub(elapsed).max(elapsed);
+        Some((elapsed * (100 - done)).checked_div(done).unwrap_or_else(assumed).max(2 * CYCLE_MS))
+    }
+}
+
+/// Spreads the milliseconds of writing that are affordable over the rest of the copy.
+fn spread(affordable_ms: u64, remaining_ms: u64, safe_ms: u64) -> Pace {
+    let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms).clamp(1, safe_ms);
+    let period_ms = admit_ms * remaining_ms / affordable_ms.max(1);
+    Pace::Slowed { wait_ms: period_ms.saturating_sub(admit_ms).min(LONGEST_WAIT_MS), admit_ms }
+}
+
+#[cfg(test)]
+mod tests;

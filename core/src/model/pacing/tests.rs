@@ -1,0 +1,116 @@
+//! Runs the pacer against a model of a forking primary, millisecond by millisecond.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::model::memory_budget::MemoryBudget;
+
+const MIB: u64 = 1 << 20;
+
+/// A primary and its writers.
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    limit: u64,
+    /// Share of `maxmemory` that is used, in percent.
+    fill: u64,
+    /// Size of a value, in bytes.
+    value: u64,
+    /// Writes in each millisecond.
+    writes: u64,
+    /// Speed of the copy, in bytes per millisecond.
+    speed: u64,
+    cautious: bool,
+}
+
+/// The result of one copy.
+#[derive(Default, Debug)]
+struct Run {
+    peak: u64,
+    buffered: u64,
+    longest_gap_ms: u64,
+    paused_ms: u64,
+    aborted: Option<GuardFailure>,
+}
+
+/// Runs a copy that forks after 10 ms. Each write copies three pages and its value.
+fn copy(load: Load) -> Run {
+    let budget = MemoryBudget::new(load.limit, &BTreeMap::new());
+    let data = budget.data / 100 * load.fill;
+    let limits = ForkLimits {
+        memory: load.limit,
+        replica_buffer: budget.replica_buffer,
+        copy: data,
+        cautious: load.cautious,
+    };
+    let (mut pacer, mut run) = (Pacer::default(), Run::default());
+    let mut now =
+        ForkSample { resident: data + data / 20 + 12 * MIB, allocated: data, ..ForkSample::default() };
+    let (mut copied, mut reported_at, mut written_at) = (0, 0, 0);
+    let end = 10 + data / load.speed;
+    while now.at_ms < end {
+        let (wait_ms, admit_ms) = match pacer.pace(now, &limits) {
+            Pace::Free => (0, 10),
+            Pace::Slowed { wait_ms, admit_ms } => (wait_ms, admit_ms),
+            Pace::Held => (20, 0),
+            Pace::Abort(why) => return Run { aborted: Some(why), ..run },
+        };
+        run.paused_ms += wait_ms;
+        now.at_ms += wait_ms;
+        run.longest_gap_ms = run.longest_gap_ms.max(now.at_ms - written_at);
+        now.at_ms += admit_ms;
+        written_at = if admit_ms > 0 { now.at_ms } else { written_at };
+        let writes = load.writes * admit_ms;
+        now.changes += writes;
+        now.written += writes * load.value;
+        if now.at_ms >= 10 {
+            copied = data.min(copied + writes * (3 * 4096 + load.value));
+            run.buffered += writes * load.value;
+            run.peak = run.peak.max(now.resident - CODE + copied);
+            let child = now.child.get_or_insert_default();
+            if now.at_ms >= reported_at + 1000 {
+                (reported_at, child.copied, child.percent_done) = (now.at_ms, copied, now.at_ms * 100 / end);
+            }
+            child.copied_age_ms = (now.at_ms - reported_at) / 1000 * 1000 + 1000;
+        }
+    }
+    run
+}
+
+const FULL: Load =
+    Load { limit: 1024 * MIB, fill: 100, value: 100, writes: 200, speed: 50_000, cautious: false };
+
+#[test]
+fn no_load_exceeds_the_limit_or_the_buffer_or_waits_for_a_second() {
+    for limit in [128 * MIB, 1024 * MIB, 48 << 30] {
+        for (value, writes) in [(100, 200), (12_000, 40), (1 << 20, 1)] {
+            for (fill, speed) in [(100, 50_000), (100, 300_000), (60, 100_000), (10, 100_000)] {
+                let load = Load { limit, fill, value, writes, speed, cautious: false };
+                let run = copy(load);
+                assert!(run.aborted.is_none() && run.peak < limit, "{load:?}: {run:?}");
+                let buffer = MemoryBudget::new(limit, &BTreeMap::new()).replica_buffer;
+                assert!(run.buffered <= buffer && run.longest_gap_ms < 1000, "{load:?}: {run:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn writers_that_fit_are_not_delayed() {
+    assert_eq!(copy(Load { writes: 1, ..FULL }).paused_ms, 0);
+    assert_eq!(copy(Load { fill: 20, ..FULL }).paused_ms, 0);
+    assert!(copy(FULL).paused_ms > 0);
+}
+
+#[test]
+fn a_copy_after_the_death_of_a_source_leaves_more_room() {
+    let short = Load { speed: 500_000, ..FULL };
+    assert!(copy(Load { cautious: true, ..short }).peak < copy(short).peak);
+}
+
+#[test]
+fn a_copy_is_ended_if_it_cannot_fit() {
+    assert_eq!(copy(Load { fill: 150, ..FULL }).aborted, Some(GuardFailure::NoRoom));
+    let endless = copy(Load { limit: 128 * MIB, speed: 100, ..FULL });
+    assert_eq!(endless.aborted, Some(GuardFailure::TooSlow));
+    assert!(endless.peak < 128 * MIB);
+}

@@ -1,0 +1,40 @@
+//! Evictions: how many Pods the `PodDisruptionBudget` lets go now.
+//!
+//! An evicted member serves for its grace period only, and a sync may take longer. So no further
+//! member of its shard may be evicted until the shard is whole. One budget covers the whole
+//! cluster, because Kubernetes refuses to evict a Pod that two budgets select.
+
+use super::forks::sync_beyond_grace_s;
+use super::shards::{has_slots, wanted_shards};
+use crate::model::{Evictions, Reason, Shard};
+use crate::view::{ClusterView, Member};
+
+/// Returns the evictions that are safe now.
+///
+/// While a shard is exposed there are none, with one exception: a drain goes on if only members of
+/// whole shards are left on the draining workers. Otherwise a copy that finds no worker would stop
+/// every drain for good.
+pub fn allowed(v: &ClusterView<'_>) -> Evictions {
+    let wanted = wanted_shards(v);
+    let served = v.shards().map(|(shard, _)| shard).filter(|shard| has_slots(v, *shard));
+    let (exposed, whole): (Vec<Shard>, Vec<Shard>) = served.partition(|shard| is_exposed(v, *shard, wanted));
+    let is_draining = |m: &Member<'_>| v.replacement_reason(m) == Some(Reason::Evacuate);
+    let is_drained = |shard: &Shard| v.staying(*shard).any(is_draining);
+    let drain_goes_on = || whole.iter().any(is_drained) && !exposed.iter().any(is_drained);
+    if !v.snapshot.formation_complete || exposed.is_empty() || drain_goes_on() {
+        Evictions::OneOf(v.snapshot.serving())
+    } else {
+        Evictions::NoneOf(v.snapshot.pods.len())
+    }
+}
+
+/// Whether the eviction of a member could cost the shard its data: another one is stopping, a copy
+/// is missing, or its only copy cannot be copied within the grace period.
+fn is_exposed(v: &ClusterView<'_>, shard: Shard, wanted_shards: u16) -> bool {
+    let replicas = if shard.0 < wanted_shards { usize::from(v.snapshot.desired.replicas) } else { 0 };
+    let is_needed = |m: &Member<'_>| m.node().is_some_and(|node| !node.is_released(&m.pod.uid));
+    v.primary(shard).is_none()
+        || v.members(shard).iter().any(|m| m.is_stopping() && is_needed(m))
+        || v.in_sync(shard).len() < replicas
+        || (v.in_sync(shard).is_empty() && sync_beyond_grace_s(v).is_some())
+}

@@ -1,0 +1,58 @@
+//! Full syncs: lets a primary fork for the replicas that wait, under a guard that keeps the fork
+//! within the memory limit. Syncs that fail again and again are delayed and reported.
+//!
+//! Under a memory limit no full sync begins by itself (see docs/design/memory.md).
+
+use crate::model::full_sync::SyncAttempts;
+use crate::model::{BlockReason, Blocked, NodeReport, Plan, Reason, Shard, Stage};
+use crate::plan::analysis::forks::{self, Purpose};
+use crate::plan::analysis::shards::primary_or_designated;
+use crate::view::{ClusterView, Member};
+
+pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    for (shard, _) in v.shards() {
+        let Some((source, node)) = primary_or_designated(v, shard) else { continue };
+        plan.blocked.extend(repeated_failure(v, shard, source, node));
+        let guard = forks::running_guard(v, source);
+        if node.syncs.is_forked && guard.is_none() {
+            plan.steps.extend(forks::guard(v, source, Purpose::Running, Reason::Repair));
+        } else if !node.syncs.is_forked && !node.syncs.waiting.is_empty() {
+            plan.steps.extend(forks::allow_sync(v, source, Reason::Repair));
+        }
+        if guard.is_some_and(|guard| guard.slows_writers) {
+            let message =
+                format!("Writes to shard {shard} are slowed, so that its copy fits into the memory limit");
+            plan.wait(Some(shard), Stage::Syncing, message);
+        }
+    }
+    plan
+}
+
+/// Returns the problem of a shard that lacks a copy after several full syncs.
+fn repeated_failure(
+    v: &ClusterView<'_>,
+    shard: Shard,
+    source: &Member<'_>,
+    node: &NodeReport,
+) -> Option<Blocked> {
+    let past = &v.snapshot.history;
+    let attempts = past.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::REPEATED)?;
+    // An older version that cannot read the data has a reason of its own.
+    let is_older = |m: &Member<'_>| m.node().is_some_and(|n| n.version.line() < node.version.line());
+    let lacks_copy = v.staying(shard).count() > v.in_sync(shard).len() + 1;
+    if !lacks_copy || v.staying(shard).any(is_older) {
+        return None;
+    }
+    let cause = match past.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {
+        Some(failure) => failure.to_string(),
+        None if node.syncs.overflows > attempts.overflows => {
+            "clients write faster than replicas read, and the replica buffer overflows; write less, or raise \
+             spec.resources.limits.memory or the limit for replicas in client-output-buffer-limit"
+                .to_owned()
+        }
+        None => "the connection ends before the replica is in sync; see the logs of both Pods".to_owned(),
+    };
+    let message = format!("Full syncs from {} fail again and again: {cause}", source.pod.name);
+    Some(Blocked::new(BlockReason::SyncFails, Some(shard), message))
+}

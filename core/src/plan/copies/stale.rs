@@ -1,0 +1,87 @@
+//! Stale copies: a replica that cannot become equal to its primary is replaced by an empty member.
+//!
+//! Such a replica needs a full sync and has no room for it beside its keys, or it was deposed as a
+//! primary while it ran: a script that goes on in a replica keeps its writes through a partial sync
+//! (measured on Valkey 9.1.2).
+//!
+//! It is marked on the node, which ends its attempts to sync and keeps it out of elections. It no
+//! longer counts as a copy, so that the rule for missing members creates another one. Until that is
+//! in sync it stays, as the last resort.
+
+use crate::model::step::DeletionPrecondition;
+use crate::model::{NodeReport, Plan, Proposal, Reason, Stage, Step};
+use crate::plan::analysis::forks;
+use crate::plan::analysis::shards::wanted_shards;
+use crate::view::{ClusterView, Member};
+
+/// How long a new member may find no worker before a stale one gives up its place, in milliseconds.
+const PATIENCE_MS: i64 = 10_000;
+
+pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    for (m, node) in v.responding() {
+        if !node.slots().is_empty() {
+            plan.steps.extend(accept(v, m, node));
+        } else if let Some(marking) = mark(v, m, node) {
+            plan.steps.push(marking);
+        } else if m.is_stale() && m.is_staying() {
+            remove(v, m, &mut plan);
+        }
+    }
+    plan
+}
+
+/// Marks a replica as stale. One that still waits for a fork is marked again, which disconnects it.
+fn mark(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
+    let primary = v.by_id(m.link()?.0)?;
+    let note = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
+        "it needs a full sync, and has no room for it beside its keys"
+    } else if m.is_stale() && !node.is_marked_stale() {
+        "it was deposed while it ran, and may have writes that its successor lacks"
+    } else {
+        return None;
+    };
+    let step = Step::MarkStale { on: m.target()?, primary: primary.target()?, deposed: m.is_stale() };
+    Some(Proposal::new(step, Reason::Repair, note))
+}
+
+/// Accepts a stale copy that has become a primary, whether the operator or Valkey has promoted it.
+fn accept(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
+    let was_stale = node.is_marked_stale() || v.snapshot.history.copies.behind.contains(&node.id);
+    let step = Step::AcceptStale { on: m.target().filter(|_| was_stale)? };
+    Some(Proposal::new(step, Reason::Repair, "no better copy was left"))
+}
+
+/// Deletes a stale member when its shard is whole without it, or when the new member needs its
+/// place.
+fn remove(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
+    let shard = m.pod.shard;
+    let wanted = if shard.0 < wanted_shards(v) { v.snapshot.desired.replicas } else { 0 };
+    let source = m.link().and_then(|(of, _)| v.by_id(of)?.node());
+    let (only_if, note) = match source {
+        Some(source) if source.slots().is_empty() && v.owned().is_all() => {
+            (DeletionPrecondition::Obsolete, "it is stale, and its keys belong to other nodes")
+        }
+        Some(_) if v.in_sync(shard).len() >= usize::from(wanted) => (
+            DeletionPrecondition::Retired { others: wanted },
+            "it is stale, and its shard is complete without it",
+        ),
+        Some(_) if is_in_the_way(v, m) => (
+            DeletionPrecondition::Retired { others: 0 },
+            "it is stale, and no worker has room for its replacement",
+        ),
+        _ => {
+            let message = format!("{} is stale and stays until another copy is in sync", m.pod.name);
+            return plan.wait(Some(shard), Stage::Syncing, message);
+        }
+    };
+    plan.steps.push(Proposal::new(Step::DeletePod { pod: m.pod.reference(), only_if }, Reason::Repair, note));
+}
+
+/// Whether a new member of the shard finds no worker, and could take the place of this one.
+fn is_in_the_way(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    let s = v.snapshot;
+    let waits = |new: &Member<'_>| new.pod.is_unschedulable() && s.now.since(new.pod.created) >= PATIENCE_MS;
+    let worker = m.pod.worker.as_ref().and_then(|name| s.workers.get(name));
+    worker.is_some_and(|worker| worker.schedulable) && v.staying(m.pod.shard).any(waits)
+}

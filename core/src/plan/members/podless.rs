@@ -1,0 +1,36 @@
+//! Shuts down podless nodes that are not needed.
+//!
+//! The Pods of a lost worker are deleted by force. If the worker returns, its kubelet gives their
+//! servers the whole grace period, and their preStop hooks wait for a release that needs a Pod.
+
+use crate::model::ids::short;
+use crate::model::{NodeReport, Plan, Proposal, Reason, Role, Step};
+use crate::view::ClusterView;
+
+pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    if !v.snapshot.formation_complete || !v.owned().is_all() {
+        return plan;
+    }
+    for (id, seen) in &v.snapshot.podless_nodes {
+        let departed = v.snapshot.history.departed.get(id).map(|node| node.ip);
+        let (Some(node), Some(at)) = (seen.now(), v.lists().address(id).or(departed)) else { continue };
+        if !is_needed(v, node) {
+            let note = format!("node {} has no Pod, and other nodes have its data", short(id));
+            plan.steps.push(Proposal::new(Step::Shutdown { id: id.clone(), at }, Reason::Repair, note));
+        }
+    }
+    plan
+}
+
+/// Whether the node has a newer claim to slots than a member, or is a copy that a shard would lack.
+fn is_needed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    match &node.role {
+        Role::Primary { slots } => {
+            v.responding().any(|(_, owner)| owner.slots().overlaps(slots) && owner.epoch <= node.epoch)
+        }
+        Role::Replica { of, link } => v.by_id(of).is_some_and(|primary| {
+            link.in_sync() && v.in_sync(primary.pod.shard).len() < usize::from(v.snapshot.desired.replicas)
+        }),
+    }
+}

@@ -1,0 +1,182 @@
+//! The next migrations from one node to another: their kind, their size, and the delay after a
+//! failure.
+
+use crate::model::valkey_config::JOBS_SINCE;
+use crate::model::{
+    BlockReason, Blocked, JobState, NodeReport, Plan, Proposal, Reason, SlotMigration, Slots, Stage, Step,
+    Target, Waiting,
+};
+use crate::plan::algorithms::room::{can_take, may_evict_for, share};
+use crate::plan::analysis::forks::{self, Purpose};
+use crate::plan::analysis::slot_ownership::{can_import_from, first};
+use crate::view::{ClusterView, Member};
+
+/// The bytes that one migration moves from a small node without a memory limit. At its end the
+/// source deletes the moved keys, and all its clients wait: 120–130 ms for 200 MB (measured on
+/// Valkey 9.1.2). A quarter of that is far below what clients notice.
+const JOB_BYTES: u64 = 64 << 20;
+
+/// The largest number of keys in that many bytes of a migration: deleting them takes time for each
+/// key, too.
+const JOB_KEYS: u64 = 100_000;
+
+/// Divisor of the data for one migration from a large node without a memory limit. It gives the
+/// size that a memory budget would give.
+const JOB_SHARE: u64 = 20;
+
+/// The delay after a failed migration, in milliseconds. It doubles with each further failure in a
+/// row.
+const PAUSE_MS: i64 = 500;
+
+/// The longest delay, in milliseconds.
+const LONGEST_PAUSE_MS: i64 = 30_000;
+
+/// The age in milliseconds from which a failure is no longer reported.
+const REPORTED_MS: i64 = 120_000;
+
+/// The number of failures in a row from which a user has to act.
+const REPEATED: usize = 4;
+
+/// Slots that are to move from one member to another.
+pub(crate) struct Move<'m, 'a> {
+    pub source: &'m Member<'a>,
+    pub target: &'m Member<'a>,
+    pub slots: &'m Slots,
+    pub why: Reason,
+    pub note: &'m str,
+}
+
+/// Proposes at most `most` slot migrations, or one key-by-key migration, and returns how much of
+/// `most` that uses. After a failure there is only one at a time, of half the size.
+pub(crate) fn propose(v: &ClusterView<'_>, m: &Move<'_, '_>, most: usize, plan: &mut Plan) -> usize {
+    let ends = m.source.node().zip(m.source.target()).zip(m.target.node().zip(m.target.target()));
+    let Some(((node, on), (there, to))) = ends else { return 0 };
+    if !can_import_from(there, node) {
+        plan.waiting.push(until_replaced(&on, &to));
+        return 0;
+    }
+    let failures = failures_in_a_row(node, &to);
+    let bytes = job_bytes(v, m, node) >> failures.len().min(8);
+    let next = first(m.slots, slots_for(node, bytes));
+    if !has_room(there, node, &next) {
+        plan.blocked.push(no_room(&to));
+        return 0;
+    }
+    if is_by_key(node, there, m.slots) {
+        // Valkey refuses to open slots while a slot migration runs.
+        if node.runs_jobs() || there.runs_jobs() {
+            return 0;
+        }
+        let slots = if there.memory.is_some_and(|memory| memory.limit > 0) { next } else { m.slots.clone() };
+        plan.steps.push(Proposal::new(Step::MigrateSlotsByKey { on, to, slots }, m.why, m.note));
+        return most;
+    }
+    // Valkey refuses a slot migration while either end has partly migrated slots. Those are
+    // finished first.
+    if !there.open_slots.is_empty() {
+        return 0;
+    }
+    let most = match failures.first() {
+        None => most,
+        // The next attempt is under way.
+        Some(_) if is_exporting_to(node, &to) && failures.len() < REPEATED => 0,
+        Some(last) => {
+            plan.blocked.push(failure(last, failures.len(), there, &on, &to));
+            let pause_ms = (PAUSE_MS << (failures.len() - 1).min(16)).min(LONGEST_PAUSE_MS);
+            usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to))
+        }
+    };
+    plan.steps
+        .extend(forks::guard(v, m.source, Purpose::Migration(bytes), Reason::Scale).filter(|_| most > 0));
+    let (mut begun, mut left) = (0, m.slots.clone());
+    while begun < most && !left.is_empty() {
+        let slots = first(&left, slots_for(node, bytes));
+        left = left.minus(&slots);
+        plan.steps.push(Proposal::new(
+            Step::MigrateSlots { on: on.clone(), to: to.clone(), slots },
+            m.why,
+            m.note,
+        ));
+        begun += 1;
+    }
+    begun
+}
+
+/// Whether the slots move key by key: an end is older than Valkey 9.0, or the target may have to
+/// evict keys. During a slot migration it evicts none of those that arrive, and does not tell its
+/// replicas of the others (measured on Valkey 9.1.2).
+fn is_by_key(source: &NodeReport, target: &NodeReport, slots: &Slots) -> bool {
+    let evicts = source
+        .memory
+        .zip(target.memory)
+        .is_some_and(|(here, there)| may_evict_for(&there, share(here.data, slots, source.slots())));
+    source.version < JOBS_SINCE || target.version < JOBS_SINCE || evicts
+}
+
+/// Whether the target can take these slots. Clients may have filled it since the change began.
+fn has_room(target: &NodeReport, source: &NodeReport, slots: &Slots) -> bool {
+    let memory = source.memory.zip(target.memory);
+    memory.is_none_or(|(here, there)| can_take(&there, share(here.data, slots, source.slots()), &here))
+}
+
+fn no_room(to: &Target) -> Blocked {
+    let message = format!(
+        "Shard {} has no room for further slots under maxmemory; raise the memory limits, or delete keys",
+        to.shard
+    );
+    Blocked::new(BlockReason::WouldNotFit, Some(to.shard), message)
+}
+
+pub(super) fn until_replaced(on: &Target, to: &Target) -> Waiting {
+    let message = format!(
+        "Slots of {} stay until {} is replaced: versions older than {JOBS_SINCE} cannot import keys of newer versions",
+        on.pod, to.pod
+    );
+    Waiting { shard: Some(to.shard), stage: Stage::MovingSlots, message }
+}
+
+/// Whether the node runs a slot migration to this target.
+fn is_exporting_to(node: &NodeReport, to: &Target) -> bool {
+    let gives = |j: &SlotMigration| !j.incoming && j.other.as_ref() == Some(&to.node);
+    node.slot_migrations.iter().any(|j| gives(j) && j.state == JobState::Running)
+}
+
+/// Returns how many bytes one migration moves: what the memory budgets of both ends allow.
+fn job_bytes(v: &ClusterView<'_>, m: &Move<'_, '_>, source: &NodeReport) -> u64 {
+    let budgets = [m.source, m.target].into_iter().filter_map(|end| forks::budget(end, &v.snapshot.desired));
+    let unlimited = || (source.memory.map_or(0, |memory| memory.data) / JOB_SHARE).max(JOB_BYTES);
+    budgets.map(|budget| budget.migration).min().unwrap_or_else(unlimited)
+}
+
+/// Returns how many slots hold this many bytes, estimated from the average slot of the node.
+fn slots_for(node: &NodeReport, bytes: u64) -> u16 {
+    let slots = u64::from(node.slots().len()).max(1);
+    let by = |limit: u64, amount: u64| limit.saturating_mul(slots).checked_div(amount).unwrap_or(slots);
+    let keys = JOB_KEYS * (bytes / JOB_BYTES).max(1);
+    let most = by(bytes, node.memory.map_or(0, |m| m.data)).min(by(keys, node.keys)).clamp(1, slots);
+    u16::try_from(most).unwrap_or(u16::MAX)
+}
+
+/// Returns the last migrations to this target as far as they failed, the newest first; none if that
+/// was long ago.
+fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target) -> Vec<&'n SlotMigration> {
+    let ended = |j: &&SlotMigration| {
+        !j.incoming && j.other.as_ref() == Some(&to.node) && j.state != JobState::Running
+    };
+    let row: Vec<_> =
+        node.slot_migrations.iter().filter(ended).take_while(|j| j.state == JobState::Failed).collect();
+    if row.first().is_some_and(|last| last.age_ms <= REPORTED_MS) { row } else { Vec::new() }
+}
+
+/// Returns the report of a failed migration. The source often knows only that the target has closed
+/// the connection, so the target's words are added.
+fn failure(last: &SlotMigration, times: usize, target: &NodeReport, on: &Target, to: &Target) -> Blocked {
+    let words = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
+    let is_same = |j: &&SlotMigration| j.incoming && j.state == JobState::Failed && j.slots == last.slots;
+    let theirs = target.slot_migrations.iter().find(is_same).map(|j| j.message.trim());
+    let theirs = theirs.filter(|theirs| !theirs.is_empty() && *theirs != words);
+    let theirs = theirs.map(|theirs| format!(" (the target says: {theirs})")).unwrap_or_default();
+    let message = format!("Slot migration from {} to {} failed: {words}{theirs}", on.pod, to.pod);
+    let code = if times < REPEATED { BlockReason::MigrationFailed } else { BlockReason::SlotsStuck };
+    Blocked::new(code, Some(on.shard), message)
+}

@@ -1,0 +1,157 @@
+//! Updates what is remembered about the copies of the data: failed and measured syncs, deposed
+//! primaries, and replicas that lack writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::full_sync::{CopyHistory, MeasuredSync, SyncAttempts};
+use crate::model::history::{ObservationHistory, SyncRecord};
+use crate::model::ids::{Moment, NodeId, Shard};
+use crate::model::node::{NodeReport, Role, distinct};
+use crate::model::pod::Pod;
+use crate::model::snapshot::Snapshot;
+
+/// How long a primary has to run without a replica until that one counts as behind, in
+/// milliseconds. A replica reconnects within a second.
+const BEHIND_MS: i64 = 3_000;
+/// Time without a further failure after which a shard in sync starts afresh, in milliseconds.
+const CALM_MS: i64 = 60_000;
+
+/// The members that reply, by node id.
+type Nodes<'a> = BTreeMap<&'a NodeId, (&'a Pod, &'a NodeReport)>;
+
+/// Updates the history of the copies. `past.synced` must be up to date.
+pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
+    let replies = s.pods.values().filter_map(|pod| Some((pod, s.nodes.get(&pod.uid)?.now()?)));
+    let nodes: Nodes<'_> = replies.map(|(pod, node)| (&node.id, (pod, node))).collect();
+    record_attempts(&mut past.copies, &nodes, s.now);
+    record_silent_owners(&mut past.copies, &nodes, s);
+    record_behind(&mut past.copies, &past.synced, &nodes, s.now);
+    record_durations(&mut past.copies, &nodes, s.now);
+}
+
+impl CopyHistory {
+    /// Drops what is known about all other nodes.
+    pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
+        self.attempts.retain(|id, _| is_known(id));
+        self.silent_owners.retain(&is_known);
+        self.unlinked_since.retain(|id, _| is_known(id));
+        self.behind.retain(&is_known);
+        self.copying_since.retain(|id, _| is_known(id));
+    }
+}
+
+fn is_linked(node: &NodeReport) -> bool {
+    matches!(node.role, Role::Replica { link, .. } if link.in_sync()) && !node.loading
+}
+
+/// Returns the primary of a replica, if it replies.
+fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport> {
+    let Role::Replica { of, .. } = &node.role else { return None };
+    nodes.get(of).map(|(_, primary)| *primary)
+}
+
+/// Counts the full syncs of each slot owner beyond the first one of each member.
+fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
+    let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
+    for (pod, node) in nodes.values() {
+        if node.slots().is_empty() {
+            past.attempts.remove(&node.id);
+            shards.entry(pod.shard).or_default().push(node);
+        }
+    }
+    for (pod, primary) in nodes.values().filter(|(_, node)| !node.slots().is_empty()) {
+        let others = shards.get(&pod.shard).map_or(&[][..], Vec::as_slice);
+        let syncs = &primary.syncs;
+        let first = || SyncAttempts { requested: syncs.requested, ..SyncAttempts::default() };
+        let attempts = past.attempts.entry(primary.id.clone()).or_insert_with(first);
+        for node in others {
+            attempts.expected += u64::from(attempts.members.insert(node.id.clone()));
+        }
+        let requests = syncs.requested.saturating_sub(attempts.requested);
+        let failures = u32::try_from(requests.saturating_sub(attempts.expected)).unwrap_or(u32::MAX);
+        attempts.requested = syncs.requested;
+        attempts.expected = attempts.expected.saturating_sub(requests);
+        if failures > 0 {
+            attempts.failures = attempts.failures.saturating_add(failures);
+            attempts.failed_at = now;
+        } else if others.iter().all(|node| is_linked(node)) {
+            attempts.expected = 0;
+            attempts.members.retain(|id| nodes.contains_key(id));
+            if attempts.failures == 0 || now.since(attempts.failed_at) >= CALM_MS {
+                (attempts.failures, attempts.overflows) = (0, syncs.overflows);
+            }
+        }
+    }
+}
+
+/// Records the slot owners that do not reply, until they lead undisputed, begin a full sync, or are
+/// marked as stale.
+fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
+    past.silent_owners.retain(|id| {
+        let Some((pod, node)) = nodes.get(id) else { return true };
+        let is_rival = |other: &NodeReport| other.id != *id && other.slots().overlaps(node.slots());
+        match primary_of(node, nodes) {
+            _ if node.is_marked_stale() => false,
+            Some(primary) => may_differ(pod, node, primary),
+            None => node.slots().is_empty() || nodes.values().any(|(_, other)| is_rival(other)),
+        }
+    });
+    if !s.formation_complete {
+        return;
+    }
+    let listed = distinct(nodes.values().map(|(_, node)| *node)).flat_map(|node| node.peers.iter());
+    let silent = listed.filter(|(id, peer)| !peer.slots.is_empty() && !nodes.contains_key(id));
+    let silent: BTreeSet<&NodeId> = silent.map(|(id, _)| id).collect();
+    let replies = |id: &NodeId| s.podless_nodes.get(id).is_some_and(|seen| seen.now().is_some());
+    past.silent_owners.extend(silent.into_iter().filter(|id| !replies(id)).cloned());
+}
+
+/// Whether a deposed primary may have other keys than its successor, and gets no full sync by
+/// itself.
+pub(super) fn may_differ(pod: &Pod, deposed: &NodeReport, successor: &NodeReport) -> bool {
+    let is_copying = deposed.loading || successor.syncs.waiting.contains(&pod.ip);
+    !is_copying && (deposed.keys > 0 || successor.keys > 0)
+}
+
+/// Records the replicas whose primary has gone on without them.
+fn record_behind(
+    past: &mut CopyHistory,
+    synced: &BTreeMap<NodeId, SyncRecord>,
+    nodes: &Nodes<'_>,
+    now: Moment,
+) {
+    for (pod, node) in nodes.values() {
+        let primary = primary_of(node, nodes).filter(|primary| !primary.slots().is_empty());
+        let Some(primary) = primary else { continue };
+        if is_linked(node) || !synced.contains_key(&node.id) {
+            past.unlinked_since.remove(&node.id);
+            past.behind.remove(&node.id);
+            continue;
+        }
+        let since = *past.unlinked_since.entry(node.id.clone()).or_insert(now);
+        if primary.syncs.waiting.contains(&pod.ip) || now.since(since) >= BEHIND_MS {
+            past.behind.insert(node.id.clone());
+        }
+    }
+}
+
+/// Measures how long full syncs take.
+fn record_durations(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
+    for (pod, node) in nodes.values() {
+        let Some(primary) = primary_of(node, nodes) else { continue };
+        if primary.syncs.is_forked && primary.syncs.waiting.contains(&pod.ip) {
+            past.copying_since.entry(node.id.clone()).or_insert(now);
+        }
+        let Some(since) = past.copying_since.get(&node.id) else { continue };
+        let bytes = primary.memory.map_or(0, |memory| memory.data);
+        let sync = MeasuredSync { bytes, ms: now.since(*since).max(0).unsigned_abs() };
+        let is_running = primary.syncs.is_forked || node.loading;
+        let is_slower = past.measured.and_then(|known| known.ms_for(bytes)).is_none_or(|ms| sync.ms > ms);
+        if is_linked(node) || (is_running && is_slower) {
+            past.measured = Some(sync);
+        }
+        if is_linked(node) || !is_running {
+            past.copying_since.remove(&node.id);
+        }
+    }
+}

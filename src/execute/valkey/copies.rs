@@ -1,0 +1,84 @@
+//! Executes the steps about copies of the data: guards a fork, marks and accepts stale copies, and
+//! shuts down podless nodes.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use super::outcome::{Done, StepError, refused, silent, stale};
+use super::{RETIRED, ValkeyExecutor, guard, is_itself};
+use crate::model::valkey_config::{PRIMARY_USER, STALE_USER};
+use crate::model::{NodeId, Target};
+use crate::resources::system_users::REPLICATION_USER;
+use crate::valkey::commands;
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
+use crate::valkey::fork_guard::{Order, Refusal};
+use crate::valkey::protocol::error::ValkeyError;
+
+/// Time limit for a reply to a guard. A node does not reply while it forks, which takes seconds for
+/// the largest ones.
+const GUARD_REPLY: Duration = Duration::from_secs(10);
+
+impl ValkeyExecutor {
+    /// Gives the order to the guard of this primary, and starts one if none runs.
+    pub(super) async fn guard_fork(&self, on: &Target, order: Order) -> Done {
+        let mut taken = self.guards.renew(&on.uid, order.clone()).await;
+        if taken == Err(Refusal::Ended) {
+            let limits =
+                CommandTimeouts { reply: GUARD_REPLY, long_reply: GUARD_REPLY, ..self.access.limits };
+            let access = ConnectOptions { limits, ..self.access.clone() };
+            let addr = SocketAddr::new(on.ip, self.ports.client);
+            let node = self.connector.connect(addr, &access).await.map_err(|e| silent(on, &e))?;
+            is_itself(on, &commands::my_id(node.as_ref()).await.map_err(|e| silent(on, &e))?)?;
+            taken = self.guards.start(on, node, order).await;
+        }
+        taken.map_err(|refusal| match refusal {
+            Refusal::Failed(why) => StepError::Failed(format!("{} cannot be copied: {why}", on.pod)),
+            Refusal::Ended => stale(on, "it is no primary any more, or did not accept the guard"),
+        })
+    }
+
+    /// Marks a replica as stale, and closes the connection on which it waits for a fork.
+    pub(super) async fn mark_stale(&self, on: &Target, primary: &Target, deposed: bool) -> Done {
+        // In this order: keys that it had before its primary shows it waiting are of an earlier sync.
+        let (replica, facts) = self.facts(on).await?;
+        let source = self.identified(primary).await?;
+        let info = commands::info(source.as_ref(), &["persistence", "replication"]).await;
+        let waits = info.map_err(|e| silent(primary, &e))?.full_syncs().is_due_for(on.ip);
+        guard::mark_stale(&facts, &primary.node, deposed, waits).map_err(|why| stale(on, &why))?;
+        commands::config_set(replica.as_ref(), &mark(STALE_USER, "yes"))
+            .await
+            .map_err(|e| refused(on, &e))?;
+        if waits {
+            let closed = commands::disconnect_replicas(source.as_ref(), |ip| ip == Some(on.ip)).await;
+            closed.map_err(|e| refused(primary, &e))?;
+        }
+        Ok(())
+    }
+
+    /// Removes the mark from a stale copy that owns slots.
+    pub(super) async fn accept_stale(&self, on: &Target) -> Done {
+        let (node, facts) = self.facts(on).await?;
+        if facts.own.slots.is_empty() {
+            return Err(stale(on, "it owns no slots"));
+        }
+        commands::config_set(node.as_ref(), &mark(REPLICATION_USER, "no")).await.map_err(|e| refused(on, &e))
+    }
+
+    /// Ends the process of the node with this id, unless it has a claim to slots that may be valid.
+    pub(super) async fn shut_down(&self, id: &NodeId, at: IpAddr) -> Done {
+        let silent = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
+        let node = self.node(at).await.map_err(silent)?;
+        let facts = guard::NodeFacts::read(node.as_ref()).await.map_err(silent)?;
+        guard::shut_down(&facts, id).map_err(StepError::Stale)?;
+        let user = self.access.username.as_deref().unwrap_or("default");
+        commands::shut_down(node.as_ref(), user)
+            .await
+            .map_err(|e| StepError::Failed(format!("node {id}: {e}")))
+    }
+}
+
+/// Returns the settings that say whether a replica is stale.
+fn mark(user: &str, retired: &str) -> BTreeMap<String, String> {
+    [(PRIMARY_USER, user), (RETIRED, retired)].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+}

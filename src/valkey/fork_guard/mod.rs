@@ -1,0 +1,128 @@
+//! Guards of forks: one task for each primary that copies its data. It pauses and admits the writers
+//! as [`Pacer`](crate::model::pacing::Pacer) decides.
+//!
+//! A guard runs beside the passes, because it has to react within milliseconds and must go on while
+//! the API server is away. It ends by itself after the copy.
+
+mod task;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::connection::Connection;
+use crate::model::full_sync::{GuardFailure, GuardState};
+use crate::model::pacing::ForkLimits;
+use crate::model::{PodUid, Target};
+use crate::util::mutex::lock;
+
+/// How long the failure of a guard is remembered. It covers the longest delay of a new Pod.
+const REMEMBERED: Duration = Duration::from_mins(10);
+
+/// What a guard is asked to do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Order {
+    /// What a fork has to fit into.
+    pub limits: ForkLimits,
+    /// Allows one full sync, unless a replica at one of these addresses asks for it, too.
+    pub sync_except: Option<BTreeSet<IpAddr>>,
+}
+
+/// Why a guard has not taken an order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// The fork cannot fit.
+    Failed(GuardFailure),
+    /// The guard has ended, or there is none.
+    Ended,
+}
+
+/// An order, and where to report that it is in force.
+type Request = (Order, oneshot::Sender<Result<(), GuardFailure>>);
+
+/// The guards of one cluster. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ForkGuards(Arc<Mutex<BTreeMap<PodUid, Guard>>>);
+
+#[derive(Clone, Debug)]
+struct Guard {
+    requests: mpsc::UnboundedSender<Request>,
+    shared: Arc<Shared>,
+}
+
+/// What a task shares with the passes.
+#[derive(Debug)]
+struct Shared {
+    /// The state, and when it last changed.
+    state: Mutex<(GuardState, Instant)>,
+    /// Held by whoever may lift the pause of the node.
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Shared {
+    fn update(&self, change: impl FnOnce(&mut GuardState)) {
+        let mut state = lock(&self.state);
+        change(&mut state.0);
+        state.1 = Instant::now();
+    }
+}
+
+impl ForkGuards {
+    /// Returns the guards that run, and those that have failed recently.
+    pub fn states(&self) -> BTreeMap<PodUid, GuardState> {
+        let mut guards = lock(&self.0);
+        guards.retain(|_, guard| {
+            let (state, changed) = *lock(&guard.shared.state);
+            state.is_running || (state.failure.is_some() && changed.elapsed() < REMEMBERED)
+        });
+        guards.iter().map(|(uid, guard)| (uid.clone(), lock(&guard.shared.state).0)).collect()
+    }
+
+    /// Gives an order to the running guard of a Pod, and returns when it is in force.
+    ///
+    /// # Errors
+    /// If no guard runs, or the fork cannot fit.
+    pub async fn renew(&self, on: &PodUid, order: Order) -> Result<(), Refusal> {
+        let (reply, answer) = oneshot::channel();
+        let requests = lock(&self.0).get(on).map(|guard| guard.requests.clone()).ok_or(Refusal::Ended)?;
+        requests.send((order, reply)).map_err(|_| Refusal::Ended)?;
+        answer.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
+    }
+
+    /// Starts a guard on a connection of its own, and returns when the order is in force.
+    ///
+    /// # Errors
+    /// If the node does not reply or is no primary, or the fork cannot fit.
+    pub async fn start(&self, on: &Target, node: Box<dyn Connection>, order: Order) -> Result<(), Refusal> {
+        let (requests, inbox) = mpsc::unbounded_channel();
+        let (reply, answer) = oneshot::channel();
+        // The cause of the last failure is reported until a copy succeeds.
+        let failure = lock(&self.0).get(&on.uid).and_then(|guard| lock(&guard.shared.state).0.failure);
+        let state = GuardState {
+            shard: on.shard,
+            is_running: true,
+            allows_sync: false,
+            slows_writers: false,
+            failure,
+        };
+        let shared = Arc::new(Shared { state: Mutex::new((state, Instant::now())), turn: Arc::default() });
+        lock(&self.0).insert(on.uid.clone(), Guard { requests, shared: Arc::clone(&shared) });
+        tokio::spawn(task::run(on.pod.clone(), node, shared, (order, reply), inbox));
+        answer.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
+    }
+
+    /// Keeps the guard of a Pod from lifting a pause for as long as the result lives. `None` if no
+    /// guard runs.
+    pub async fn suspend(&self, on: &PodUid) -> Option<OwnedMutexGuard<()>> {
+        let shared = lock(&self.0).get(on).map(|guard| Arc::clone(&guard.shared))?;
+        let turn = Arc::clone(&shared.turn).lock_owned().await;
+        lock(&shared.state).0.is_running.then_some(turn)
+    }
+}
+
+#[cfg(test)]
+mod tests;
