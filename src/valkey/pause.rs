@@ -7,7 +7,7 @@ use super::protocol::Info;
 use super::protocol::error::ValkeyError;
 
 /// The command that reads all that the pace of the writers depends on.
-const SAMPLE: [&str; 6] = ["INFO", "clients", "memory", "persistence", "replication", "stats"];
+const SAMPLE: [&str; 7] = ["INFO", "clients", "cpu", "memory", "persistence", "replication", "stats"];
 
 /// Pauses writes for this many milliseconds. A longer pause that is in force stays.
 pub async fn writes(node: &dyn Connection, ms: u64) -> Result<(), ValkeyError> {

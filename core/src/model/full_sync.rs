@@ -16,6 +16,8 @@ pub struct FullSyncs {
     pub waiting: BTreeSet<Option<IpAddr>>,
     /// Whether a child process runs, for any purpose.
     pub is_forked: bool,
+    /// Number of forks since the start (`total_forks`).
+    pub forks: u64,
     /// Number of full syncs that were requested since the start (`sync_full`).
     pub requested: u64,
     /// Number of connections that were closed because their output exceeded its limit.
@@ -101,10 +103,13 @@ pub struct SyncAttempts {
     pub members: BTreeSet<NodeId>,
     /// Number of first syncs that new members have yet to request.
     pub expected: u64,
-    /// Number of further syncs: each follows one that failed, or a replica that fell behind.
+    /// How often further syncs were requested: after one that failed, or by replicas that fell
+    /// behind. Requests without a fork between them count once.
     pub failures: u32,
     /// Time of the last of them.
     pub failed_at: Moment,
+    /// [`FullSyncs::forks`] at that time.
+    pub forks: u64,
 }
 
 impl SyncAttempts {

@@ -16,7 +16,7 @@ pub const USUAL_BACKLOG: u64 = 64 << 20;
 /// and while it deletes the moved keys (600 µs for each MB; both measured on Valkey 9.1.2). With
 /// this share both take about the same time.
 const SMALL_SHARE: u64 = 32;
-/// Smallest backlog and smallest slot migration, in bytes.
+/// Smallest backlog, in bytes.
 const LEAST: u64 = 1 << 20;
 /// Memory of a server without data that the kernel cannot reclaim, in bytes (Valkey 8.0.1 to 9.1.2
 /// have 4 to 8 MB).
@@ -65,15 +65,16 @@ impl MemoryBudget {
         let usual_spare = spare(limit, own_data);
         let spare = spare(limit, data).clamp(usual_spare / 2, usual_spare);
         let given_clients = given(CLIENT_MEMORY).and_then(|value| client_memory(value, data));
-        let given_buffer = given(BUFFER_LIMITS).and_then(replica_limit);
+        let replica_buffer =
+            given(BUFFER_LIMITS).and_then(replica_limit).map_or(percent(spare, REPLICA_PERCENT), or_all);
         Self {
             limit,
             data,
             backlog: given(BACKLOG).and_then(bytes).unwrap_or(own_backlog),
             server: server(limit, data),
-            replica_buffer: given_buffer.map_or(percent(spare, REPLICA_PERCENT), or_all),
+            replica_buffer,
             client_buffers: given_clients.map_or(percent(spare, CLIENT_PERCENT), or_all),
-            migration: share.min(data / 8).max(LEAST),
+            migration: share.min(data / 8).min(replica_buffer / 3),
         }
     }
 

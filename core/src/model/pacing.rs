@@ -74,6 +74,8 @@ pub struct ForkSample {
     pub written: u64,
     /// Number of keys that were changed, evicted or have expired so far.
     pub changes: u64,
+    /// Processor time of the server process so far, in microseconds, if it is known.
+    pub cpu_us: Option<u64>,
     /// The child process, if one runs.
     pub child: Option<Child>,
 }
@@ -112,8 +114,8 @@ pub enum Pace {
 /// Decides the pace of the writers of one primary from its samples.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Pacer {
-    /// The previous sample, and for how many milliseconds writers were admitted after it.
-    last: Option<(ForkSample, u64)>,
+    /// The previous sample, and the pace after it.
+    last: Option<(ForkSample, Pace)>,
     /// What the writers cost in each millisecond of their last admission.
     rate: Cost,
     fork: Option<Fork>,
@@ -133,7 +135,10 @@ impl Cost {
     fn between(earlier: &ForkSample, later: &ForkSample, limits: &ForkLimits) -> Self {
         let buffer = later.written.saturating_sub(earlier.written);
         let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_A_CHANGE);
-        let memory = pages.saturating_add(buffer.saturating_mul(COPIES_OF_A_WRITE));
+        let by_writes = pages.saturating_add(buffer.saturating_mul(COPIES_OF_A_WRITE));
+        // Many changes of one key, such as the fields of a small hash, copy its pages only once.
+        let cpu_us = later.cpu_us.zip(earlier.cpu_us).map(|(later, earlier)| later.saturating_sub(earlier));
+        let memory = cpu_us.map_or(by_writes, |us| by_writes.min(us.saturating_mul(FASTEST_GROWTH / 1000)));
         Self { memory: memory.saturating_mul(if limits.cautious { 4 } else { 1 }), buffer }
     }
 
@@ -150,8 +155,8 @@ struct Fork {
     number: u64,
     /// The last sample before it.
     start: ForkSample,
-    /// The samples since the last one that the report of the child covers, that one included.
-    unreported: VecDeque<ForkSample>,
+    /// Time and memory cost of each sample that the report of the child may not cover.
+    unreported: VecDeque<(u64, u64)>,
 }
 
 impl Pacer {
@@ -159,19 +164,20 @@ impl Pacer {
     pub fn pace(&mut self, now: ForkSample, limits: &ForkLimits) -> Pace {
         self.record(now, limits);
         let pace = self.decide(&now, limits);
-        let admit_ms = match pace {
-            Pace::Slowed { admit_ms, .. } => admit_ms,
-            Pace::Free | Pace::Held | Pace::Abort(_) => 0,
-        };
         if pace != Pace::Held {
             self.admitted_at_ms = now.at_ms;
         }
-        self.last = Some((now, admit_ms));
+        self.last = Some((now, pace));
         pace
     }
 
     fn record(&mut self, now: ForkSample, limits: &ForkLimits) {
-        let (before, admitted_ms) = self.last.unwrap_or((now, 0));
+        let (before, pace) = self.last.unwrap_or((now, Pace::Held));
+        let admitted_ms = match pace {
+            Pace::Free => now.at_ms.saturating_sub(before.at_ms),
+            Pace::Slowed { admit_ms, .. } => admit_ms,
+            Pace::Held | Pace::Abort(_) => 0,
+        };
         let cost = Cost::between(&before, &now, limits);
         if let Some((memory, buffer)) =
             cost.memory.checked_div(admitted_ms).zip(cost.buffer.checked_div(admitted_ms))
@@ -182,11 +188,12 @@ impl Pacer {
         }
         self.fork = now.child.map(|child| {
             let known = self.fork.take().filter(|fork| fork.number == child.number);
-            let new = || Fork { number: child.number, start: before, unreported: [before].into() };
-            let mut fork = known.unwrap_or_else(new);
-            fork.unreported.push_back(now);
-            let is_reported = |s: &ForkSample| child.copied > 0 && s.at_ms + child.copied_age_ms <= now.at_ms;
-            while fork.unreported.get(1).is_some_and(is_reported) {
+            let mut fork =
+                known.unwrap_or(Fork { number: child.number, start: before, unreported: VecDeque::new() });
+            fork.unreported.extend((cost.memory > 0).then_some((now.at_ms, cost.memory)));
+            let is_reported =
+                |(at_ms, _): &(u64, u64)| child.copied > 0 && at_ms + child.copied_age_ms <= now.at_ms;
+            while fork.unreported.front().is_some_and(is_reported) {
                 fork.unreported.pop_front();
             }
             fork
@@ -203,10 +210,11 @@ impl Pacer {
         let left = left.saturating_sub(limits.memory / 32);
         let copies_all_pages = left.saturating_add(copied) >= server + limits.replica_buffer;
         let (unreported, buffered) = self.fork.as_ref().map_or((0, 0), |fork| {
-            let since_report = Cost::between(fork.unreported.front().unwrap_or(now), now, limits);
-            (since_report.memory.min(server), Cost::between(&fork.start, now, limits).buffer)
+            let unreported = fork.unreported.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
+            (unreported.min(server), now.written.saturating_sub(fork.start.written))
         });
-        if copies_all_pages && !limits.cautious && buffered.max(now.unread) < limits.replica_buffer / 4 {
+        let expected = buffered.max(now.unread).saturating_add(self.rate.buffer.saturating_mul(CYCLE_MS));
+        if copies_all_pages && !limits.cautious && expected < limits.replica_buffer / 2 {
             return Pace::Free;
         }
         let free = Cost {

@@ -233,17 +233,20 @@ impl Info {
                 .map(|(name, line)| field(name, line, "ip").ok())
                 .collect(),
             is_forked: self.is_forked(),
+            forks: self.count("total_forks"),
             requested: self.count("sync_full"),
             overflows: self.count("client_output_buffer_limit_disconnections"),
         }
     }
 
-    /// Returns what the pace of the writers depends on (sections `memory`, `persistence`,
+    /// Returns what the pace of the writers depends on (sections `cpu`, `memory`, `persistence`,
     /// `replication` and `stats`). `at_ms` is the time of the reply.
     pub fn fork_sample(&self, at_ms: u64) -> ForkSample {
         let changes =
             ["rdb_changes_since_last_save", "evicted_keys", "expired_keys"].map(|name| self.count(name));
         let sent = self.count("current_save_keys_processed").saturating_mul(100);
+        // Seconds with six decimals.
+        let cpu_us = |name| self.get(name)?.replace('.', "").parse::<u64>().ok();
         let beyond_backlog = self.count("mem_clients_slaves");
         let backlog = if beyond_backlog > BUFFER_BLOCKS { self.count("repl_backlog_size") } else { 0 };
         ForkSample {
@@ -253,6 +256,9 @@ impl Info {
             unread: beyond_backlog.saturating_add(backlog),
             written: self.count("master_repl_offset"),
             changes: changes.into_iter().fold(0, u64::saturating_add),
+            cpu_us: cpu_us("used_cpu_sys")
+                .zip(cpu_us("used_cpu_user"))
+                .map(|(sys, user)| sys.saturating_add(user)),
             child: self.is_forked().then(|| Child {
                 number: self.count("total_forks"),
                 copied: self.count("current_cow_size"),

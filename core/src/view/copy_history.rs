@@ -68,12 +68,13 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
             attempts.expected += u64::from(attempts.members.insert(node.id.clone()));
         }
         let requests = syncs.requested.saturating_sub(attempts.requested);
-        let failures = u32::try_from(requests.saturating_sub(attempts.expected)).unwrap_or(u32::MAX);
+        let has_failed =
+            requests > attempts.expected && (attempts.failures == 0 || syncs.forks != attempts.forks);
         attempts.requested = syncs.requested;
         attempts.expected = attempts.expected.saturating_sub(requests);
-        if failures > 0 {
-            attempts.failures = attempts.failures.saturating_add(failures);
-            attempts.failed_at = now;
+        if has_failed {
+            attempts.failures = attempts.failures.saturating_add(1);
+            (attempts.failed_at, attempts.forks) = (now, syncs.forks);
         } else if others.iter().all(|node| is_linked(node)) {
             attempts.expected = 0;
             attempts.members.retain(|id| nodes.contains_key(id));

@@ -11,33 +11,35 @@ data:
     
     # Membership. The operator decides who leads and who follows; a replica that never held the data is never elected.
     cluster-enabled yes
-    cluster-config-file nodes.conf
+    cluster-config-file /dev/shm/nodes.conf
     cluster-node-timeout 5000
     cluster-require-full-coverage no
     cluster-allow-replica-migration no
     cluster-replica-validity-factor 10
     
-    # No disk. /dev/shm holds nodes.conf, which must not outlive the process.
-    dir /dev/shm
+    # No disk. The directory is read-only, because files would count as memory of the container.
+    dir /etc/valkey
     save ""
     appendonly no
     repl-diskless-sync yes
     repl-diskless-sync-delay 0
-    repl-diskless-load on-empty-db
+    repl-diskless-load swapdb
+    rdbcompression no
     
     # Replication.
     repl-backlog-size 33554432
     repl-timeout 20
     repl-ping-replica-period 2
-    client-output-buffer-limit replica 512mb 256mb 60
+    client-output-buffer-limit replica 149635989 0 0
     dual-channel-replication-enabled yes
     
     # Users. The replication user is off until the operator has adopted the process.
     aclfile /etc/valkey-access/users.acl
     include /etc/valkey-access/primary.conf
     
-    # 65 % of the container's memory limit.
+    # Shares of the container's memory limit.
     maxmemory 697932185
+    maxmemory-clients 99757326
     
     # From spec.config, as far as a running server does not change it.
     databases "1"

@@ -11,19 +11,20 @@ data:
     
     # Membership. The operator decides who leads and who follows; a replica that never held the data is never elected.
     cluster-enabled yes
-    cluster-config-file nodes.conf
+    cluster-config-file /dev/shm/nodes.conf
     cluster-node-timeout 2000
     cluster-require-full-coverage no
     cluster-allow-replica-migration no
     cluster-replica-validity-factor 10
     
-    # No disk. /dev/shm holds nodes.conf, which must not outlive the process.
-    dir /dev/shm
+    # No disk. The directory is read-only, because files would count as memory of the container.
+    dir /etc/valkey
     save ""
     appendonly no
     repl-diskless-sync yes
     repl-diskless-sync-delay 0
-    repl-diskless-load on-empty-db
+    repl-diskless-load swapdb
+    rdbcompression no
     
     # Replication.
     repl-backlog-size 67108864

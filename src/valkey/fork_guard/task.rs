@@ -42,6 +42,10 @@ struct Task {
     /// Whether a child has run at all.
     has_forked: bool,
     began: Instant,
+    /// When writers were last admitted.
+    admitted_at: Instant,
+    /// The longest time for which they were not.
+    longest_pause: Duration,
     /// The time of the last order, or of the last sample with a copy under way.
     busy_at: Instant,
 }
@@ -65,6 +69,8 @@ pub(super) async fn run(
         is_forked: false,
         has_forked: false,
         began: now,
+        admitted_at: now,
+        longest_pause: Duration::ZERO,
         busy_at: now,
     };
     let ended = task.guard(&mut inbox).await;
@@ -72,7 +78,8 @@ pub(super) async fn run(
         Ok(failure) => *failure,
         Err(error) => (task.is_forked && error.is_connection()).then_some(GuardFailure::SourceLost),
     };
-    tracing::info!(%pod, ?failure, error = ?ended.as_ref().err(), "fork guard ended");
+    let longest_pause_ms = task.longest_pause.as_millis();
+    tracing::info!(%pod, longest_pause_ms, ?failure, error = ?ended.as_ref().err(), "fork guard ended");
     let turn = Arc::clone(&task.shared.turn);
     let _turn = turn.lock().await;
     // After an error the child may still run. The pause then ends by itself.
@@ -106,6 +113,7 @@ impl Task {
             let syncs = info.full_syncs();
             (self.is_forked, self.has_forked) = (syncs.is_forked, self.has_forked || syncs.is_forked);
             let pace = pacer.pace(sample, &self.order.limits);
+            tracing::trace!(?sample, ?pace, "paced the writers");
             if let Pace::Abort(failure) = pace {
                 self.end_copy(&syncs).await?;
                 return Ok(Some(failure));
@@ -188,6 +196,12 @@ impl Task {
             self.shared.update(|state| state.slows_writers |= self.has_paused);
         }
         let (node, _turn) = (self.node.as_ref(), self.shared.turn.lock().await);
+        if self.has_paused {
+            self.longest_pause = self.longest_pause.max(self.admitted_at.elapsed());
+        }
+        if pace != Pace::Held {
+            self.admitted_at = Instant::now();
+        }
         let had_paused = std::mem::replace(&mut self.has_paused, !is_foreign && pace != Pace::Free);
         match pace {
             _ if is_foreign => pause::sample(node).await,

@@ -96,8 +96,8 @@ fn no_load_exceeds_the_limit_or_the_buffer_or_waits_for_a_second() {
 
 #[test]
 fn writers_that_fit_are_not_delayed() {
-    assert_eq!(copy(Load { writes: 1, ..FULL }).paused_ms, 0);
-    assert_eq!(copy(Load { fill: 20, ..FULL }).paused_ms, 0);
+    assert_eq!(copy(Load { writes: 1, fill: 70, ..FULL }).paused_ms, 0);
+    assert_eq!(copy(Load { fill: 20, speed: 200_000, ..FULL }).paused_ms, 0);
     assert!(copy(FULL).paused_ms > 0);
 }
 

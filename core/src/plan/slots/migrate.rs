@@ -38,7 +38,7 @@ pub(crate) fn propose(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str, plan
         let start = usize::from(from.0) % moves.len().max(1);
         let order = moves.iter().cycle().skip(start).take(moves.len());
         let Some((source, owner)) = v.primary(from) else { continue };
-        let mut capacity = if source.is_staying() { migration_capacity(owner) } else { 0 };
+        let mut capacity = if source.is_staying() { migration_capacity(source, owner) } else { 0 };
         for m in order.filter(|m| !closing.contains(&m.from) && !closing.contains(&m.to)) {
             capacity -= begin(v, source, m, capacity, note, plan);
         }
@@ -47,12 +47,16 @@ pub(crate) fn propose(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str, plan
 
 /// Returns how many migrations the owner can take now. While slots arrive, or are partly migrated,
 /// it begins none.
-fn migration_capacity(owner: &NodeReport) -> usize {
+///
+/// Under a memory limit none is queued. The deletion of the moved keys would run beside the fork of
+/// the next migration, and copy most pages of the node whether writers are paused or not.
+fn migration_capacity(source: &Member<'_>, owner: &NodeReport) -> usize {
     let running = || owner.slot_migrations.iter().filter(|j| j.state == JobState::Running);
     if !owner.open_slots.is_empty() || running().any(|j| j.incoming) {
         return 0;
     }
-    QUEUED_MIGRATIONS.saturating_sub(running().count())
+    let most = if source.pod.memory_limit.is_some() { 1 } else { QUEUED_MIGRATIONS };
+    most.saturating_sub(running().count())
 }
 
 /// Begins a move with at most `most` migrations, and returns how much of that it uses. There are
