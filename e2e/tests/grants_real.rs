@@ -25,7 +25,7 @@ use valkey_cluster_operator::resources::system_users::{
     EXPORTER_USER, IMPORT_RIGHTS, OPERATOR_USER, REPLICATION_USER, rights,
 };
 use valkey_cluster_operator::valkey::{
-    ConnectOptions, Connection as Node, Connector, FredConnector, commands, functions,
+    ConnectOptions, Connection as Node, Connector, FredConnector, commands, functions, pause,
 };
 
 use common::{alone, call, roots, until};
@@ -76,6 +76,8 @@ async fn work(node: &dyn Node, other: SocketAddr) {
     let _ = commands::acl_list(node).await;
     let _ = commands::acl_deluser(node, "app").await;
     let _ = node.call(&["CLIENT", "KILL", "TYPE", "pubsub"]).await;
+    let _ = pause::admit_and_sample(node, 1, 1).await;
+    let _ = commands::disconnect_replicas(node, |_| true).await;
     let _ = commands::memory_usage(node, 0, &[&b"key".to_vec()]).await;
     let _ = functions::load(node, b"#!lua name=lib\nserver.register_function('f', function() end)").await;
     let _ = functions::libraries(node).await;

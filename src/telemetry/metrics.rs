@@ -121,7 +121,7 @@ impl Metrics {
             link_losses: count("link_losses_total", "Lost connections to Valkey nodes.")?,
             unreadable: by("unreadable_objects_total", "Objects that could not be read.", &["kind"])?,
             forced_failovers: lossy("forced_failovers_total", "Failovers forced by the operator.")?,
-            shards_lost: lossy("shards_lost_total", "Shards restarted without data.")?,
+            shards_lost: lossy("shards_lost_total", "Shards restarted without data, or from a stale copy.")?,
             purges: lossy("purges_total", "Deletions of all keys because of spec.purgeKeysOnRebalance.")?,
             migrations: Migrations::new()?,
             leader: IntGauge::with_opts(opts(

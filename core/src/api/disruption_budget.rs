@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DisruptionBudgetMode {
     /// One PodDisruptionBudget for the cluster: evictions (kubectl drain, autoscalers) remove one
-    /// Pod at a time.
+    /// Pod at a time, and none while a shard lacks a copy.
     #[default]
     Cluster,
     /// No PodDisruptionBudget. Pods still serve until they are replaced, within their grace period.

@@ -86,10 +86,11 @@ pub struct ValkeyClusterSpec {
     /// nodes (reason SettingRefused). Settings that the operator manages (ports, membership,
     /// persistence, users, TLS) are refused by name.
     ///
-    /// Defaults that differ from those of Valkey: cluster-node-timeout 2000 ms (500 to 60000
-    /// allowed), cluster-require-full-coverage no, repl-diskless-sync-delay 0, and maxmemory 65 %
-    /// of the memory limit of the container. A maxmemory above that limit is refused; 0 means no
-    /// limit.
+    /// Defaults that differ from those of Valkey: cluster-node-timeout 2000 ms, more for large
+    /// nodes and clusters (500 to 60000 allowed), cluster-require-full-coverage no, rdbcompression
+    /// no, and repl-diskless-sync-delay 0. The memory limit of the container decides maxmemory (65
+    /// %), maxmemory-clients, repl-backlog-size and the output buffer of replicas. A maxmemory
+    /// above that limit is refused; 0 means no limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "settings")]
     #[schemars(schema_with = "config")]
     pub config: BTreeMap<String, String>,
@@ -176,7 +177,7 @@ pub struct ValkeyClusterSpec {
     /// Seconds that a terminating Pod may take before it is killed, 1 to 86400. Default 300. A Pod
     /// that is deleted or evicted serves until a synced copy has taken its place, at most until 15
     /// s before the end of this period. Allow at least the time for copying the data of a node
-    /// (about 4 s for each GB). Less than 30 counts as 30: otherwise the only copy of a key could
+    /// (5 to 25 s for each GB). Less than 30 counts as 30: otherwise the only copy of a key could
     /// be lost before there is another.
     #[serde(default = "default_grace")]
     #[schemars(range(min = 1, max = 86400))]

@@ -257,7 +257,7 @@ fn node_timeout() -> Placed {
             "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{{1,6}}$') && int(self['cluster-node-timeout']) >= {least} && int(self['cluster-node-timeout']) <= {most})"
         ),
         &format!(
-            "config: cluster-node-timeout is in milliseconds, {least} to {most}, digits only; leave it out for 2000"
+            "config: cluster-node-timeout is in milliseconds, {least} to {most}, digits only; leave it out for a default that fits the cluster"
         ),
     )
 }
@@ -267,7 +267,7 @@ fn diskless_load() -> Placed {
         "repl-diskless-load",
         CONFIG,
         "!('repl-diskless-load' in self) || self['repl-diskless-load'] in ['on-empty-db', 'swapdb']",
-        "config: repl-diskless-load is on-empty-db or swapdb: the others need a disk, or can lose a shard whose primary dies during a sync; leave it out for on-empty-db",
+        "config: repl-diskless-load is on-empty-db or swapdb: the others need a disk, or can lose a shard whose primary dies during a sync; leave it out",
     )
 }
 

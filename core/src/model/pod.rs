@@ -47,7 +47,7 @@ pub struct Pod {
     pub has_exporter: bool,
     /// The certificates that its kubelet was last notified of.
     pub notified_certificates: Option<Fingerprint>,
-    /// Whether its role label marks it as the primary of its shard. No decision depends on it.
+    /// Whether its role label marks it as the primary of its shard. The label follows the role.
     pub labelled_primary: bool,
     /// Placement that was requested when it was created.
     pub place: PodPlacement,

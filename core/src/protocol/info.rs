@@ -395,4 +395,19 @@ mod tests {
         let two = Info::parse("db10:keys=1\r\ndb2:keys=2\r\ndb:keys=4\r\ndbx:keys=8").unwrap();
         assert_eq!((two.keys().unwrap(), two.used_databases()), (3, [2, 10].into()));
     }
+
+    #[test]
+    fn a_fork_is_sampled_with_its_receivers() {
+        let text = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n\
+                    slave1:ip=/dev/shm/valkey.sock,port=0,state=wait_bgsave,offset=0,lag=0\r\n\
+                    slave2:ip=10.0.0.3,port=6379,state=online,offset=9,lag=0\r\n\
+                    current_save_keys_total:400\r\ncurrent_save_keys_processed:100\r\ntotal_forks:3\r\n\
+                    current_cow_size:7\r\ncurrent_cow_size_age:1\r\nrdb_changes_since_last_save:5\r\n\
+                    evicted_keys:2\r\nused_cpu_sys:1.000020\r\nused_cpu_user:0.500000\r\n";
+        let info = Info::parse(text).unwrap();
+        assert_eq!(info.full_syncs().waiting, [None, "10.0.0.2".parse().ok()].into());
+        let child = Some(Child { number: 3, copied: 7, copied_age_ms: 2000, percent_done: 25 });
+        let expected = ForkSample { changes: 7, cpu_us: Some(1_500_020), child, ..ForkSample::default() };
+        assert_eq!(info.fork_sample(0), expected);
+    }
 }

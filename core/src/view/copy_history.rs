@@ -29,6 +29,15 @@ pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
     record_durations(&mut past.copies, &nodes, s.now);
 }
 
+/// Records the replicas whose Pods are labelled as primaries, at the first observation of an
+/// operator. It cannot know whether they have handed over or were deposed.
+pub(super) fn record_former_primaries(past: &mut CopyHistory, s: &Snapshot) {
+    let labelled = s.pods.values().filter(|pod| pod.labelled_primary);
+    let nodes = labelled.filter_map(|pod| s.nodes.get(&pod.uid)?.now());
+    past.silent_owners
+        .extend(nodes.filter(|node| matches!(node.role, Role::Replica { .. })).map(|node| node.id.clone()));
+}
+
 impl CopyHistory {
     /// Drops what is known about all other nodes.
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {

@@ -20,6 +20,9 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     if !reports.is_empty() {
         drop_unlisted_nodes(past, &reports);
     }
+    if past.worker_of_node.is_empty() {
+        copy_history::record_former_primaries(&mut past.copies, s);
+    }
     record_workers(past, s);
     record_replication(past, s, &reports);
     copy_history::record_copies(past, s);

@@ -15,6 +15,7 @@
 )]
 
 mod clusters;
+mod copies;
 mod gauges;
 mod notices;
 mod slot_moves;

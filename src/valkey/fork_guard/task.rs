@@ -119,9 +119,11 @@ impl Task {
                 return Ok(Some(failure));
             }
             if samples >= FIRST_SAMPLES || pace == Pace::Free {
-                self.confirm_order().await?;
+                self.confirm_order(&syncs).await?;
             }
-            self.limit_to_one_sync(&syncs).await?;
+            if self.allows_sync && self.must_forbid_sync(&syncs) {
+                self.allow_sync(false).await?;
+            }
             if self.reply.is_none()
                 && let Ok((order, reply)) = inbox.try_recv()
             {
@@ -136,10 +138,10 @@ impl Task {
     }
 
     /// Puts a new order in force, now that the writers are paced.
-    async fn confirm_order(&mut self) -> Result<(), ValkeyError> {
+    async fn confirm_order(&mut self, syncs: &FullSyncs) -> Result<(), ValkeyError> {
         let Some(reply) = self.reply.take() else { return Ok(()) };
         self.busy_at = Instant::now();
-        if self.order.sync_except.is_some() {
+        if self.order.sync_except.is_some() && !self.must_forbid_sync(syncs) {
             self.allow_sync(true).await?;
         }
         // The pass may have ended.
@@ -157,12 +159,10 @@ impl Task {
         Ok(())
     }
 
-    /// Makes further syncs wait once the allowed one has forked, or a replica without room for it
-    /// has asked for it.
-    async fn limit_to_one_sync(&mut self, syncs: &FullSyncs) -> Result<(), ValkeyError> {
+    /// Whether the allowed sync has forked, or a replica without room for it has asked for it.
+    fn must_forbid_sync(&self, syncs: &FullSyncs) -> bool {
         let has_begun = syncs.is_forked && !syncs.waiting.is_empty();
-        let is_unfit = self.order.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip));
-        if self.allows_sync && (has_begun || is_unfit) { self.allow_sync(false).await } else { Ok(()) }
+        has_begun || self.order.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip))
     }
 
     /// Whether no copy is under way or about to begin.

@@ -1,1 +1,130 @@
+//! Tests guards against a scripted primary that records their commands.
 
+use super::*;
+use crate::model::{NodeId, PodName, Shard};
+use crate::valkey::testing::{CLOSE, TinyServer, access, bulk};
+use crate::valkey::{Connector, FredConnector};
+
+const MIB: u64 = 1 << 20;
+const WAITS: &str = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n";
+const FORKED: &str = "rdb_bgsave_in_progress:1\r\n";
+const ALLOW: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 0";
+const FORBID: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 2147483647";
+const PAUSE: &str = "CLIENT PAUSE 2000 WRITE";
+const LIFT: &str = "CLIENT UNPAUSE";
+
+/// A primary with a limit of 128 MiB, and its guard.
+struct Primary {
+    server: TinyServer,
+    /// Lines of its `INFO`, or [`CLOSE`].
+    info: Arc<Mutex<String>>,
+    /// The commands that it has received, except those that only read.
+    commands: Arc<Mutex<Vec<String>>>,
+    guards: ForkGuards,
+}
+
+impl Primary {
+    /// Starts a primary that uses this much memory.
+    async fn start(used_mib: u64, lines: &str) -> Self {
+        let (info, commands) = (Arc::new(Mutex::new(lines.to_owned())), Arc::<Mutex<Vec<String>>>::default());
+        let (lines, log) = (Arc::clone(&info), Arc::clone(&commands));
+        let script = move |argv: &[String]| match argv.join(" ") {
+            _ if *lock(&lines) == CLOSE => Some(CLOSE.to_owned()),
+            line if line.starts_with("INFO clients") => {
+                Some(bulk(&format!("role:master\r\nused_memory:{}\r\n{}", used_mib * MIB, lock(&lines))))
+            }
+            line if line.starts_with("CLIENT LIST") => {
+                Some(bulk("id=4 addr=10.0.0.2:9\nid=5 addr=10.0.0.3:9\n"))
+            }
+            line if ["CONFIG", "CLIENT P", "CLIENT U", "CLIENT K"]
+                .iter()
+                .any(|word| line.starts_with(word)) =>
+            {
+                lock(&log).push(line);
+                Some("+OK\r\n".to_owned())
+            }
+            _ => None,
+        };
+        Self { server: TinyServer::start(script).await, info, commands, guards: ForkGuards::default() }
+    }
+
+    /// Allows a full sync, except to these replicas.
+    async fn guard(&self, except: &[[u8; 4]]) -> Result<(), Refusal> {
+        let (pod, uid, node) = (PodName::new("p"), PodUid::new("u"), NodeId::new("n"));
+        let on = Target { pod, uid, shard: Shard(0), node, ip: self.server.addr.ip() };
+        let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: false };
+        let order = Order { limits, sync_except: Some(except.iter().copied().map(IpAddr::from).collect()) };
+        let connection = FredConnector.connect(self.server.addr, &access()).await.unwrap();
+        self.guards.start(&on, connection, order).await
+    }
+
+    fn show(&self, lines: &str) {
+        *lock(&self.info) = lines.to_owned();
+    }
+
+    fn commands(&self) -> Vec<String> {
+        lock(&self.commands).clone()
+    }
+
+    /// Waits until the guard is in such a state; `None` is one that has ended without a failure.
+    async fn until(&self, is_reached: impl Fn(Option<GuardState>) -> bool) {
+        let until = Instant::now() + Duration::from_secs(10);
+        while !is_reached(self.guards.states().into_values().next()) {
+            assert!(Instant::now() < until, "{:?}", self.guards.states());
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn writers_of_a_full_primary_are_paced_from_before_its_only_fork_until_after_it() {
+    let primary = Primary::start(83, WAITS).await;
+    primary.guard(&[]).await.unwrap();
+    let before: Vec<String> = primary.commands().into_iter().take_while(|command| command != ALLOW).collect();
+    assert_eq!(before, [LIFT, PAUSE]);
+    primary.show(&[WAITS, FORKED].concat());
+    primary.until(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
+    primary.show("");
+    primary.until(|state| state.is_none()).await;
+    let commands = primary.commands();
+    let settings: Vec<&String> = commands.iter().filter(|command| command.starts_with("CONFIG")).collect();
+    assert_eq!(settings, [ALLOW, FORBID]);
+    assert_eq!(commands.last().unwrap(), LIFT);
+}
+
+#[tokio::test]
+async fn writers_of_a_small_primary_and_a_pause_of_an_administrator_are_left_alone() {
+    for (used_mib, lines) in [(10, ""), (83, "paused_timeout_milliseconds:60000\r\n")] {
+        let primary = Primary::start(used_mib, lines).await;
+        primary.guard(&[]).await.unwrap();
+        primary.until(|state| state.is_none()).await;
+        assert_eq!(primary.commands(), [ALLOW, FORBID]);
+    }
+}
+
+#[tokio::test]
+async fn no_sync_is_allowed_while_a_replica_without_room_waits_for_it() {
+    let primary = Primary::start(10, WAITS).await;
+    primary.guard(&[[10, 0, 0, 2]]).await.unwrap();
+    primary.until(|state| state.is_none()).await;
+    assert!(!primary.commands().contains(&ALLOW.to_owned()), "{:?}", primary.commands());
+}
+
+#[tokio::test]
+async fn a_fork_without_room_does_not_begin_and_a_running_one_is_ended() {
+    let primary = Primary::start(127, WAITS).await;
+    assert_eq!(primary.guard(&[]).await, Err(Refusal::Failed(GuardFailure::NoRoom)));
+    assert!(primary.commands().is_empty());
+    let primary = Primary::start(83, &[WAITS, FORKED, "current_cow_size:50000000\r\n"].concat()).await;
+    assert_eq!(primary.guard(&[]).await, Err(Refusal::Failed(GuardFailure::NoRoom)));
+    assert_eq!(primary.commands(), [FORBID, "CLIENT KILL ID 4"]);
+}
+
+#[tokio::test]
+async fn a_source_that_dies_in_its_fork_is_remembered() {
+    let primary = Primary::start(83, &[WAITS, FORKED].concat()).await;
+    primary.guard(&[]).await.unwrap();
+    primary.show(CLOSE);
+    let is_lost = |state: GuardState| !state.is_running && state.failure == Some(GuardFailure::SourceLost);
+    primary.until(|state| state.is_some_and(is_lost)).await;
+}

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::valkey::testing::{SILENCE, TinyServer, access};
+use crate::valkey::testing::{SILENCE, TinyServer, access, bulk};
 use crate::valkey::{FredConnector, ValkeyError};
 
 type Events = mpsc::UnboundedReceiver<Event<&'static str, u8>>;
@@ -137,4 +137,23 @@ async fn one_slow_node_is_reported_and_none_where_half_are_slow() {
     links.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr)], &access());
     assert!(links.slow(&"a").is_empty(), "half of them");
     assert!(links.slow(&"b").is_empty(), "there are none");
+}
+
+#[tokio::test]
+async fn a_replica_that_waits_for_a_fork_is_reported_once() {
+    let (links, mut events) = links();
+    let asked = Arc::new(tokio::sync::Semaphore::new(0));
+    let count = Arc::clone(&asked);
+    let waits = move |argv: &[String]| {
+        argv.contains(&"replication".to_owned()).then(|| {
+            count.add_permits(1);
+            bulk("slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n")
+        })
+    };
+    let server = TinyServer::start(waits).await;
+    links.keep(&"a", &[(1, server.addr)], &access());
+    assert_eq!(next(&mut events).await.change, Change::Up);
+    assert_eq!(next(&mut events).await.change, Change::Unsettled);
+    let _three_replies = asked.acquire_many(3).await.unwrap();
+    assert!(events.try_recv().is_err());
 }

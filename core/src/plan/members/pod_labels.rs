@@ -32,8 +32,7 @@ pub(crate) fn anti_affinity(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Sets the role label: exactly one Pod per shard has it, its primary. The label follows the role,
-/// and no decision depends on it.
+/// Sets the role label: exactly one Pod per shard has it, its primary. The label follows the role.
 ///
 /// The selector of the scale subresource includes this label, because an autoscaler multiplies by
 /// the number of Pods that the selector matches.

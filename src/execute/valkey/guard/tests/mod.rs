@@ -165,3 +165,21 @@ fn removable_means_that_the_data_is_elsewhere() {
     assert!(holds_data(&facts(5, &["b2 master"]), &id('b')).is_err());
     assert!(holds_data(&facts(5, &["c2 master 0-9"]), &id('b')).is_err());
 }
+
+#[test]
+fn only_a_deposed_replica_or_one_that_waits_with_keys_is_marked_as_stale() {
+    let replica = |keys| facts(keys, &["b2 slave:a", "a1 master 0-16383"]);
+    assert_eq!(mark_stale(&replica(5), &id('a'), false, true), Ok(()));
+    assert_eq!(mark_stale(&replica(0), &id('a'), true, false), Ok(()));
+    assert!(mark_stale(&replica(0), &id('a'), false, true).is_err());
+    assert!(mark_stale(&replica(5), &id('a'), false, false).is_err());
+    assert!(mark_stale(&facts(5, &["b2 master 0-16383"]), &id('a'), true, true).is_err());
+}
+
+#[test]
+fn a_podless_node_that_has_taken_over_is_not_shut_down() {
+    assert_eq!(shut_down(&facts(5, &["b2 slave:a", "a1 master 0-16383"]), &id('b')), Ok(()));
+    assert_eq!(shut_down(&facts(5, &["b2 master 0-16383", "a1 slave:b !"]), &id('b')), Ok(()));
+    assert!(shut_down(&facts(5, &["b2 master 0-16383", "a1 slave:b"]), &id('b')).is_err());
+    assert!(shut_down(&facts(0, &["c2 master"]), &id('b')).is_err());
+}

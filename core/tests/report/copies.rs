@@ -1,0 +1,160 @@
+//! Tests what passes remember and report about copies: failed and slow syncs, deposed primaries,
+//! stale copies, budgets that do not fit, and nodes of a lost worker.
+
+use valkey_cluster_core::model::{
+    Memory, Observed, ProbeFailure, ReplicationLink, Role, Slots, Snapshot, Step, WorkerName,
+};
+use valkey_cluster_core::view::ClusterView;
+use valkey_cluster_core::view::history::{record_snapshot, returned_nodes};
+
+use super::clusters::{change, formed, healthy, id, ip, planned, pod_name, pod_uid, said};
+
+/// Records the snapshot as a pass does, and lets this many milliseconds go by.
+fn pass(s: &mut Snapshot, ms: i64) {
+    let seen = s.clone();
+    record_snapshot(&mut s.history, &seen);
+    s.now = s.now.plus_ms(ms);
+}
+
+/// Sets whether the replica of shard 0 is in sync.
+fn link(s: &mut Snapshot, up: bool) {
+    let link = ReplicationLink { up, ..ReplicationLink::default() };
+    change(s, 0, 1, |n| n.role = Role::Replica { of: id(0, 0), link });
+    change(s, 0, 0, |n| n.online_replicas = up.then(|| ip(0, 1)).into_iter().collect());
+}
+
+/// Returns the message of a condition, if the status has it.
+fn condition(s: &Snapshot, type_: &str) -> Option<String> {
+    let conditions = said(s, Some(&healthy())).status.conditions;
+    conditions.into_iter().find(|c| c.type_ == type_).map(|c| c.message)
+}
+
+fn marks_as_stale(s: &Snapshot) -> bool {
+    planned(s).steps.iter().any(|p| matches!(&p.step, Step::MarkStale { on, .. } if on.pod == pod_name(0, 1)))
+}
+
+#[test]
+fn only_syncs_that_fail_one_after_another_degrade_the_cluster() {
+    let mut s = formed(1);
+    pass(&mut s, 1000);
+    link(&mut s, false);
+    let reason_after = |s: &mut Snapshot, requested: u64, forks: u64| {
+        change(s, 0, 0, |n| (n.syncs.requested, n.syncs.forks) = (requested, forks));
+        pass(s, 1000);
+        said(s, Some(&healthy())).status.reason
+    };
+    assert_ne!(reason_after(&mut s, 1, 0), "SyncFails");
+    assert_ne!(reason_after(&mut s, 2, 0), "SyncFails", "no sync was tried in between");
+    assert_eq!(reason_after(&mut s, 3, 1), "SyncFails");
+    link(&mut s, true);
+    pass(&mut s, 60_000);
+    assert_eq!(reason_after(&mut s, 3, 2), "ClusterHealthy");
+    link(&mut s, false);
+    assert_ne!(reason_after(&mut s, 4, 2), "SyncFails", "a minute in sync resets the count");
+}
+
+#[test]
+fn a_sync_that_outlasts_the_grace_period_is_a_warning() {
+    let after = |ms: i64| {
+        let mut s = formed(1);
+        s.desired.template.termination_grace_period_seconds = 60;
+        link(&mut s, false);
+        change(&mut s, 0, 0, |n| {
+            n.memory = Some(Memory { data: 1 << 30, ..Memory::default() });
+            (n.syncs.is_forked, n.syncs.waiting) = (true, [Some(ip(0, 1))].into());
+        });
+        pass(&mut s, ms);
+        link(&mut s, true);
+        change(&mut s, 0, 0, |n| (n.syncs.is_forked, n.syncs.waiting) = (false, [].into()));
+        pass(&mut s, 1000);
+        condition(&s, "GracePeriodTooShort")
+    };
+    assert_eq!(after(45_000), None);
+    assert!(after(46_000).unwrap().ends_with("set spec.terminationGracePeriodSeconds to 128 or more"));
+}
+
+#[test]
+fn settings_that_exceed_the_limit_are_a_warning() {
+    let mut s = formed(1);
+    s.pods.values_mut().for_each(|pod| pod.memory_limit = Some(1 << 30));
+    assert_eq!(condition(&s, "MemoryOvercommitted"), None);
+    s.desired.config.insert("client-output-buffer-limit".into(), "replica 512mb 0 0".into());
+    let message = condition(&s, "MemoryOvercommitted").unwrap();
+    assert!(message.contains("limit of 1024 MiB") && message.contains("512 for replicas"), "{message}");
+}
+
+#[test]
+fn a_former_primary_is_stale_unless_it_has_handed_over() {
+    let mut after = formed(1);
+    change(&mut after, 0, 0, |n| n.keys = 1);
+    let mut handed_over = after.clone();
+    pass(&mut handed_over, 1000);
+    handed_over.pods.get_mut(&pod_name(0, 1)).unwrap().labelled_primary = true;
+    pass(&mut handed_over, 1000);
+    assert!(!marks_as_stale(&handed_over));
+
+    let mut while_silent = after.clone();
+    while_silent.nodes.insert(pod_uid(0, 1), Observed::Unreachable(ProbeFailure::Busy));
+    change(&mut while_silent, 1, 0, |n| {
+        n.peers.lines_mut().get_mut(&id(0, 1)).unwrap().slots = Slots::share(0, 3);
+    });
+    pass(&mut while_silent, 1000);
+    assert!(marks_as_stale(&Snapshot { history: while_silent.history, ..after.clone() }));
+
+    let mut without_operator = after;
+    without_operator.pods.get_mut(&pod_name(0, 1)).unwrap().labelled_primary = true;
+    pass(&mut without_operator, 1000);
+    assert!(marks_as_stale(&without_operator));
+}
+
+#[test]
+fn the_promotion_of_a_replica_that_was_behind_is_a_loss() {
+    let warnings = |behind_ms: i64| {
+        let mut s = formed(1);
+        pass(&mut s, 1000);
+        link(&mut s, false);
+        pass(&mut s, behind_ms);
+        pass(&mut s, 1000);
+        s.nodes.insert(pod_uid(0, 0), Observed::Unreachable(ProbeFailure::Refused));
+        change(&mut s, 0, 1, |n| n.role = Role::Primary { slots: Slots::share(0, 3) });
+        said(&s, Some(&healthy())).events.iter().filter(|e| e.warning && e.reason == "WritesLost").count()
+    };
+    assert_eq!((warnings(2_999), warnings(3_000)), (0, 1));
+}
+
+#[test]
+fn a_forgotten_node_is_looked_for_when_its_worker_returns() {
+    let mut s = formed(1);
+    pass(&mut s, 1000);
+    let worker: WorkerName = s.pods[&pod_name(0, 1)].worker.clone().unwrap();
+    let lost = Some(s.now);
+    s.workers.entry(worker.clone()).or_insert_with(|| testkit::defaults::worker(worker.as_str(), None));
+    s.workers.get_mut(&worker).unwrap().unreachable_since = lost;
+    s.pods.remove(&pod_name(0, 1));
+    s.nodes.remove(&pod_uid(0, 1));
+    pass(&mut s, 1000);
+    for seen in s.nodes.values_mut() {
+        if let Observed::Reported(node) = seen {
+            node.peers.lines_mut().remove(&id(0, 1));
+        }
+    }
+    pass(&mut s, 86_400_000);
+    let looked_for =
+        |s: &Snapshot| returned_nodes(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
+    assert!(looked_for(&s).is_empty(), "its worker is still away");
+    s.workers.get_mut(&worker).unwrap().unreachable_since = None;
+    assert_eq!(looked_for(&s), [ip(0, 1)]);
+    s.podless_nodes.insert(id(0, 1), Observed::Unreachable(ProbeFailure::Refused));
+    pass(&mut s, 1000);
+    assert!(looked_for(&s).is_empty(), "it has ended");
+}
+
+#[test]
+fn the_node_timeout_allows_for_the_size_and_the_number_of_nodes() {
+    let timeout = |shards: u16, gib: u64| {
+        let desired = testkit::defaults::desired(shards, 1);
+        valkey_cluster_core::model::Desired { node_size: gib << 30, ..desired }.node_timeout_ms()
+    };
+    assert_eq!([timeout(3, 0), timeout(20, 16), timeout(3, 64), timeout(50, 1)], [2000, 2000, 8000, 5000]);
+    assert_eq!([timeout(500, 1), timeout(1, 1 << 20)], [15_000, 15_000]);
+}
