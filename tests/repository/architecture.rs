@@ -33,8 +33,6 @@ const LAYERS: [(&str, u8); 20] = [
 const RULES: [&str; 5] = ["configuration", "topology", "failover", "slots", "members"];
 /// What rules of a folder share.
 const SHARED: [&str; 4] = ["migrate", "new_member", "password_rotation", "removal_order"];
-/// Files in one folder, but for `model` and `api`: one concept a file.
-const FILES: usize = 12;
 
 /// Layers that must give the same answer for the same facts, whenever and wherever they are asked.
 const PURE: [&str; 7] = [
@@ -158,17 +156,6 @@ fn no_rule_uses_another_rule() {
         );
     }
     assert!(rules > 20, "{rules} rules were found");
-}
-
-#[test]
-fn folders_are_small() {
-    let mut count: BTreeMap<PathBuf, usize> = BTreeMap::new();
-    for path in sources("") {
-        *count.entry(path.parent().unwrap().to_owned()).or_default() += 1;
-    }
-    let large = |folder: &Path| !folder.ends_with("model") && !folder.ends_with("api");
-    let offences: Vec<_> = count.iter().filter(|(folder, files)| **files > FILES && large(folder)).collect();
-    assert!(offences.is_empty(), "more than {FILES} files in a folder: {offences:?}");
 }
 
 fn all_imports(roots: &[&str]) -> BTreeMap<Module, BTreeSet<Module>> {

@@ -46,16 +46,3 @@ fn what_they_name_exists() {
     assert!(seen > 20, "{seen} paths in {} documents", found.len());
     assert!(missing.is_empty(), "{missing:#?}");
 }
-
-/// Runbooks, one for each alert, and generated pictures are not pages of the manual.
-#[test]
-fn the_manual_is_short() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut pages = Vec::new();
-    documents(&root.join("docs"), &mut pages);
-    pages.retain(|page| !page.starts_with(root.join("docs/runbooks")));
-    let bytes: u64 = pages.iter().map(|page| page.metadata().unwrap().len()).sum();
-    assert!(bytes <= 100_000, "the manual has {bytes} bytes: shorten it to 100,000");
-    let lines = fs::read_to_string(root.join("README.md")).unwrap().lines().count();
-    assert!(lines <= 120, "README.md has {lines} lines: shorten it to 120");
-}

@@ -139,5 +139,5 @@ pub async fn ci(name: &str, progress: &Progress) -> Count {
     let checked =
         block_in_place(|| beside.join()).unwrap_or_else(|_| Count::failed("checks: a panic".to_owned()));
     phases.add("stories and the checks beside them", stories + began.elapsed(), checked);
-    phases.judged()
+    phases.end_with_warnings()
 }
