@@ -40,6 +40,7 @@ pub use crate::address::{IpFamily, Worker};
 use crate::build_cache::Cache;
 use crate::command::output;
 use crate::components::{addons, cluster, kubectl, load_images, relay};
+pub use crate::host::cgroup::PodMemory;
 pub use crate::host::{background, init, suite};
 use crate::host::{cgroup, machine, network};
 use crate::instance::{Instance, Machine, Shape};
@@ -334,6 +335,12 @@ impl Sandbox {
     /// If the Pod has no cgroup on this worker.
     pub fn pod_cpu_seconds(&self, worker: Worker, uid: &str) -> Result<f64> {
         cgroup::pod_cpu_seconds(&self.instance, self.known(worker)?, uid)
+    }
+
+    /// Returns what the kernel knows about the memory of a Pod (by its UID); `None` if the Pod does
+    /// not run on this worker.
+    pub fn pod_memory(&self, worker: Worker, uid: &str) -> Option<PodMemory> {
+        cgroup::pod_memory(&self.instance, worker, uid)
     }
 
     /// Kills the containers of Pods that no longer exist. After a forced deletion, a kubelet lets

@@ -145,6 +145,37 @@ pub(crate) fn pod_cpu_seconds(instance: &Instance, worker: Worker, uid: &str) ->
     bail!("Pod {uid} has no cgroup on {worker}")
 }
 
+/// What the kernel knows about the memory of a Pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PodMemory {
+    /// The largest share of its limit that it has used. `None` without a limit, and with cgroup v2
+    /// before Linux 5.19.
+    pub peak_percent: Option<u64>,
+    /// How many of its processes were killed for memory.
+    pub kills: u64,
+}
+
+/// Returns the memory of a Pod, for any cgroup version; `None` if it has no cgroup on this worker.
+pub(crate) fn pod_memory(instance: &Instance, worker: Worker, uid: &str) -> Option<PodMemory> {
+    /// With cgroup v1, no limit is a number near 2^63.
+    const UNLIMITED: u64 = 1 << 62;
+    let read = |dir: &Path, files: [&str; 2]| files.iter().find_map(|f| fs::read_to_string(dir.join(f)).ok());
+    let kills = |dir: &PathBuf| {
+        let events = read(dir, ["memory.oom_control", "memory.events"])?;
+        events.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse::<u64>().ok())
+    };
+    let mut groups = pods(instance, worker).into_iter().filter(|(found, _)| found == uid);
+    let (own_kills, pod) = groups.find_map(|(_, dir)| Some((kills(&dir)?, dir)))?;
+    let bytes = |files| read(&pod, files)?.trim().parse::<u64>().ok();
+    let limit = bytes(["memory.limit_in_bytes", "memory.max"]).filter(|limit| (1..UNLIMITED).contains(limit));
+    let peak = bytes(["memory.max_usage_in_bytes", "memory.peak"]);
+    Some(PodMemory {
+        peak_percent: peak.zip(limit).map(|(peak, limit)| peak * 100 / limit),
+        // cgroup v1 counts a kill only for the container, v2 also for its Pod.
+        kills: own_kills.max(children(&pod).iter().filter_map(kills).sum()),
+    })
+}
+
 fn children(dir: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
     let dirs = entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
