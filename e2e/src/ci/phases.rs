@@ -31,7 +31,7 @@ const FURTHER_BUDGETS: [(&str, u64); 9] = [
     ("story crash", 150),
     ("story upgrade", 150),
     ("story tls", 150),
-    ("story full_nodes", 180),
+    ("story full_inputs", 240),
 ];
 /// What every other story may take, in seconds.
 const OTHERS: u64 = 120;

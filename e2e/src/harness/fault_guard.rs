@@ -91,6 +91,16 @@ pub(crate) async fn taint(stage: &Stage, worker: &str, taint: &str) -> Result<Me
     }))
 }
 
+/// Closes a worker to new Pods.
+///
+/// # Errors
+/// If there is no such worker.
+pub(crate) async fn cordon(stage: &Stage, worker: &str) -> Result<Mend> {
+    let (node, reach) = (worker.to_owned(), stage.reach().clone());
+    stage.kubectl(&["cordon", worker]).await?;
+    Ok(Mend::new(format!("the cordon of {worker}"), move || reach.kubectl(&["uncordon", &node]).map(drop)))
+}
+
 /// Suspends a component of the control plane.
 ///
 /// # Errors

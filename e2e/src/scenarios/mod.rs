@@ -6,6 +6,7 @@
 
 pub(crate) mod configuration;
 pub(crate) mod failures;
+pub(crate) mod full_nodes;
 pub(crate) mod installation;
 pub(crate) mod lifecycle;
 pub(crate) mod operator;
@@ -67,6 +68,8 @@ pub fn all() -> Vec<Story> {
         scaling::scale_large_data::STORY,
         scaling::autoscaler::STORY,
         scaling::purge_keys::STORY,
+        full_nodes::pairs::STORY,
+        full_nodes::inputs::STORY,
         configuration::live_settings::STORY,
         tls::encryption::STORY,
         tls::tls_on_and_off::STORY,
@@ -194,11 +197,11 @@ pub struct Account {
 }
 
 /// The longest that one story may take: a bound, not an expectation.
-const fn limit(suite: Suite) -> Duration {
-    match suite {
-        Suite::Ci => Duration::from_mins(15),
-        // A story that loses a dozen workers in turn takes a minute for each.
-        Suite::Full => Duration::from_mins(45),
+const fn limit(suite: Suite, names: &[String]) -> Duration {
+    match (suite, names) {
+        (Suite::Ci, []) => Duration::from_mins(15),
+        // Some stories have dozens of cases of a minute each, which a user can also ask for by name.
+        _ => Duration::from_mins(90),
     }
 }
 
@@ -211,18 +214,19 @@ pub fn run(names: &[String], stages: &[Stage]) -> Vec<Account> {
     let selected = all().into_iter().filter(|story| is_selected(story.name, names, first.suite));
     let (last, others): (Vec<_>, Vec<_>) =
         selected.partition(|story| story.name == installation::permissions::STORY.name);
-    let mut accounts = side_by_side(&others, stages);
+    let limit = limit(first.suite, names);
+    let mut accounts = side_by_side(&others, stages, limit);
     if names.is_empty() {
         let sandboxes = stages.iter().filter_map(|stage| stage.reach().sandbox());
         first.suite_audit_logs.get_or_init(|| sandboxes.map(Sandbox::audit_log_path).collect());
     }
-    accounts.extend(side_by_side(&last, std::slice::from_ref(first)));
+    accounts.extend(side_by_side(&last, std::slice::from_ref(first), limit));
     accounts
 }
 
 /// Runs each story on a free stage: busy ones first, on as many stages as the machine has cores
 /// for. A stage has a thread of its own, since stories block theirs while they run other programs.
-fn side_by_side(stories: &[Story], stages: &[Stage]) -> Vec<Account> {
+fn side_by_side(stories: &[Story], stages: &[Stage], limit: Duration) -> Vec<Account> {
     let (waiting, busy): (VecDeque<_>, VecDeque<_>) =
         stories.iter().partition(|story| WAITING.contains(&story.name));
     let (waiting, busy) = (Mutex::new(waiting), Mutex::new(busy));
@@ -233,7 +237,9 @@ fn side_by_side(stories: &[Story], stages: &[Stage]) -> Vec<Account> {
     };
     let runtime = tokio::runtime::Handle::current();
     let work = |(number, stage): (usize, &Stage)| -> Vec<Account> {
-        std::iter::from_fn(|| next(number)).map(|story| runtime.block_on(run_story(story, stage))).collect()
+        std::iter::from_fn(|| next(number))
+            .map(|story| runtime.block_on(run_story(story, stage, limit)))
+            .collect()
     };
     std::thread::scope(|scope| {
         let threads: Vec<_> =
@@ -246,13 +252,12 @@ fn side_by_side(stories: &[Story], stages: &[Stage]) -> Vec<Account> {
 }
 
 /// Runs one story and removes what it has made.
-async fn run_story(story: &Story, stage: &Stage) -> Account {
+async fn run_story(story: &Story, stage: &Stage, limit: Duration) -> Account {
     let progress = &stage.progress;
     stage.begin(story.name);
     progress.line(format_args!("story {}: {}", story.name, story.about));
     let began = Instant::now();
     let run = std::panic::AssertUnwindSafe((story.run)(stage)).catch_unwind();
-    let limit = limit(stage.suite);
     let result = match tokio::time::timeout(limit, run).await {
         Ok(Ok(result)) => result,
         Ok(Err(_)) => Err(anyhow::anyhow!("the story panicked: see above")),

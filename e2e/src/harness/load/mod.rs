@@ -1,8 +1,11 @@
 //! What applications do during a story, and what they notice.
 
+pub(crate) mod bulk_data;
 pub(crate) mod client_programs;
 pub(crate) mod cpu_load;
 pub(crate) mod functions_and_databases;
 pub(crate) mod outage_report;
+pub(crate) mod overwrites;
+pub(crate) mod pipelines;
 pub(crate) mod test_data;
 pub(crate) mod write_load;

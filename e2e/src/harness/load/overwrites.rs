@@ -1,0 +1,78 @@
+//! One client that overwrites random keys as fast as it can. Each write makes a server that has
+//! forked copy pages, and fills the buffers for its replicas.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use ledger::resp::Reply;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::harness::load::bulk_data::BulkData;
+use crate::harness::load::pipelines::Pipelines;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::{TICK, eventually};
+
+/// After this time without a reply the client looks for the owners again.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Limit for the first acknowledged write.
+const START: Duration = Duration::from_secs(30);
+
+/// The running client, which ends when this is dropped.
+pub(crate) struct Overwrites {
+    /// The number of acknowledged commands. The client goes on while this receiver exists.
+    acknowledged: watch::Receiver<usize>,
+    task: JoinHandle<()>,
+    began: Instant,
+}
+
+impl Overwrites {
+    /// Starts the client, and waits until a write is acknowledged.
+    pub(crate) async fn start(cluster: &Cluster, data: &BulkData) -> Result<Self> {
+        let (counter, acknowledged) = watch::channel(0);
+        let task = tokio::spawn(overwrite(cluster.clone(), data.clone(), counter));
+        let this = Self { acknowledged, task, began: Instant::now() };
+        eventually("the first overwrite", START, async || {
+            ensure!(*this.acknowledged.borrow() > 0, "none is acknowledged");
+            Ok(())
+        })
+        .await?;
+        Ok(this)
+    }
+
+    /// Stops the client after its pipeline, and returns the acknowledged commands per second.
+    pub(crate) async fn stop(self) -> Result<u128> {
+        let Self { acknowledged, task, began } = self;
+        let count = u128::try_from(*acknowledged.borrow())?;
+        drop(acknowledged);
+        task.await.context("the client that overwrites")?;
+        Ok(count * 1000 / began.elapsed().as_millis().max(1))
+    }
+}
+
+async fn overwrite(cluster: Cluster, data: BulkData, counter: watch::Sender<usize>) {
+    while !counter.is_closed() {
+        // Errors are expected while roles and slots move. The write ledger judges what they cost.
+        if until_owners_change(&cluster, &data, &counter).await.is_err() {
+            tokio::time::sleep(TICK).await;
+        }
+    }
+}
+
+async fn until_owners_change(
+    cluster: &Cluster,
+    data: &BulkData,
+    counter: &watch::Sender<usize>,
+) -> Result<()> {
+    let mut pipelines = Pipelines::new(cluster, PATIENCE).await?;
+    while !counter.is_closed() {
+        let numbers = (0..data.keys_per_pipeline()).map(|_| rand::random_range(0..data.count));
+        let replies = data.write(&mut pipelines, numbers).await?;
+        let errors: Vec<&str> = replies.iter().filter_map(Reply::error).collect();
+        counter.send_modify(|count| *count += replies.len() - errors.len());
+        // A full node and a slot that is on its way refuse single keys, but stay the owner.
+        let moved = errors.iter().find(|error| !error.starts_with("OOM") && !error.starts_with("ASK"));
+        ensure!(moved.is_none(), "{moved:?}");
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! A client that sends many commands at once, each to the owner of its slot.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt as _;
+use futures::future::select_ok;
+use ledger::resp::{Access, Connection, Reply, SLOTS, SlotMap};
+
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
+
+/// A command for a key of this slot.
+pub(crate) struct Command<'a> {
+    pub(crate) slot: u16,
+    pub(crate) words: Vec<&'a str>,
+}
+
+/// The owners of the slots at one moment, and connections to them. It follows no redirect: after a
+/// change or an error, make a new one.
+pub(crate) struct Pipelines {
+    access: Access,
+    /// Limit for the replies of one node.
+    patience: Duration,
+    /// The owner of each slot.
+    owners: Vec<Option<SocketAddr>>,
+    connections: BTreeMap<SocketAddr, Connection>,
+}
+
+impl Pipelines {
+    /// Takes the owners from the Pod that replies first. Terminating Pods count: they serve.
+    pub(crate) async fn new(cluster: &Cluster, patience: Duration) -> Result<Self> {
+        let access = cluster.open_access();
+        let pods = cluster.pods().await?.into_values();
+        let hosts: Vec<String> = pods.filter_map(|pod| pod.status?.pod_ip).collect();
+        ensure!(!hosts.is_empty(), "no Pod has an address");
+        let (map, _) = select_ok(hosts.iter().map(|host| slot_map(&access, host, patience).boxed())).await?;
+        let mut owners = vec![None; usize::from(SLOTS)];
+        for range in map.ranges() {
+            let owner = SocketAddr::new(range.primary.host.parse()?, range.primary.port);
+            let slots = owners.get_mut(usize::from(range.first)..=usize::from(range.last));
+            slots.context("a slot out of range")?.fill(Some(owner));
+        }
+        Ok(Self { access, patience, owners, connections: BTreeMap::new() })
+    }
+
+    /// Returns the owner of a slot.
+    pub(crate) fn owner(&self, slot: u16) -> Option<SocketAddr> {
+        self.owners.get(usize::from(slot)).copied().flatten()
+    }
+
+    /// Sends the commands, in one pipeline for each owner, and returns the replies by owner.
+    pub(crate) async fn send(&mut self, commands: &[Command<'_>]) -> Result<Vec<Reply>> {
+        let mut by_owner: BTreeMap<SocketAddr, Vec<&[&str]>> = BTreeMap::new();
+        for Command { slot, words } in commands {
+            let owner = self.owner(*slot).with_context(|| format!("slot {slot} has no owner"))?;
+            by_owner.entry(owner).or_default().push(words);
+        }
+        let mut replies = Vec::with_capacity(commands.len());
+        for (owner, commands) in by_owner {
+            let connection = match self.connections.entry(owner) {
+                Entry::Occupied(open) => open.into_mut(),
+                Entry::Vacant(new) => new.insert(Connection::open(&self.access, owner, self.patience).await?),
+            };
+            replies.extend(connection.pipeline(&commands, self.patience).await.context(owner)?);
+        }
+        Ok(replies)
+    }
+
+    /// Waits until this many replicas of each owner have all that was sent.
+    pub(crate) async fn wait_for_replicas(&mut self, replicas: u64) -> Result<()> {
+        let wait = ["WAIT", &replicas.to_string(), "0"];
+        for (owner, connection) in &mut self.connections {
+            let reply = connection.call(&wait, self.patience).await;
+            reply.with_context(|| format!("wait for the replicas of {owner}"))?;
+        }
+        Ok(())
+    }
+}
+
+async fn slot_map(access: &Access, host: &str, patience: Duration) -> Result<SlotMap> {
+    let mut node = Connection::open(access, SocketAddr::new(host.parse()?, CLIENT_PORT), patience).await?;
+    let map = SlotMap::read(&node.call(&["CLUSTER", "SLOTS"], patience).await?, host);
+    let map = map.map_err(anyhow::Error::msg)?;
+    ensure!(map.ranges().next().is_some(), "{host} knows no owner of a slot");
+    Ok(map)
+}

@@ -1,0 +1,74 @@
+//! Watches the Pods of a namespace for kills because of memory, and for their peak of memory.
+//!
+//! The operator deletes an ended Pod at once, so a later look would find nothing. The sandbox also
+//! asks the kernel: with cgroup v1 it may kill only the child of a fork, which no status shows.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::StreamExt as _;
+use k8s_openapi::api::core::v1::Pod;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use kube::{Api, ResourceExt as _};
+
+use crate::harness::context::Stage;
+use crate::harness::fault_guard::worker;
+
+/// How often the kernel is asked. It keeps peak and kills for as long as a Pod runs.
+const SAMPLE: Duration = Duration::from_millis(250);
+
+/// What is known about the Pods of one namespace.
+pub(crate) struct MemoryWatch<'a> {
+    stage: &'a Stage,
+    api: Api<Pod>,
+    /// All Pods so far, by UID.
+    pods: BTreeMap<String, Pod>,
+    /// The largest share of its memory limit that a Pod has used. Known only on the sandbox.
+    pub(crate) peak_percent: Option<u64>,
+}
+
+impl<'a> MemoryWatch<'a> {
+    /// Knows no Pod yet.
+    pub(crate) fn new(stage: &'a Stage, namespace: &str) -> Self {
+        let api = Api::namespaced(stage.client.clone(), namespace);
+        Self { stage, api, pods: BTreeMap::new(), peak_percent: None }
+    }
+
+    /// Watches until it is dropped, or fails with the first kill.
+    pub(crate) async fn until_kill(&mut self) -> Result<Infallible> {
+        let changes = watcher(self.api.clone(), watcher::Config::default()).default_backoff();
+        let mut changes = std::pin::pin!(changes.touched_objects());
+        let mut samples = tokio::time::interval(SAMPLE);
+        samples.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                // After an error the watcher continues where it was.
+                change = changes.next() => if let Ok(pod) = change.context("the watch of Pods has ended")? {
+                    ensure!(!is_oom_killed(&pod), "{} was OOMKilled", pod.name_any());
+                    self.pods.insert(pod.uid().unwrap_or_default(), pod);
+                },
+                _ = samples.tick() => self.ask_kernel()?,
+            }
+        }
+    }
+
+    /// Notes the peaks, and fails if the kernel has killed a process of a Pod.
+    pub(crate) fn ask_kernel(&mut self) -> Result<()> {
+        let Some(sandbox) = self.stage.reach().sandbox() else { return Ok(()) };
+        for (uid, pod) in &self.pods {
+            let Some(on) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) else { continue };
+            let Some(memory) = sandbox.pod_memory(worker(on)?, uid) else { continue };
+            self.peak_percent = self.peak_percent.max(memory.peak_percent);
+            ensure!(memory.kills == 0, "a process of {} was killed for memory", pod.name_any());
+        }
+        Ok(())
+    }
+}
+
+fn is_oom_killed(pod: &Pod) -> bool {
+    let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let mut ends = containers.filter_map(|container| container.state.as_ref()?.terminated.as_ref());
+    ends.any(|end| end.reason.as_deref() == Some("OOMKilled"))
+}

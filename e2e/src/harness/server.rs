@@ -1,0 +1,80 @@
+//! A connection to one Valkey server, for commands that a user types by hand.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use ledger::cluster_check::lines;
+use ledger::resp::{Connection, Reply};
+
+use crate::harness::valkey_cluster::Cluster;
+
+/// Limit for a reply of a server that may be busy, or whose writers may be paused.
+const ANSWER: Duration = Duration::from_secs(30);
+
+/// A server, with the login of an application.
+pub(crate) struct Server {
+    address: SocketAddr,
+    connection: Connection,
+}
+
+impl Server {
+    /// Connects to the server at this address.
+    pub(crate) async fn at(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
+        let connection = Connection::open(&cluster.open_access(), address, ANSWER).await;
+        Ok(Self { address, connection: connection.with_context(|| format!("connect to {address}"))? })
+    }
+
+    /// Connects to the server of a Pod that is not terminating.
+    pub(crate) async fn of_pod(cluster: &Cluster, pod: &str) -> Result<Self> {
+        Self::at(cluster, cluster.address(pod).await?).await
+    }
+
+    /// Connects to the primary of a shard.
+    pub(crate) async fn primary(cluster: &Cluster, shard: u16) -> Result<Self> {
+        Self::of_pod(cluster, &cluster.primary_of(shard).await?).await
+    }
+
+    /// Sends a command that the server may refuse, and returns its reply.
+    pub(crate) async fn attempt(&mut self, words: &[&str]) -> Result<Reply> {
+        let reply = self.connection.call(words, ANSWER).await;
+        reply.with_context(|| format!("{} on {}", command_name(words), self.address))
+    }
+
+    /// Sends a command that must succeed, and returns its reply.
+    pub(crate) async fn call(&mut self, words: &[&str]) -> Result<Reply> {
+        let reply = self.attempt(words).await?;
+        ensure!(reply.error().is_none(), "{} answers {} with {reply:?}", self.address, command_name(words));
+        Ok(reply)
+    }
+
+    /// Sends a command whose reply is a number.
+    pub(crate) async fn number(&mut self, words: &[&str]) -> Result<u64> {
+        let reply = self.call(words).await?;
+        let number = reply.number().and_then(|number| u64::try_from(number).ok());
+        number.with_context(|| format!("{} answers {} with {reply:?}", self.address, command_name(words)))
+    }
+
+    /// Returns the value of a setting.
+    pub(crate) async fn setting(&mut self, name: &str) -> Result<String> {
+        let reply = self.call(&["CONFIG", "GET", name]).await?;
+        let value = reply.items().and_then(|pair| pair.get(1)?.text());
+        value.map(str::to_owned).with_context(|| format!("{} has no setting {name}", self.address))
+    }
+
+    /// Returns these numbers of `INFO`, all of one moment.
+    pub(crate) async fn info<const N: usize>(&mut self, names: [&str; N]) -> Result<[u64; N]> {
+        let reply = self.call(&["INFO"]).await?;
+        let fields = lines(reply.text().unwrap_or_default());
+        let mut numbers = [0; N];
+        for (number, name) in numbers.iter_mut().zip(names) {
+            let found = fields.get(name).and_then(|text| text.parse().ok());
+            *number = found.with_context(|| format!("INFO of {} has no number {name}", self.address))?;
+        }
+        Ok(numbers)
+    }
+}
+
+fn command_name<'a>(words: &[&'a str]) -> &'a str {
+    words.first().copied().unwrap_or_default()
+}

@@ -1,0 +1,73 @@
+//! Readers that stop reading: the server drops them before their buffers fill its memory.
+
+use anyhow::{Result, ensure};
+
+use super::trial::{Trial, limited};
+use crate::harness::fault_guard::{pause, server};
+use crate::harness::load::bulk_data::{BulkData, Level, Values, noise};
+use crate::harness::load::test_data::keys;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+
+/// The memory limit of the servers.
+const MEMORY: &str = "128Mi";
+/// Bytes of each write or message.
+const PIECE: usize = 100_000;
+/// So many pieces are more than the memory limit.
+const PIECES: usize = 1500;
+/// Valkey allows each subscriber 32 MB, so this many can hold more than the memory limit.
+const SUBSCRIBERS: usize = 6;
+
+/// Stops the process of the replica while the primary takes writes.
+pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
+    let (cluster, before) = partly_filled(trial, 1).await?;
+    let name = cluster.primary_of(0).await?;
+    let mut primary = Server::of_pod(&cluster, &name).await?;
+    let replica = server(trial.stage, &cluster, &cluster.replica_of(0, &name).await?).await?;
+    let stopped = pause(trial.stage.sandbox("it stops a process")?, replica)?;
+    flood(&mut primary, "SET").await?;
+    stopped.now()?;
+    trial.ends_with_keys(&cluster, before + 1).await
+}
+
+/// Publishes to subscribers that read nothing.
+pub(super) async fn slow_subscribers(trial: &Trial<'_>) -> Result<()> {
+    let (cluster, before) = partly_filled(trial, 0).await?;
+    let mut subscribers = Vec::new();
+    for _ in 0..SUBSCRIBERS {
+        let mut subscriber = Server::primary(&cluster, 0).await?;
+        subscriber.call(&["SUBSCRIBE", "flood"]).await?;
+        subscribers.push(subscriber);
+    }
+    let mut publisher = Server::primary(&cluster, 0).await?;
+    flood(&mut publisher, "PUBLISH").await?;
+    let left = publisher.number(&["PUBLISH", "flood", "last"]).await?;
+    ensure!(left == 0, "{left} of {} subscribers are still connected", subscribers.len());
+    trial.ends_with_keys(&cluster, before).await
+}
+
+/// Writes while a client of `MONITOR` reads nothing. The server may also refuse that command.
+pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
+    let (cluster, before) = partly_filled(trial, 0).await?;
+    let mut monitor = Server::primary(&cluster, 0).await?;
+    monitor.attempt(&["MONITOR"]).await?;
+    flood(&mut Server::primary(&cluster, 0).await?, "SET").await?;
+    drop(monitor);
+    trial.ends_with_keys(&cluster, before + 1).await
+}
+
+/// Returns a store with one shard at 60 % of `maxmemory`, and the number of its keys.
+async fn partly_filled(trial: &Trial<'_>, replicas: u16) -> Result<(Cluster, i64)> {
+    let cluster = trial.cluster(limited(1, replicas, MEMORY)).await?;
+    BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(60)).await?;
+    let keys = keys(&cluster).await?;
+    Ok((cluster, keys))
+}
+
+/// Sends more bytes than the memory limit to the key or channel `flood`. The server must take all.
+async fn flood(server: &mut Server, command: &str) -> Result<()> {
+    for _ in 0..PIECES {
+        server.call(&[command, "flood", noise(PIECE)]).await?;
+    }
+    Ok(())
+}

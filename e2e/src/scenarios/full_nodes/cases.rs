@@ -1,0 +1,120 @@
+//! Runs the cases of a story one after the other, also after a failure, with one line for each.
+//!
+//! In every case, no process may be killed for memory and no shard may be lost.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use k8s_openapi::api::core::v1::Event;
+use kube::Api;
+use kube::api::ListParams;
+
+use super::trial::Trial;
+use crate::harness::context::{Stage, Suite};
+use crate::harness::memory_watch::MemoryWatch;
+use crate::harness::results::Skipped;
+
+/// The environment variable that selects cases: `all`, or patterns that are separated by commas.
+/// A pattern is some words of a name, such as `restart-1Gi`.
+const CASES: &str = "CASES";
+/// Limit for each wait of a case with up to 1 GiB in a node.
+pub(super) const LIMIT: Duration = Duration::from_mins(2);
+
+/// One case of a story.
+pub(super) trait Case {
+    /// Returns its name: words that are joined by dashes.
+    fn name(&self) -> String;
+    /// Whether the suite `ci` runs it.
+    fn is_quick(&self) -> bool;
+    /// Returns the limit for each of its waits.
+    fn limit(&self) -> Duration {
+        LIMIT
+    }
+    /// Does and checks what is special to it.
+    async fn run(&self, trial: &Trial<'_>) -> Result<()>;
+}
+
+/// Runs the selected cases, and fails with all that have failed.
+pub(super) async fn run_selected(stage: &Stage, all: &[impl Case]) -> Result<()> {
+    let patterns = std::env::var(CASES).ok();
+    let is_selected = |case: &&_| match &patterns {
+        Some(patterns) => is_named(&Case::name(*case), patterns),
+        None => stage.suite == Suite::Full || Case::is_quick(*case),
+    };
+    let selected: Vec<_> = all.iter().filter(is_selected).collect();
+    let names: Vec<String> = all.iter().map(Case::name).collect();
+    ensure!(!selected.is_empty(), "{CASES} selects no case; there are: {}", names.join(", "));
+    let mut failures = Vec::new();
+    for case in &selected {
+        if let Err(error) = run_and_report(stage, *case).await {
+            failures.push(format!("\n  {}: {error:#}", case.name()));
+        }
+    }
+    ensure!(failures.is_empty(), "{} of {} cases:{}", failures.len(), selected.len(), failures.concat());
+    Ok(())
+}
+
+/// Whether one of the patterns has only words of this name.
+fn is_named(name: &str, patterns: &str) -> bool {
+    let is_word = |word| name.split('-').any(|own| own == word);
+    patterns.split(',').any(|pattern| pattern == "all" || pattern.split('-').all(is_word))
+}
+
+/// Runs one case, prints its line, and removes its cluster.
+async fn run_and_report(stage: &Stage, case: &impl Case) -> Result<()> {
+    let (name, began) = (case.name(), Instant::now());
+    let trial = Trial::begin(stage, case.limit()).await?;
+    let mut result = run_watched(&trial, case).await;
+    trial.note(format_args!("{:.0} s in all", began.elapsed().as_secs_f64()));
+    match &result {
+        Ok(()) => stage.say(format_args!("{name} ok: {}", trial.figures())),
+        Err(why) if why.is::<Skipped>() => {
+            stage.leave_out(&name, why);
+            result = Ok(());
+        }
+        Err(error) => {
+            stage.say(format_args!("{name} FAILED: {}: {error:#}", trial.figures()));
+            stage.progress.line(stage.what_happened());
+        }
+    }
+    result.and(stage.clean().await)
+}
+
+/// Runs one case until its end, or until a process is killed for memory.
+async fn run_watched(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
+    let mut memory = MemoryWatch::new(trial.stage, &trial.namespace);
+    let result = tokio::select! {
+        Err(kill) = memory.until_kill() => Err(kill),
+        result = case.run(trial) => result,
+    };
+    // A kill is the cause of whatever else has failed.
+    let result = memory.ask_kernel().and(result);
+    if let Some(percent) = memory.peak_percent {
+        trial.note(format_args!("peak {percent} % of the limit"));
+    }
+    result.and(ensure_no_shard_lost(trial).await)
+}
+
+async fn ensure_no_shard_lost(trial: &Trial<'_>) -> Result<()> {
+    let events: Api<Event> = Api::namespaced(trial.stage.client.clone(), &trial.namespace);
+    let lost = events.list(&ListParams::default().fields("reason=ShardLost")).await?;
+    let messages: Vec<String> = lost.into_iter().map(|event| event.message.unwrap_or_default()).collect();
+    ensure!(messages.is_empty(), "ShardLost: {}", messages.join("; "));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_selects_by_whole_words() {
+        let name = "scale-in-1Gi-12kB-cache-9.1";
+        for patterns in ["all", name, "1Gi", "9.1-scale-in", "drain,cache"] {
+            assert!(is_named(name, patterns), "{patterns}");
+        }
+        for patterns in ["", "scale-out", "2kB", "1Gi-store,drain"] {
+            assert!(!is_named(name, patterns), "{patterns}");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Commands and settings that write files, which would count as memory of the container.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use super::trial::{Trial, limited};
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::overwrites::Overwrites;
+use crate::harness::load::test_data::keys;
+use crate::harness::server::Server;
+use crate::harness::wait::eventually;
+
+/// Settings of persistence: the name, a value that switches it on, and the operator's value.
+const PERSISTENCE: [[&str; 3]; 2] = [["appendonly", "yes", "no"], ["save", "1 1", ""]];
+/// Limit until a setting is set back. The operator looks at a quiet cluster every 30 s.
+const SET_BACK: Duration = Duration::from_mins(1);
+
+/// Sends the commands of backup scripts. They may be refused or fail, and leave all memory to the
+/// data.
+pub(super) async fn save_by_hand(trial: &Trial<'_>) -> Result<()> {
+    let cluster = trial.cluster(limited(1, 0, "128Mi")).await?;
+    let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(70)).await?;
+    let mut server = Server::primary(&cluster, 0).await?;
+    for command in ["SAVE", "BGSAVE", "BGREWRITEAOF"] {
+        server.attempt(&[command]).await?;
+        eventually(&format!("{command} to end"), trial.limit, async || {
+            let children = server.info(["rdb_bgsave_in_progress", "aof_rewrite_in_progress"]).await?;
+            ensure!(children == [0, 0], "a child process runs");
+            Ok(())
+        })
+        .await?;
+    }
+    let data = data.fill(&cluster, Level::Percent(95)).await?;
+    trial.ends_with_keys(&cluster, i64::try_from(data.count)?).await
+}
+
+/// Switches persistence on by hand, under writes. That is refused or set back, and writes go on.
+pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
+    let cluster = trial.cluster(limited(1, 1, "512Mi")).await?;
+    let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Bytes(20_000_000)).await?;
+    let before = keys(&cluster).await?;
+    for address in cluster.addresses().await?.into_values() {
+        let mut server = Server::at(&cluster, address).await?;
+        for [name, on, _] in PERSISTENCE {
+            server.attempt(&["CONFIG", "SET", name, on]).await?;
+        }
+    }
+    let overwrites = Overwrites::start(&cluster, &data).await?;
+    eventually("persistence to be off", SET_BACK, async || {
+        for (pod, address) in cluster.addresses().await? {
+            let mut server = Server::at(&cluster, address).await?;
+            for [name, _, off] in PERSISTENCE {
+                let value = server.setting(name).await?;
+                ensure!(value == off, "{pod} has {name} {value}");
+            }
+        }
+        Ok(())
+    })
+    .await?;
+    overwrites.stop().await?;
+    trial.ends_with_keys(&cluster, before).await?;
+    // More than a file could take.
+    data.fill(&cluster, Level::Bytes(90_000_000)).await.map(drop)
+}

@@ -1,0 +1,66 @@
+//! Single inputs that put the memory or the last copy of a full node at risk.
+
+use anyhow::Result;
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+
+use super::cases::{Case, run_selected};
+use super::trial::Trial;
+use super::{buffers, files, forks, members, scale_in};
+use crate::harness::context::Suite::{self, Ci, Full};
+use crate::scenarios::story::Story;
+
+pub(crate) const STORY: Story = Story {
+    name: "full_inputs",
+    about: "forks, slow readers, files, evictions and scale-ins end no server and lose no key of a full node",
+    run: |stage| run_selected(stage, &INPUTS).boxed_local(),
+};
+
+type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
+
+/// A case with a function of its own.
+struct Input {
+    name: &'static str,
+    /// The smallest suite that runs it.
+    suite: Suite,
+    run: Run,
+}
+
+const fn input(name: &'static str, suite: Suite, run: Run) -> Input {
+    Input { name, suite, run }
+}
+
+const INPUTS: [Input; 18] = [
+    input("restart-at-maxmemory", Ci, |t| forks::restart_at_maxmemory(t).boxed_local()),
+    input("replica-for-busy-cache", Ci, |t| forks::replica_for_busy_cache(t).boxed_local()),
+    input("second-full-sync", Ci, |t| forks::second_full_sync(t).boxed_local()),
+    input("failing-sync", Ci, |t| forks::failing_sync(t).boxed_local()),
+    input("slow-replica", Ci, |t| buffers::slow_replica(t).boxed_local()),
+    input("slow-subscribers", Ci, |t| buffers::slow_subscribers(t).boxed_local()),
+    input("slow-monitor", Ci, |t| buffers::slow_monitor(t).boxed_local()),
+    input("save-by-hand", Ci, |t| files::save_by_hand(t).boxed_local()),
+    input("append-only-by-hand", Ci, |t| files::append_only_by_hand(t).boxed_local()),
+    input("two-evictions", Ci, |t| members::two_evictions(t).boxed_local()),
+    input("unwitnessed-death", Ci, |t| members::unwitnessed_death(t).boxed_local()),
+    input("long-script", Ci, |t| members::long_script(t).boxed_local()),
+    input("long-cut", Full, |t| members::long_cut(t).boxed_local()),
+    input("scale-in-volatile-9.1", Ci, |t| scale_in::without_ttl(t, "9.1.2").boxed_local()),
+    input("scale-in-volatile-8.1", Full, |t| scale_in::without_ttl(t, "8.1.1").boxed_local()),
+    input("scale-in-uneven", Full, |t| scale_in::uneven_targets(t).boxed_local()),
+    input("scale-in-cache-to-1", Ci, |t| scale_in::full_cache(t, 1).boxed_local()),
+    input("scale-in-cache-to-2", Full, |t| scale_in::full_cache(t, 2).boxed_local()),
+];
+
+impl Case for Input {
+    fn name(&self) -> String {
+        self.name.to_owned()
+    }
+
+    fn is_quick(&self) -> bool {
+        self.suite == Ci
+    }
+
+    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
+        (self.run)(trial).await
+    }
+}

@@ -1,0 +1,134 @@
+//! Members that are evicted, dead, deposed or cut off: the shard keeps one true copy of its data.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::try_join_all;
+use kube::api::EvictParams;
+use nix::sys::signal::Signal;
+use serde_json::json;
+
+use super::trial::{Trial, limited, with};
+use crate::harness::fault_guard::{cut, server};
+use crate::harness::load::bulk_data::{BulkData, Level, Values, fill_one_shard};
+use crate::harness::load::test_data::keys;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::failures::workers::{primary_on, ready, worker_of_leader};
+
+/// A sync that takes longer than a Pod with a grace period of 30 s waits for it, which is 15 s.
+const SLOW_SYNC: Duration = Duration::from_secs(18);
+/// Kubernetes gives a worker up after 50 s. After this time its Pods have long been deleted.
+const LONG_CUT: Duration = Duration::from_secs(130);
+/// Limit from the return of a worker until the servers of its deleted Pods have ended.
+const ENDED: Duration = Duration::from_secs(30);
+
+/// Evicts the replica and then the primary, while a sync takes longer than the grace period. The
+/// second eviction has to wait until a new member has the data.
+pub(super) async fn two_evictions(trial: &Trial<'_>) -> Result<()> {
+    let cluster = trial.cluster(with(&limited(1, 1, "128Mi"), "terminationGracePeriodSeconds", 30)).await?;
+    BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Bytes(3_000_000)).await?;
+    let before = keys(&cluster).await?;
+    let primary = cluster.primary_of(0).await?;
+    let replica = cluster.replica_of(0, &primary).await?;
+    let delay = (SLOW_SYNC / u32::try_from(before)?).as_micros().to_string();
+    Server::of_pod(&cluster, &primary).await?.call(&["CONFIG", "SET", "rdb-key-save-delay", &delay]).await?;
+    evict(trial, &cluster, &replica).await?;
+    let began = Instant::now();
+    evict(trial, &cluster, &primary).await?;
+    trial.note(format_args!("second eviction after {:.1} s", began.elapsed().as_secs_f64()));
+    ensure!(has_staying_copy(&cluster, before).await?, "both copies were evicted before another one existed");
+    trial.ends_with_keys(&cluster, before).await
+}
+
+/// Asks for the eviction of a Pod until it is allowed, as `kubectl drain` does.
+async fn evict(trial: &Trial<'_>, cluster: &Cluster, pod: &str) -> Result<()> {
+    eventually(&format!("the eviction of {pod} to be allowed"), trial.limit, async || {
+        Ok(cluster.pod_api().evict(pod, &EvictParams::default()).await.map(drop)?)
+    })
+    .await
+}
+
+/// Whether a Pod that is not terminating has this many keys.
+async fn has_staying_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
+    for address in cluster.addresses().await?.into_values() {
+        // A server that starts refuses the connection, and one that loads refuses the command.
+        let Ok(mut server) = Server::at(cluster, address).await else { continue };
+        if server.attempt(&["DBSIZE"]).await?.number() == Some(keys) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Ends the primary while the only other node replies to no one. Its ended Pod is the only proof
+/// of its death when the replica is back.
+pub(super) async fn unwitnessed_death(trial: &Trial<'_>) -> Result<()> {
+    let cluster = trial.cluster(limited(1, 1, "256Mi")).await?;
+    fill_one_shard(&cluster, 0).await?;
+    let before = keys(&cluster).await?;
+    let name = cluster.primary_of(0).await?;
+    let mut primary = Server::of_pod(&cluster, &name).await?;
+    let mut replica = Server::of_pod(&cluster, &cluster.replica_of(0, &name).await?).await?;
+    replica.call(&["CLIENT", "PAUSE", "10000", "ALL"]).await?;
+    // The connection ends with the server.
+    if let Ok(reply) = primary.attempt(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]).await {
+        bail!("{name} answers SHUTDOWN with {reply:?}");
+    }
+    trial.ends_with_keys(&cluster, before).await
+}
+
+/// Runs a script that writes, blocks its primary for longer than the node timeout, and writes
+/// again. All copies have both writes, or none.
+pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
+    const SCRIPT: &str = "server.call('SET', KEYS[1], 2)
+        local start = server.call('TIME')[1]
+        while server.call('TIME')[1] - start < 5 do end
+        return server.call('INCR', KEYS[1])";
+    /// A key of shard 0.
+    const KEY: &str = "b";
+    let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
+    fill_one_shard(&cluster, 0).await?;
+    let mut primary = Server::primary(&cluster, 0).await?;
+    primary.call(&["SET", KEY, "1"]).await?;
+    primary.call(&["WAIT", "1", "0"]).await?;
+    let before = keys(&cluster).await?;
+    // A primary that is deposed meanwhile replies with an error, or closes the connection.
+    let reply = primary.attempt(&["EVAL", SCRIPT, "1", KEY]).await;
+    trial.ends_with_keys(&cluster, before).await?;
+    // Roles may still go back for the balance of the workers.
+    let value = eventually("the value of the key", trial.limit, async || {
+        Server::primary(&cluster, 0).await?.number(&["GET", KEY]).await
+    })
+    .await?;
+    ensure!(value == 1 || value == 3, "the key has the value {value}, and the script has returned {reply:?}");
+    Ok(())
+}
+
+/// Cuts a worker off for two minutes. After its return, the servers of its Pods end at once.
+pub(super) async fn long_cut(trial: &Trial<'_>) -> Result<()> {
+    let (stage, sandbox) = (trial.stage, trial.stage.sandbox("it cuts a worker off")?);
+    let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
+    let leader = worker_of_leader(stage).await?;
+    let (shard, _, worker) = primary_on(&cluster, |worker| worker != leader).await?;
+    fill_one_shard(&cluster, shard).await?;
+    let (before, workers) = (keys(&cluster).await?, cluster.workers().await?);
+    let pods = workers.iter().filter(|(_, on)| **on == worker);
+    let servers = try_join_all(pods.map(|(pod, _)| server(stage, &cluster, pod))).await?;
+    let cable = cut(sandbox, &worker)?;
+    tokio::time::sleep(LONG_CUT).await;
+    cable.now()?;
+    let back = Instant::now();
+    let ended = eventually("the servers of deleted Pods to end", ENDED, async || {
+        // This signal does nothing to a process that runs, and fails for one that has ended.
+        let running = servers.iter().filter(|s| sandbox.signal_running(s, Signal::SIGCONT).is_ok()).count();
+        ensure!(running == 0, "{running} of {} still run", servers.len());
+        Ok(back.elapsed())
+    })
+    .await;
+    // The next case needs the worker, whatever the result.
+    ready(stage, &worker).await.context("after the cut")?;
+    trial.note(format_args!("servers ended after {:.1} s", ended?.as_secs_f64()));
+    trial.ends_with_keys(&cluster, before).await
+}

@@ -1,0 +1,211 @@
+//! Changes and faults on full nodes, while one client overwrites random keys as fast as it can.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use serde_json::Value;
+
+use super::cases::{Case, LIMIT, run_selected};
+use super::rows::{Change, HUGE, PAIRWISE, QUICK, Row, Usage};
+use super::trial::{Trial, limited, with, with_policy};
+use crate::harness::context::Stage;
+use crate::harness::environment::Writes;
+use crate::harness::fault_guard::{cordon, cut, kill};
+use crate::harness::load::bulk_data::{BulkData, Level};
+use crate::harness::load::outage_report::succeeded;
+use crate::harness::load::overwrites::Overwrites;
+use crate::harness::load::test_data::keys;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::failures::workers::{primary_on, ready, worker_of_leader};
+use crate::scenarios::story::Story;
+
+pub(crate) const STORY: Story = Story {
+    name: "full_pairs",
+    about: "changes and faults on full nodes under overwrites: no kill for memory, nothing lost, equal copies",
+    run: |stage| run(stage).boxed_local(),
+};
+
+/// Writes a second of each lane of the ledger. It leaves the processor to the overwrites, and
+/// measures gaps to 20 ms.
+const LEDGER_RATE: f64 = 50.0;
+
+async fn run(stage: &Stage) -> Result<()> {
+    stage.sandbox("it writes gigabytes as fast as it can")?;
+    run_selected(stage, &[PAIRWISE.as_slice(), &[HUGE]].concat()).await
+}
+
+impl Case for Row {
+    fn name(&self) -> String {
+        self.to_string()
+    }
+
+    fn is_quick(&self) -> bool {
+        QUICK.contains(self)
+    }
+
+    fn limit(&self) -> Duration {
+        if *self == HUGE { LIMIT * 5 } else { LIMIT }
+    }
+
+    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
+        let cluster = trial.cluster(spec(self)).await?;
+        let target = Target::choose(trial, &cluster, self.change).await?;
+        let mut data = filled(trial, &cluster, self, target.shard).await?;
+        let ledger = start_ledger(trial, &cluster).await?;
+        if (self.change, self.usage) == (Change::ScaleIn, Usage::Store) {
+            scale_in_is_refused(trial, &cluster, self, &data.bulk).await?;
+            data.bulk.shrink_to(&cluster, data.bulk.count / 4).await?;
+            data.keys = i64::try_from(data.bulk.count)?;
+        }
+        let (overwrites, began) = (Overwrites::start(&cluster, &data.bulk).await?, Instant::now());
+        carry_out(trial, &cluster, self, &target).await?;
+        trial.note(format_args!("whole after {:.1} s", began.elapsed().as_secs_f64()));
+        trial.note(format_args!("{} overwrites/s", overwrites.stop().await?));
+        judge_ledger(trial, ledger, self.change).await?;
+        match (self.usage, self.change) {
+            (Usage::Store, _) => trial.ends_with_keys(&cluster, data.keys).await,
+            (Usage::Cache, Change::ScaleIn) => trial.ends_as_cache(&cluster, data.keys / 2).await,
+            (Usage::Cache, _) => trial.ends_as_cache(&cluster, data.keys).await,
+        }
+    }
+}
+
+/// Returns the smallest cluster on which the change of a row can be made.
+fn spec(row: &Row) -> Value {
+    let (shards, replicas) = match row.change {
+        Change::FirstReplica => (1, 0),
+        Change::Restart | Change::Drain | Change::ScaleOut | Change::KilledPrimary => (1, 1),
+        Change::ScaleIn => (2, 1),
+        // Only votes replace a primary that may still run.
+        Change::CutWorker => (3, 1),
+    };
+    let policy = match row.usage {
+        Usage::Store => "noeviction",
+        Usage::Cache if evicts_by_ttl(row) => "volatile-lru",
+        Usage::Cache => "allkeys-lru",
+    };
+    let spec = with_policy(&limited(shards, replicas, row.limit), policy);
+    with(&spec, "image", format!("docker.io/valkey/valkey:{}", row.version))
+}
+
+/// Whether only keys with a time to live are evicted. Where lost writes are judged, the keys of the
+/// ledger must be safe from eviction; they have no time to live.
+fn evicts_by_ttl(row: &Row) -> bool {
+    row.usage == Usage::Cache && row.change.is_planned()
+}
+
+/// The primary that a fault or a drain hits.
+struct Target {
+    shard: u16,
+    pod: String,
+    worker: String,
+}
+
+impl Target {
+    /// A cut spares the leading operator, whose loss only adds the time of its lease.
+    async fn choose(trial: &Trial<'_>, cluster: &Cluster, change: Change) -> Result<Self> {
+        let leader = worker_of_leader(trial.stage).await?;
+        let (shard, pod, worker) =
+            primary_on(cluster, |w| change != Change::CutWorker || w != leader).await?;
+        Ok(Self { shard, pod, worker })
+    }
+}
+
+/// What was written.
+struct Filled {
+    /// The keys to overwrite.
+    bulk: BulkData,
+    /// The number of keys in the cluster.
+    keys: i64,
+}
+
+/// Fills one shard, or both for a scale-in.
+async fn filled(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<Filled> {
+    let began = Instant::now();
+    let mut bulk = BulkData::of(row.values).with_ttl(evicts_by_ttl(row));
+    if row.change != Change::ScaleIn {
+        bulk = bulk.in_shard(cluster, shard).await?;
+    }
+    let level = if row.usage == Usage::Cache { Level::Full } else { Level::Percent(90) };
+    bulk = bulk.fill(cluster, level).await?;
+    if row.usage == Usage::Cache {
+        // With more keys than fit, the cache evicts all the time.
+        bulk.count += bulk.count / 4;
+    }
+    let keys = keys(cluster).await?;
+    trial.note(format_args!("{keys} keys in {:.1} s", began.elapsed().as_secs_f64()));
+    Ok(Filled { bulk, keys })
+}
+
+async fn start_ledger(trial: &Trial<'_>, cluster: &Cluster) -> Result<Box<dyn Writes>> {
+    let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
+    let mut application = cluster.application();
+    application.rate = Some(LEDGER_RATE);
+    let ledger = trial.stage.reach().ledger(application, &nodes, 0).await?;
+    ledger.flowing().await?;
+    Ok(ledger)
+}
+
+/// Notes the longest gap, and checks that planned work has lost no acknowledged write.
+async fn judge_ledger(trial: &Trial<'_>, ledger: Box<dyn Writes>, change: Change) -> Result<()> {
+    ledger.flowing().await?;
+    let report = ledger.stop().await?;
+    trial.note(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
+    if change.is_planned() {
+        let is_complete = report.lost() == 0 && report.judged.unread == 0;
+        ensure!(is_complete, "acknowledged writes are lost or cannot be read: {}", report.summary());
+    }
+    Ok(())
+}
+
+/// Asks for one shard while the data needs two, and takes that back after the refusal.
+async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, data: &BulkData) -> Result<()> {
+    let overwrites = Overwrites::start(cluster, data).await?;
+    cluster.change(with(&spec(row), "shards", 1)).await?;
+    trial.wait_for_refusal(cluster).await?;
+    cluster.change(spec(row)).await?;
+    overwrites.stop().await?;
+    trial.wait_until_whole(cluster).await
+}
+
+/// Makes the change of a row, and waits until the cluster is whole again.
+async fn carry_out(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &Target) -> Result<()> {
+    let spec = spec(row);
+    match row.change {
+        Change::Restart => cluster.change(with(&spec, "restartedAt", "now")).await?,
+        Change::FirstReplica => cluster.change(with(&spec, "replicas", 1)).await?,
+        Change::ScaleOut => cluster.change(with(&spec, "shards", 2)).await?,
+        Change::ScaleIn => cluster.change(with(&spec, "shards", 1)).await?,
+        Change::Drain => drain(trial, &target.worker).await?,
+        Change::KilledPrimary => {
+            kill(trial.stage, cluster, &target.pod).await?;
+            succeeded(cluster, target.shard, &target.pod).await?;
+        }
+        Change::CutWorker => cut_until_replaced(trial, cluster, target).await?,
+    }
+    trial.wait_until_whole(cluster).await
+}
+
+async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
+    let cordoned = cordon(trial.stage, worker).await?;
+    let timeout = format!("--timeout={}s", trial.limit.as_secs());
+    trial.stage.kubectl(&["drain", worker, "--ignore-daemonsets", &timeout]).await?;
+    cordoned.now()
+}
+
+/// Cuts a worker off until every shard has two copies on the others.
+async fn cut_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
+    let cable = cut(trial.stage.sandbox("it cuts a worker off")?, &target.worker)?;
+    succeeded(cluster, target.shard, &target.pod).await?;
+    eventually("copies on the other workers", trial.limit, async || {
+        let copies: Vec<usize> = cluster.truth().await?.shards().iter().map(|shard| shard.copies()).collect();
+        ensure!(copies == [2, 2, 2], "the shards have {copies:?} copies in sync");
+        Ok(())
+    })
+    .await?;
+    cable.now()?;
+    ready(trial.stage, &target.worker).await.context("after the cut")
+}

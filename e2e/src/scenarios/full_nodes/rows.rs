@@ -1,0 +1,168 @@
+//! The combinations that the story `full_pairs` runs: each pair of two properties is in a row.
+
+use std::fmt;
+
+use self::Change::{CutWorker, Drain, FirstReplica, KilledPrimary, Restart, ScaleIn, ScaleOut};
+use self::Usage::{Cache, Store};
+use crate::harness::load::bulk_data::Values::{self, Hashes, Strings};
+
+/// What happens to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Restart,
+    Drain,
+    FirstReplica,
+    ScaleOut,
+    ScaleIn,
+    KilledPrimary,
+    CutWorker,
+}
+
+impl Change {
+    /// Whether it is no fault, and so must keep every acknowledged write.
+    pub(super) fn is_planned(self) -> bool {
+        !matches!(self, KilledPrimary | CutWorker)
+    }
+}
+
+/// What the application uses the cluster for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// It is at `maxmemory`, and evicts.
+    Cache,
+    /// It is at 90 % of `maxmemory`, and keeps every key.
+    Store,
+}
+
+/// One combination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    pub(super) change: Change,
+    /// The memory limit of each Pod.
+    pub(super) limit: &'static str,
+    pub(super) values: Values,
+    pub(super) usage: Usage,
+    /// The version of Valkey.
+    pub(super) version: &'static str,
+}
+
+const MI_128: &str = "128Mi";
+const GI_1: &str = "1Gi";
+const SMALL: Values = Strings(100);
+const MEDIUM: Values = Strings(12_000);
+const LARGE: Values = Strings(1_000_000);
+const V8_0: &str = "8.0.1";
+const V8_1: &str = "8.1.1";
+const V9_1: &str = "9.1.2";
+
+/// Seven changes with four kinds of values need 28 rows. Each change has the larger limit only
+/// once, and so have small values and hashes, which take longest to write.
+pub(super) const PAIRWISE: [Row; 28] = [
+    row(Restart, MI_128, SMALL, Cache, V9_1),
+    row(Restart, GI_1, MEDIUM, Store, V8_1),
+    row(Restart, MI_128, LARGE, Cache, V8_0),
+    row(Restart, MI_128, Hashes, Store, V8_0),
+    row(Drain, MI_128, SMALL, Store, V8_1),
+    row(Drain, MI_128, MEDIUM, Store, V8_1),
+    row(Drain, GI_1, LARGE, Cache, V8_0),
+    row(Drain, MI_128, Hashes, Cache, V9_1),
+    row(FirstReplica, GI_1, SMALL, Cache, V9_1),
+    row(FirstReplica, MI_128, MEDIUM, Cache, V9_1),
+    row(FirstReplica, MI_128, LARGE, Store, V8_1),
+    row(FirstReplica, MI_128, Hashes, Store, V8_0),
+    row(ScaleOut, MI_128, SMALL, Store, V9_1),
+    row(ScaleOut, GI_1, MEDIUM, Store, V8_0),
+    row(ScaleOut, MI_128, LARGE, Cache, V8_0),
+    row(ScaleOut, MI_128, Hashes, Cache, V8_1),
+    row(ScaleIn, MI_128, SMALL, Store, V8_0),
+    row(ScaleIn, MI_128, MEDIUM, Cache, V9_1),
+    row(ScaleIn, GI_1, LARGE, Cache, V8_1),
+    row(ScaleIn, MI_128, Hashes, Store, V9_1),
+    row(KilledPrimary, MI_128, SMALL, Store, V8_0),
+    row(KilledPrimary, MI_128, MEDIUM, Store, V8_1),
+    row(KilledPrimary, MI_128, LARGE, Cache, V8_1),
+    row(KilledPrimary, GI_1, Hashes, Cache, V9_1),
+    row(CutWorker, MI_128, SMALL, Cache, V8_1),
+    row(CutWorker, GI_1, MEDIUM, Store, V8_0),
+    row(CutWorker, MI_128, LARGE, Cache, V9_1),
+    row(CutWorker, MI_128, Hashes, Store, V9_1),
+];
+
+/// The rows of the suite `ci`: a hand-over, a migration and a fault, each with another version.
+pub(super) const QUICK: [Row; 3] = [
+    row(Restart, MI_128, Hashes, Store, V8_0),
+    row(ScaleOut, MI_128, SMALL, Store, V9_1),
+    row(KilledPrimary, MI_128, LARGE, Cache, V8_1),
+];
+
+/// A node with more than 4 GB of data. Three copies of it exist at once.
+pub(super) const HUGE: Row = row(Restart, "7Gi", MEDIUM, Store, V9_1);
+
+const fn row(
+    change: Change,
+    limit: &'static str,
+    values: Values,
+    usage: Usage,
+    version: &'static str,
+) -> Row {
+    Row { change, limit, values, usage, version }
+}
+
+impl Row {
+    /// Returns a word for each property.
+    fn words(&self) -> [String; 5] {
+        let change = match self.change {
+            Restart => "restart",
+            Drain => "drain",
+            FirstReplica => "first-replica",
+            ScaleOut => "scale-out",
+            ScaleIn => "scale-in",
+            KilledPrimary => "killed-primary",
+            CutWorker => "cut-worker",
+        };
+        let values = match self.values {
+            Strings(bytes @ 1_000_000..) => format!("{}MB", bytes / 1_000_000),
+            Strings(bytes @ 1000..) => format!("{}kB", bytes / 1000),
+            Strings(bytes) => format!("{bytes}B"),
+            Hashes => "hashes".to_owned(),
+        };
+        let usage = match self.usage {
+            Cache => "cache",
+            Store => "store",
+        };
+        let line = self.version.rsplit_once('.').map_or(self.version, |(line, _)| line);
+        [change, self.limit, &values, usage, line].map(str::to_owned)
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.words().join("-"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_pair_of_properties_is_in_a_row() {
+        let choices = [7, 2, 4, 2, 3];
+        let rows = PAIRWISE.map(|row| row.words());
+        for first in 0..choices.len() {
+            let found: BTreeSet<_> = rows.iter().map(|row| &row[first]).collect();
+            assert_eq!(found.len(), choices[first], "{found:?}");
+            for second in 0..first {
+                let pairs: BTreeSet<_> = rows.iter().map(|row| (&row[first], &row[second])).collect();
+                assert_eq!(pairs.len(), choices[first] * choices[second], "{pairs:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_quick_rows_are_among_them() {
+        assert!(QUICK.iter().all(|row| PAIRWISE.contains(row)));
+    }
+}

@@ -1,0 +1,118 @@
+//! What one case about full nodes has at hand, and the checks that all of them end with.
+
+use std::cell::RefCell;
+use std::fmt::Display;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use ledger::cluster_check::Expected;
+use serde_json::{Value, json};
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use crate::harness::context::Stage;
+use crate::harness::equal_copies::wait_for_equal_copies;
+use crate::harness::load::test_data::keys;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+
+/// One run of a case.
+pub(super) struct Trial<'a> {
+    pub(super) stage: &'a Stage,
+    pub(super) namespace: String,
+    /// Limit for each wait.
+    pub(super) limit: Duration,
+    /// Figures for the line of the case.
+    figures: RefCell<Vec<String>>,
+}
+
+impl<'a> Trial<'a> {
+    /// Creates the namespace.
+    pub(super) async fn begin(stage: &'a Stage, limit: Duration) -> Result<Self> {
+        Ok(Self { stage, namespace: stage.namespace().await?, limit, figures: RefCell::default() })
+    }
+
+    /// Adds a figure to the line of the case.
+    pub(super) fn note(&self, figure: impl Display) {
+        self.figures.borrow_mut().push(figure.to_string());
+    }
+
+    /// Returns the figures so far.
+    pub(super) fn figures(&self) -> String {
+        self.figures.borrow().join(", ")
+    }
+
+    /// Creates a cluster, and waits until it is whole.
+    pub(super) async fn cluster(&self, spec: Value) -> Result<Cluster> {
+        let cluster = self.stage.apply(&self.namespace, "demo", spec).await?;
+        self.wait_until_whole(&cluster).await?;
+        Ok(cluster)
+    }
+
+    /// Waits until the nodes have the shards and copies of the spec, and the status says Ready.
+    pub(super) async fn wait_until_whole(&self, cluster: &Cluster) -> Result<()> {
+        let spec = cluster.get().await?.spec;
+        let (shards, replicas) = (usize::try_from(spec.shards)?, usize::try_from(spec.replicas)?);
+        let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms: None };
+        // The status first, since it is cheap to ask. After a fault it can be from before.
+        cluster.ready(Instant::now(), self.limit).await?;
+        eventually("the nodes to be one whole cluster", self.limit, async || {
+            let problems = cluster.truth().await?.problems_against(&expected);
+            ensure!(problems.is_empty(), "{}", problems.join("; "));
+            Ok(())
+        })
+        .await?;
+        cluster.ready(Instant::now(), self.limit).await.map(drop)
+    }
+
+    /// Waits until the status says that fewer shards would not hold the data.
+    pub(super) async fn wait_for_refusal(&self, cluster: &Cluster) -> Result<()> {
+        cluster.says("the reason WouldNotFit", REFUSED, would_not_fit).await.map(drop)
+    }
+
+    /// Checks that the cluster becomes whole, with equal copies and exactly this many keys.
+    pub(super) async fn ends_with_keys(&self, cluster: &Cluster, expected: i64) -> Result<()> {
+        let found = self.settled_keys(cluster).await?;
+        ensure!(found == expected, "{found} of {expected} keys are there");
+        Ok(())
+    }
+
+    /// Checks that a cache becomes whole, with equal copies, and was not emptied: it has at least
+    /// half of the keys for which it has room.
+    pub(super) async fn ends_as_cache(&self, cluster: &Cluster, room: i64) -> Result<()> {
+        let found = self.settled_keys(cluster).await?;
+        ensure!(found >= room / 2, "the cache has {found} keys, and room for {room}");
+        Ok(())
+    }
+
+    async fn settled_keys(&self, cluster: &Cluster) -> Result<i64> {
+        self.wait_until_whole(cluster).await?;
+        wait_for_equal_copies(cluster).await?;
+        keys(cluster).await
+    }
+}
+
+/// Limit for a refusal, which needs one look at the nodes.
+const REFUSED: Duration = Duration::from_secs(30);
+
+/// Whether the status refuses the present spec because the data would not fit.
+pub(super) fn would_not_fit(cr: &ValkeyCluster) -> bool {
+    let status = cr.status.as_ref().filter(|status| status.observed_generation == cr.metadata.generation);
+    status.is_some_and(|status| status.reason == "WouldNotFit")
+}
+
+/// Returns the spec of a cluster of this size, whose Pods have this memory limit.
+pub(super) fn limited(shards: u16, replicas: u16, limit: &str) -> Value {
+    json!({ "shards": shards, "replicas": replicas, "resources": { "limits": { "memory": limit } } })
+}
+
+/// Returns a spec with one more field, or with another value of it.
+pub(super) fn with(spec: &Value, field: &str, value: impl Into<Value>) -> Value {
+    let mut fields = spec.as_object().cloned().unwrap_or_default();
+    fields.insert(field.to_owned(), value.into());
+    fields.into()
+}
+
+/// Returns a spec with this `maxmemory-policy`.
+pub(super) fn with_policy(spec: &Value, policy: &str) -> Value {
+    with(spec, "config", json!({ "maxmemory-policy": policy }))
+}
