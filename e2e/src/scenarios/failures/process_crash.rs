@@ -16,6 +16,7 @@ use valkey_cluster_operator::resources::labels;
 use crate::harness::context::Stage;
 use crate::harness::context::Suite;
 use crate::harness::fault_guard::kill;
+use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::functions_and_databases;
 use crate::harness::load::outage_report::{self, Aftermath, LIMIT, median, succeeded};
 use crate::harness::load::write_load::Load;
@@ -83,8 +84,11 @@ struct Shape {
 }
 
 impl Shape {
+    /// Creates a cluster with data in shard 0, which each kind of failure hits first.
     async fn of(stage: &Stage, replicas: usize) -> Result<Self> {
-        Self::with(stage, replicas, json!({ "shards": 3, "replicas": replicas })).await
+        let shape = Self::with(stage, replicas, json!({ "shards": 3, "replicas": replicas })).await?;
+        fill_one_shard(&shape.cluster, 0).await?;
+        Ok(shape)
     }
 
     /// Creates a cluster whose servers can be made to exceed their memory limit.

@@ -16,6 +16,7 @@ use valkey_cluster_operator::resources::labels;
 use crate::harness::context::Stage;
 use crate::harness::context::Suite;
 use crate::harness::fault_guard::{Mend, cut, power_off};
+use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report::{self, LIMIT, median, succeeded};
 use crate::harness::load::write_load;
 use crate::harness::valkey_cluster::Cluster;
@@ -111,6 +112,7 @@ async fn lose(
     let cluster = formed(stage, replicas).await?;
     let leader = worker_of_leader(stage).await?;
     let (shard, primary, worker) = primary_on(&cluster, |w| (w == leader) == with_leader).await?;
+    fill_one_shard(&cluster, shard).await?;
     let what = format!(
         "{loss:?} of {worker}, 3x{replicas}{}",
         if with_leader { " with the leading operator" } else { "" }

@@ -9,6 +9,7 @@ use futures::FutureExt;
 use serde_json::json;
 
 use crate::harness::context::Stage;
+use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -28,6 +29,7 @@ async fn run(stage: &Stage) -> Result<()> {
     stage.sandbox("it drains every worker, with whatever else runs there")?;
     let cluster = stage.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
+    fill_one_shard(&cluster, 0).await?;
     let workers: Vec<String> = stage.workers().await?;
     let mut broken = Vec::new();
     for worker in &workers {

@@ -10,6 +10,7 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::harness::context::Stage;
+use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -26,6 +27,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 async fn run(stage: &Stage) -> Result<()> {
     let cluster = stage.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
+    fill_one_shard(&cluster, 0).await?;
     for evict in [false, true] {
         lose_primary(stage, &cluster, 3, 1, evict).await?;
     }
@@ -34,6 +36,7 @@ async fn run(stage: &Stage) -> Result<()> {
     let alone =
         stage.cluster(json!({ "shards": 1, "replicas": 0, "terminationGracePeriodSeconds": 10 })).await?;
     alone.ready(alone.applied, LIMIT).await?;
+    fill_one_shard(&alone, 0).await?;
     lose_primary(stage, &alone, 1, 0, true).await
 }
 

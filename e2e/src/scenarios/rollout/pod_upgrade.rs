@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Stage;
+use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
@@ -107,6 +108,7 @@ async fn upgrade(stage: &Stage, size: (u16, u16), at_once: u16, paths: &[Path]) 
     let Some(first) = paths.first() else { return Ok(times) };
     let cluster = stage.cluster(spec(size, at_once, first.from)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
+    fill_one_shard(&cluster, 0).await?;
     let load = Load::start(stage, &cluster).await?;
     for path in paths {
         let what = format!("{shards}x{replicas} {} to {}, {at_once} at a time", path.from, path.to);
