@@ -200,7 +200,7 @@ pub struct Account {
 const fn limit(suite: Suite, names: &[String]) -> Duration {
     match (suite, names) {
         (Suite::Ci, []) => Duration::from_mins(15),
-        // Some stories have dozens of cases of a minute each, which a user can also ask for by name.
+        // Some stories have dozens of cases of a minute each, which a user can ask for by name.
         _ => Duration::from_mins(90),
     }
 }

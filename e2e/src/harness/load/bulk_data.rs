@@ -39,7 +39,7 @@ static NOISE: LazyLock<String> = LazyLock::new(|| {
 /// Returns a random text of this length, which is at most 2 MiB.
 pub(crate) fn noise(bytes: usize) -> &'static str {
     let start = rand::random_range(0..=NOISE.len() - bytes);
-    &NOISE[start..start + bytes]
+    NOISE.get(start..start + bytes).unwrap_or_default()
 }
 
 /// What each key holds.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
+use ledger::cluster_check::Shard;
 use serde_json::Value;
 
 use super::cases::{Case, LIMIT, run_selected};
@@ -201,7 +202,7 @@ async fn cut_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Targe
     let cable = cut(trial.stage.sandbox("it cuts a worker off")?, &target.worker)?;
     succeeded(cluster, target.shard, &target.pod).await?;
     eventually("copies on the other workers", trial.limit, async || {
-        let copies: Vec<usize> = cluster.truth().await?.shards().iter().map(|shard| shard.copies()).collect();
+        let copies: Vec<usize> = cluster.truth().await?.shards().iter().map(Shard::copies).collect();
         ensure!(copies == [2, 2, 2], "the shards have {copies:?} copies in sync");
         Ok(())
     })

@@ -1,4 +1,4 @@
-//! Fewer shards for full nodes: the data fits, is evicted from all copies, or the change is refused.
+//! Fewer shards for full nodes: the data fits, all copies evict it, or the change is refused.
 
 use anyhow::Result;
 use valkey_cluster_operator::api::ValkeyCluster;
