@@ -17,7 +17,7 @@ use crate::harness::results::Skipped;
 /// The environment variable that selects cases: `all`, or patterns that are separated by commas.
 /// A pattern is some words of a name, such as `restart-1Gi`.
 const CASES: &str = "CASES";
-/// Limit for each wait of a case with up to 1 GiB in a node.
+/// Limit for each wait of a case, unless it has its own.
 pub(super) const LIMIT: Duration = Duration::from_mins(2);
 
 /// One case of a story.

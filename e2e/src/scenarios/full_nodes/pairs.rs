@@ -48,7 +48,8 @@ impl Case for Row {
     }
 
     fn limit(&self) -> Duration {
-        if *self == HUGE { LIMIT * 5 } else { LIMIT }
+        // Key by key, Valkey 8 needs a minute for 100,000 keys beside the overwrites.
+        LIMIT * if *self == HUGE { 5 } else { 2 }
     }
 
     async fn run(&self, trial: &Trial<'_>) -> Result<()> {
