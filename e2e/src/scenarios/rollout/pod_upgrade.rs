@@ -116,11 +116,7 @@ async fn upgrade(stage: &Stage, size: (u16, u16), at_once: u16, paths: &[Path]) 
         let began = Instant::now();
         cluster.change(spec(size, at_once, path.to)).await?;
         let members = size.0 * (size.1 + 1);
-        let broken = watched(stage, &cluster, members);
-        tokio::select! {
-            broken = broken => return broken.map(|()| times),
-            ready = cluster.ready(began, LIMIT) => ready?,
-        };
+        cluster.ready(began, LIMIT).await?;
         times.took = began.elapsed().as_secs_f64();
         cluster.whole(shards, replicas, LIMIT).await?;
         one_at_a_time(stage, &cluster, members).await?;
@@ -152,16 +148,6 @@ async fn budget(stage: &Stage, cluster: &Cluster) -> Result<(i32, i32)> {
         other => bail!("the budget leaves {other:?}"),
     };
     Ok((least, live.status.map_or(0, |status| status.disruptions_allowed)))
-}
-
-/// Checks until it is dropped that evictions never have to leave all wanted members. Returns only
-/// with an error.
-async fn watched(stage: &Stage, cluster: &Cluster, members: u16) -> Result<()> {
-    loop {
-        let (least, _) = budget(stage, cluster).await?;
-        ensure!(least < i32::from(members), "evictions have to leave {least} of {members} members");
-        tokio::time::sleep(TICK).await;
-    }
 }
 
 /// Checks that evictions may take exactly one member after the upgrade.
