@@ -17,8 +17,9 @@ use crate::harness::results::Skipped;
 /// The environment variable that selects cases: `all`, or patterns that are separated by commas.
 /// A pattern is some words of a name, such as `restart-1Gi`.
 const CASES: &str = "CASES";
-/// Limit for each wait of a case, unless it has its own.
-pub(super) const LIMIT: Duration = Duration::from_mins(2);
+/// Limit for each wait of a case, unless it has its own. On a busy machine, a scale-in that moves
+/// key by key takes up to 100 s.
+pub(super) const LIMIT: Duration = Duration::from_mins(3);
 
 /// One case of a story.
 pub(super) trait Case {

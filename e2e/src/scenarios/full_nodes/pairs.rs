@@ -48,8 +48,7 @@ impl Case for Row {
     }
 
     fn limit(&self) -> Duration {
-        // Key by key, Valkey 8 needs a minute for 100,000 keys beside the overwrites.
-        LIMIT * if *self == HUGE { 5 } else { 2 }
+        if *self == HUGE { LIMIT * 4 } else { LIMIT }
     }
 
     async fn run(&self, trial: &Trial<'_>) -> Result<()> {
