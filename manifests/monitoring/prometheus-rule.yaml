@@ -29,8 +29,8 @@ spec:
     - alert: ValkeyShardDataLost
       annotations:
         description: >-
-          All copies of the shard were lost, and it has started again without keys. Load
-          its data again.
+          All copies of the shard were lost, and it has started again without keys; or
+          only a stale copy was left. Load the missing data again.
         runbook_url: >-
           https://github.com/OWNER/valkey-cluster-operator/blob/main/docs/runbooks/ValkeyShardDataLost.md
         summary: A shard of {{ $labels.namespace }}/{{ $labels.cluster }} has lost its data

@@ -274,7 +274,7 @@ spec:
                   
                   Settings that a running node can change are changed live. Other settings replace the Pods. A setting that nodes refuse keeps its value, and the status names it with the error of the nodes (reason SettingRefused). Settings that the operator manages (ports, membership, persistence, users, TLS) are refused by name.
                   
-                  Defaults that differ from those of Valkey: cluster-node-timeout 2000 ms (500 to 60000 allowed), cluster-require-full-coverage no, repl-diskless-sync-delay 0, and maxmemory 65 % of the memory limit of the container. A maxmemory above that limit is refused; 0 means no limit.
+                  Defaults that differ from those of Valkey: cluster-node-timeout 2000 ms, more for large nodes and clusters (500 to 60000 allowed), cluster-require-full-coverage no, rdbcompression no, and repl-diskless-sync-delay 0. The memory limit of the container decides maxmemory (65 %), maxmemory-clients, repl-backlog-size and the output buffer of replicas. A maxmemory above that limit is refused; 0 means no limit.
                 maxProperties: 100
                 nullable: true
                 type: object
@@ -301,9 +301,9 @@ spec:
                 - message: "config: a tls setting must not be set: TLS settings are managed by the operator; remove it and set spec.networking.tls"
                   messageExpression: "'config: ' + self.filter(k, k.startsWith('tls-'))[0] + \" must not be set: TLS settings are managed by the operator; remove it and set spec.networking.tls\""
                   rule: "!self.exists(k, k.startsWith('tls-'))"
-                - message: "config: cluster-node-timeout is in milliseconds, 500 to 60000, digits only; leave it out for 2000"
+                - message: "config: cluster-node-timeout is in milliseconds, 500 to 60000, digits only; leave it out for a default that fits the cluster"
                   rule: "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{1,6}$') && int(self['cluster-node-timeout']) >= 500 && int(self['cluster-node-timeout']) <= 60000)"
-                - message: "config: repl-diskless-load is on-empty-db or swapdb: the others need a disk, or can lose a shard whose primary dies during a sync; leave it out for on-empty-db"
+                - message: "config: repl-diskless-load is on-empty-db or swapdb: the others need a disk, or can lose a shard whose primary dies during a sync; leave it out"
                   rule: "!('repl-diskless-load' in self) || self['repl-diskless-load'] in ['on-empty-db', 'swapdb']"
               containers:
                 description: "Containers by name, at most 8. For `server` and `metrics-exporter`, env, envFrom, imagePullPolicy and securityContext can be changed. Any other name adds a container: it starts before `server`, is restarted whenever it ends, and is stopped after `server`."
@@ -1398,7 +1398,7 @@ spec:
                 type: integer
               terminationGracePeriodSeconds:
                 default: 300
-                description: "Seconds that a terminating Pod may take before it is killed, 1 to 86400. Default 300. A Pod that is deleted or evicted serves until a synced copy has taken its place, at most until 15 s before the end of this period. Allow at least the time for copying the data of a node (about 4 s for each GB). Less than 30 counts as 30: otherwise the only copy of a key could be lost before there is another."
+                description: "Seconds that a terminating Pod may take before it is killed, 1 to 86400. Default 300. A Pod that is deleted or evicted serves until a synced copy has taken its place, at most until 15 s before the end of this period. Allow at least the time for copying the data of a node (5 to 25 s for each GB). Less than 30 counts as 30: otherwise the only copy of a key could be lost before there is another."
                 format: int64
                 maximum: 86400.0
                 minimum: 1.0
