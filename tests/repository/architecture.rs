@@ -30,9 +30,9 @@ const LAYERS: [(&str, u8); 20] = [
     ("main", 9),
 ];
 /// Folders of `core/src/plan` that hold rules.
-const RULES: [&str; 5] = ["configuration", "topology", "failover", "slots", "members"];
+const RULES: [&str; 6] = ["configuration", "copies", "topology", "failover", "slots", "members"];
 /// What rules of a folder share.
-const SHARED: [&str; 4] = ["migrate", "new_member", "password_rotation", "removal_order"];
+const SHARED: [&str; 5] = ["migrate", "new_member", "next_migration", "password_rotation", "removal_order"];
 
 /// Layers that must give the same answer for the same facts, whenever and wherever they are asked.
 const PURE: [&str; 7] = [
