@@ -205,6 +205,11 @@ pub async fn cancel_slot_migrations(node: &dyn Connection) -> Result<(), ValkeyE
     }
 }
 
+/// Returns the value after `name=` in a line of `CLIENT LIST`.
+pub(super) fn client_field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.split(' ').find_map(|pair| pair.strip_prefix(name))
+}
+
 /// Closes the replication connections whose address is chosen; `None` is the Unix socket.
 pub async fn disconnect_replicas(
     node: &dyn Connection,
@@ -212,9 +217,10 @@ pub async fn disconnect_replicas(
 ) -> Result<(), ValkeyError> {
     let list = node.call(&["CLIENT", "LIST", "TYPE", "replica"]).await?;
     let list = list.lossy()?;
-    let field = |line, name| str::split(line, ' ').find_map(|pair| pair.strip_prefix(name));
-    let address = |line| field(line, "addr=")?.parse().ok().map(|addr: SocketAddr| addr.ip().to_canonical());
-    let chosen = list.lines().filter(|line| is_chosen(address(line))).filter_map(|line| field(line, "id="));
+    let address =
+        |line| client_field(line, "addr=")?.parse().ok().map(|addr: SocketAddr| addr.ip().to_canonical());
+    let chosen =
+        list.lines().filter(|line| is_chosen(address(line))).filter_map(|line| client_field(line, "id="));
     let burst: Vec<Vec<&str>> = chosen.map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
     if burst.is_empty() {
         return Ok(());

@@ -1,7 +1,7 @@
 //! Commands that pause the writers of a primary (`CLIENT PAUSE WRITE`). Reads go on, and each pause
 //! ends by itself.
 
-use super::commands;
+use super::commands::{self, client_field};
 use super::connection::Connection;
 use super::protocol::Info;
 use super::protocol::error::ValkeyError;
@@ -22,6 +22,17 @@ pub async fn lift(node: &dyn Connection) -> Result<(), ValkeyError> {
 /// Reads the state of a primary.
 pub async fn sample(node: &dyn Connection) -> Result<Info, ValkeyError> {
     commands::info(node, &SAMPLE[1..]).await
+}
+
+/// Returns how many bytes blocked clients have sent that are not executed yet.
+pub async fn queued(node: &dyn Connection) -> Result<u64, ValkeyError> {
+    let list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
+    let list = list.lossy()?;
+    let blocked =
+        list.lines().filter(|line| client_field(line, "flags=").is_some_and(|flags| flags.contains('b')));
+    let sizes =
+        blocked.flat_map(|line| ["qbuf=", "argv-mem=", "multi-mem="].map(|name| client_field(line, name)));
+    Ok(sizes.filter_map(|size| size?.parse().ok()).fold(0, u64::saturating_add))
 }
 
 /// Admits writes for `admit_ms`, pauses them for `pause_ms`, and reads the state of the primary.

@@ -2,11 +2,10 @@
 //! earlier passes have seen of them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 
 use super::ids::{Moment, NodeId, Shard};
-use super::pacing::LONGEST_HOLD_MS;
+use super::pacing::GuardFailure;
 
 /// What a primary reports about the full syncs that it serves.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -44,35 +43,6 @@ pub struct GuardState {
     pub slows_writers: bool,
     /// Why its copy did not complete.
     pub failure: Option<GuardFailure>,
-}
-
-/// Why a guarded copy did not complete.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum GuardFailure {
-    /// The fork does not fit into the memory limit, even without writes.
-    NoRoom,
-    /// The writes had used up the free memory, and the copy did not end while they were paused.
-    TooSlow,
-    /// The primary stopped replying during its fork.
-    SourceLost,
-}
-
-impl fmt::Display for GuardFailure {
-    /// Writes the cause and the remedy.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoRoom => f.write_str(
-                "its memory limit leaves no room for a fork; delete keys, lower maxmemory, or resize its Pod in place",
-            ),
-            Self::TooSlow => write!(
-                f,
-                "writes had used up the free memory, and the copy did not end within {} s of paused writes; write less \
-                 for a while, and check the speed of the network and of the replica",
-                LONGEST_HOLD_MS / 1000
-            ),
-            Self::SourceLost => f.write_str("it stopped responding during its fork; check its log and its worker"),
-        }
-    }
 }
 
 /// What earlier passes have seen of the copies of the data.

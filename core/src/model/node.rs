@@ -10,7 +10,6 @@ use crate::model::ids::{NodeId, PodName, PodUid, Version};
 use crate::model::peers::Peers;
 use crate::model::slot_migration::{JobState, Memory, OpenSlots, SlotMigration};
 use crate::model::slots::Slots;
-use crate::model::valkey_config::{DIRECTORY, PRIMARY_USER, STALE_USER};
 
 /// A value that may be missing in this pass.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -122,6 +121,16 @@ pub const NODENAME: &str = "cluster-announce-human-nodename";
 /// Prefix of [`NODENAME`] once the node may terminate; the UID of the Pod follows. The preStop hook
 /// reads it in `nodes.conf`, which Valkey 8.0 to 9.1 update immediately (measured).
 pub const RELEASED: &str = "released:";
+
+/// Setting with the directory for files. It cannot be changed on a running node.
+pub const DIRECTORY: &str = "dir";
+
+/// Setting with the user as which a replica logs in to its primary.
+pub const PRIMARY_USER: &str = "primaryuser";
+
+/// The [`PRIMARY_USER`] of a stale replica. No such user exists, so the replica keeps an open link
+/// but gets no new one.
+pub const STALE_USER: &str = "_stale";
 
 impl NodeReport {
     /// Returns the slots that the node owns.

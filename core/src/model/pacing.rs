@@ -1,13 +1,12 @@
 //! How fast clients may write while a primary forks for a full sync or a slot migration.
 //!
-//! Each write during a fork copies pages, and waits in a buffer until the copy is complete. A client
-//! can use up the free memory in 10 ms, and the child reports its pages once a second at most. So
-//! the writers are paused by default, and admitted for short times that the free memory can bear.
-//! The free memory is spread over the time that the copy still needs.
+//! Each write during a fork copies pages, and waits in a buffer until the copy is complete. A
+//! client can use up the free memory in 10 ms, and the child reports its pages once a second at
+//! most. So the writers are paused by default, and admitted for short times that the free memory
+//! can bear. The free memory is spread over the time that the copy still needs.
 
 use std::collections::VecDeque;
-
-use super::full_sync::GuardFailure;
+use std::fmt;
 
 /// Memory that one changed key may copy, in bytes: pages of the hash table, the key and the
 /// allocator. Small values copied one to three pages of 4 kB (measured on Valkey 9.1.2).
@@ -17,6 +16,10 @@ const BYTES_A_CHANGE: u64 = 16 << 10;
 const COPIES_OF_A_WRITE: u64 = 3;
 /// The fastest growth of memory, in bytes per millisecond: one page fault each microsecond.
 const FASTEST_GROWTH: u64 = 4 << 20;
+/// How much more processor time the same writes take when they have to copy their pages.
+const SLOWDOWN_IN_A_FORK: u64 = 5;
+/// Size of a short write, in bytes.
+const SHORT_WRITE: u64 = 64;
 /// Part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
 const CODE: u64 = 8 << 20;
 /// Memory of the child besides copied pages and page tables, in bytes.
@@ -32,11 +35,11 @@ const LONGEST_ADMISSION_MS: u64 = 50;
 const LONGEST_WAIT_MS: u64 = 400;
 /// Pause while replicas are far behind, in milliseconds. It only slows the writers, because the
 /// replica may be dead.
-const CATCH_UP_MS: u64 = 50;
+const CATCH_UP_MS: u64 = 25;
 /// Longest pause that ends by itself, in milliseconds.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
 /// Time without any admission after which the copy is ended, in milliseconds.
-pub const LONGEST_HOLD_MS: u64 = 30_000;
+const LONGEST_HOLD_MS: u64 = 30_000;
 
 /// What a fork has to fit into. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -76,6 +79,8 @@ pub struct ForkSample {
     pub changes: u64,
     /// Processor time of the server process so far, in microseconds, if it is known.
     pub cpu_us: Option<u64>,
+    /// Whether no fork runs or can begin, so that only the replica buffer is at risk.
+    pub only_replicates: bool,
     /// The child process, if one runs.
     pub child: Option<Child>,
 }
@@ -111,6 +116,35 @@ pub enum Pace {
     Abort(GuardFailure),
 }
 
+/// Why a guarded copy did not complete.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GuardFailure {
+    /// The fork does not fit into the memory limit, even without writes.
+    NoRoom,
+    /// The writes had used up the free memory, and the copy did not end while they were paused.
+    TooSlow,
+    /// The primary stopped replying during its fork.
+    SourceLost,
+}
+
+impl fmt::Display for GuardFailure {
+    /// Writes the cause and the remedy.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoRoom => f.write_str(
+                "its memory limit leaves no room for a fork; delete keys, lower maxmemory, or resize its Pod in place",
+            ),
+            Self::TooSlow => write!(
+                f,
+                "writes had used up the free memory, and the copy did not end within {} s of paused writes; write less \
+                 for a while, and check the speed of the network and of the replica",
+                LONGEST_HOLD_MS / 1000
+            ),
+            Self::SourceLost => f.write_str("it stopped responding during its fork; check its log and its worker"),
+        }
+    }
+}
+
 /// Decides the pace of the writers of one primary from its samples.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Pacer {
@@ -119,6 +153,8 @@ pub struct Pacer {
     /// What the writers cost in each millisecond of their last admission.
     rate: Cost,
     fork: Option<Fork>,
+    /// The memory that was free at the previous sample, in bytes; `None` if no fork could use it.
+    free_memory: Option<u64>,
     /// When the writers were last admitted.
     admitted_at_ms: u64,
 }
@@ -138,8 +174,14 @@ impl Cost {
         let by_writes = pages.saturating_add(buffer.saturating_mul(COPIES_OF_A_WRITE));
         // Many changes of one key, such as the fields of a small hash, copy its pages only once.
         let cpu_us = later.cpu_us.zip(earlier.cpu_us).map(|(later, earlier)| later.saturating_sub(earlier));
-        let memory = cpu_us.map_or(by_writes, |us| by_writes.min(us.saturating_mul(FASTEST_GROWTH / 1000)));
+        let growth = FASTEST_GROWTH / 1000 * if earlier.child.is_some() { 1 } else { SLOWDOWN_IN_A_FORK };
+        let memory = cpu_us.map_or(by_writes, |us| by_writes.min(us.saturating_mul(growth)));
         Self { memory: memory.saturating_mul(if limits.cautious { 4 } else { 1 }), buffer }
+    }
+
+    /// Returns the longest admission in which even the fastest writers leave most of this memory.
+    fn safe_ms(self) -> u64 {
+        (self.memory / 4 / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS)
     }
 
     /// Returns how often `part` fits into this.
@@ -164,9 +206,19 @@ impl Pacer {
     pub fn pace(&mut self, now: ForkSample, limits: &ForkLimits) -> Pace {
         self.record(now, limits);
         let pace = self.decide(&now, limits);
-        if pace != Pace::Held {
-            self.admitted_at_ms = now.at_ms;
-        }
+        self.last = Some((now, pace));
+        pace
+    }
+
+    /// Checks an admission right before it, and returns the pace that holds. `queued` are the bytes
+    /// that paused clients have sent: a node executes them all at once, however short the
+    /// admission.
+    pub fn confirm(&mut self, queued: u64) -> Pace {
+        let Some((now, pace)) = self.last else { return Pace::Held };
+        let factor = self.rate.memory.checked_div(self.rate.buffer).unwrap_or(BYTES_A_CHANGE / SHORT_WRITE);
+        let is_too_much =
+            self.free_memory.is_some_and(|free| queued.saturating_mul(factor.max(1)) > free / 2);
+        let pace = if is_too_much && matches!(pace, Pace::Slowed { .. }) { self.hold(&now) } else { pace };
         self.last = Some((now, pace));
         pace
     }
@@ -178,6 +230,9 @@ impl Pacer {
             Pace::Slowed { admit_ms, .. } => admit_ms,
             Pace::Held | Pace::Abort(_) => 0,
         };
+        if pace != Pace::Held || self.last.is_none() {
+            self.admitted_at_ms = now.at_ms;
+        }
         let cost = Cost::between(&before, &now, limits);
         if let Some((memory, buffer)) =
             cost.memory.checked_div(admitted_ms).zip(cost.buffer.checked_div(admitted_ms))
@@ -200,7 +255,16 @@ impl Pacer {
         });
     }
 
-    fn decide(&self, now: &ForkSample, limits: &ForkLimits) -> Pace {
+    fn decide(&mut self, now: &ForkSample, limits: &ForkLimits) -> Pace {
+        self.free_memory = None;
+        if now.only_replicates {
+            let free = Cost { memory: u64::MAX, buffer: limits.replica_buffer };
+            return if self.keeps_up(now.unread, limits) {
+                Pace::Free
+            } else {
+                self.without_child(now, limits, free)
+            };
+        }
         let server = now.resident.saturating_sub(CODE).max(now.allocated);
         let copied = now.child.map_or(0, |child| child.copied);
         // Both processes have page tables: 8 bytes for each page of 4 kB.
@@ -213,24 +277,32 @@ impl Pacer {
             let unreported = fork.unreported.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
             (unreported.min(server), now.written.saturating_sub(fork.start.written))
         });
-        let expected = buffered.max(now.unread).saturating_add(self.rate.buffer.saturating_mul(CYCLE_MS));
-        if copies_all_pages && !limits.cautious && expected < limits.replica_buffer / 2 {
+        if copies_all_pages && !limits.cautious && self.keeps_up(buffered.max(now.unread), limits) {
             return Pace::Free;
         }
         let free = Cost {
             memory: left.saturating_sub(unreported),
             buffer: limits.replica_buffer.saturating_sub(buffered),
         };
-        let safe_ms = (free.memory / 4 / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS);
+        self.free_memory = Some(free.memory);
         match self.remaining_ms(now, limits) {
-            Some(_) if free.memory == 0 || free.times(self.rate) < 2 => self.hold(now),
-            Some(remaining_ms) => spread(free.times(self.rate), remaining_ms, safe_ms),
-            None if now.unread > limits.replica_buffer / 3 => {
-                Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 }
-            }
-            // The fork may begin during the admission.
-            None => Pace::Slowed { wait_ms: 0, admit_ms: (free.times(self.rate) / 4).clamp(1, safe_ms) },
+            _ if free.memory == 0 || free.times(self.rate) < 2 => self.hold(now),
+            Some(remaining_ms) => spread(free.times(self.rate), remaining_ms, free.safe_ms()),
+            None => self.without_child(now, limits, free),
         }
+    }
+
+    /// Whether the replica buffer, with this much in it, has room for free writers.
+    fn keeps_up(&self, used: u64, limits: &ForkLimits) -> bool {
+        used.saturating_add(self.rate.buffer.saturating_mul(CYCLE_MS)) < limits.replica_buffer / 2
+    }
+
+    /// Returns the pace while no child runs. A fork may begin during the admission.
+    fn without_child(&self, now: &ForkSample, limits: &ForkLimits, free: Cost) -> Pace {
+        if now.unread > limits.replica_buffer / 3 {
+            return Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 };
+        }
+        Pace::Slowed { wait_ms: 0, admit_ms: (free.times(self.rate) / 4).clamp(1, free.safe_ms()) }
     }
 
     fn hold(&self, now: &ForkSample) -> Pace {

@@ -61,8 +61,8 @@ pub struct Snapshot {
     pub workers: BTreeMap<WorkerName, Worker>,
     /// Report of the node at each Pod's address.
     pub nodes: BTreeMap<PodUid, Observed<NodeReport>>,
-    /// Reports of podless nodes: nodes whose Pod object is gone, and that others still list or whose
-    /// worker has returned.
+    /// Reports of podless nodes: nodes whose Pod object is gone, and that others still list or
+    /// whose worker has returned.
     pub podless_nodes: BTreeMap<NodeId, Observed<NodeReport>>,
     /// How many nodes of this cluster may use the lowest node timeout during formation. The
     /// operator limits their total number.

@@ -441,60 +441,6 @@ impl Step {
                 | Step::SetMetadata { .. }
         )
     }
-
-    /// Returns the key under which failures of the step are recorded. It contains the kind of the
-    /// step and its object, but no values that change from pass to pass.
-    pub fn subject(&self) -> String {
-        match self {
-            Step::CreatePod { shard, .. } => format!("create in shard {shard}"),
-            Step::Configure { on, settings, .. } => {
-                let list: Vec<String> = settings.iter().map(|(k, v)| format!("{k}={v}")).collect();
-                format!("configure {} {}", on.uid, list.join(" "))
-            }
-            Step::SaveOriginalSetting { pod: PodRef { uid, .. }, key, .. } => format!("note {uid} {key}"),
-            Step::NotifyKubelet { pod: PodRef { uid, .. }, .. } => format!("notify {uid}"),
-            Step::SetUser { on, user, rules } => format!("user {} {user} {}", on.uid, rules.join(" ")),
-            Step::Library { on, name, .. } => format!("library {name} on {}", on.uid),
-            Step::Meet { on, .. } => format!("meet {}", on.uid),
-            Step::Forget { id, .. } => format!("forget {id}"),
-            Step::MigrateSlots { on, to, .. } => format!("migrate {} to {}", on.uid, to.uid),
-            Step::MigrateSlotsByKey { on, to, .. } => format!("migrate keys {} to {}", on.uid, to.uid),
-            Step::ClearMigrationState { on, .. } => format!("close on {}", on.uid),
-            Step::ClaimImportedSlots { on, from, .. } => format!("claim on {} from {from}", on.uid),
-            Step::ForceFailover { dead, .. } => format!("promote for {dead}"),
-            Step::ForgetLostPrimary { id, .. } => format!("forget lost {id}"),
-            Step::ReassignLostSlots { on, .. } => format!("restore {}", on.uid),
-            Step::PublishCertificates(_) => "publish certificates".to_owned(),
-            Step::PurgeKeys { shape, .. } => format!("purge for {shape}"),
-            Step::SwitchTlsMode { on, to } => {
-                let list: Vec<&str> = on.iter().map(|t| t.uid.as_str()).collect();
-                format!("switch {} to {to}", list.join(" "))
-            }
-            Step::MarkFormed
-            | Step::Apply(_)
-            | Step::RotatePasswords
-            | Step::DropPreviousPassword
-            | Step::RemoveUser { .. }
-            | Step::UpdateReplicationPassword { .. }
-            | Step::DeletePod { .. }
-            | Step::SetGate { .. }
-            | Step::SetRole { .. }
-            | Step::SetAntiAffinityLabel { .. }
-            | Step::SetMetadata { .. }
-            | Step::EnableReplication { .. }
-            | Step::AssignSlots { .. }
-            | Step::SetEpoch { .. }
-            | Step::Replicate { .. }
-            | Step::GuardFork { .. }
-            | Step::MarkStale { .. }
-            | Step::AcceptStale { .. }
-            | Step::Shutdown { .. }
-            | Step::Retire { .. }
-            | Step::CancelRetirement { .. }
-            | Step::HandOver { .. }
-            | Step::AllowTermination { .. } => self.to_string(),
-        }
-    }
 }
 
 /// Whether the step depends only on reports of the nodes and succeeds only with the votes of other

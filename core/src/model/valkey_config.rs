@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::acl::{self, AppliedValues};
 use super::desired::Desired;
 use super::ids::Version;
-use super::node::{NODENAME, NodeReport};
+use super::node::{DIRECTORY, NODENAME, NodeReport, PRIMARY_USER};
 use super::pod::Pod;
 use super::setting_values;
 
@@ -96,16 +96,6 @@ pub const SYNC_LOAD: &str = "repl-diskless-load";
 /// is complete.
 pub const WITHOUT_FILES: [(&str, &str); 4] =
     [("appendonly", "no"), ("save", ""), ("repl-diskless-sync", "yes"), (SYNC_LOAD, "swapdb")];
-
-/// Setting with the directory for files. It cannot be changed on a running node.
-pub const DIRECTORY: &str = "dir";
-
-/// Setting with the user as which a replica logs in to its primary.
-pub const PRIMARY_USER: &str = "primaryuser";
-
-/// The [`PRIMARY_USER`] of a stale replica. No such user exists, so the replica keeps an open link
-/// but gets no new one.
-pub const STALE_USER: &str = "_stale";
 
 /// First version that can change `io-threads` on a running node.
 const LIVE_THREADS_SINCE: Version = Version::new(9, 0, 0);

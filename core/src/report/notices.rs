@@ -16,8 +16,9 @@ const FAULT: &str = "KnownFault";
 const FUNCTIONS: &str = "FunctionsDiffer";
 const OVERCOMMITTED: &str = "MemoryOvercommitted";
 const GRACE: &str = "GracePeriodTooShort";
+const SLOWED: &str = "WritesSlowed";
 /// Types of these conditions.
-pub(super) const TYPES: [&str; 4] = [FAULT, FUNCTIONS, OVERCOMMITTED, GRACE];
+pub(super) const TYPES: [&str; 5] = [FAULT, FUNCTIONS, OVERCOMMITTED, GRACE, SLOWED];
 
 /// Returns all current notices.
 pub(super) fn notices(v: &ClusterView<'_>) -> impl Iterator<Item = Notice> {
@@ -26,6 +27,7 @@ pub(super) fn notices(v: &ClusterView<'_>) -> impl Iterator<Item = Notice> {
         (FUNCTIONS, functions_differ(v)),
         (OVERCOMMITTED, memory_overcommitted(v)),
         (GRACE, grace_period_too_short(v)),
+        (SLOWED, writes_slowed(v)),
     ];
     all.into_iter().filter_map(|(type_, message)| Some((type_, message?)))
 }
@@ -92,4 +94,17 @@ fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
          before its replacement is in sync; set spec.terminationGracePeriodSeconds to {} or more",
         seconds * 2
     ))
+}
+
+/// Returns a message while guards delay writers.
+fn writes_slowed(v: &ClusterView<'_>) -> Option<String> {
+    let slowed: BTreeSet<_> =
+        v.snapshot.history.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();
+    (!slowed.is_empty()).then(|| {
+        format!(
+            "Writes to shard {} are slowed, so that a copy of the data, or what replicas have not read yet, fits into the \
+             memory limit; if this lasts, raise spec.resources.limits.memory or add shards",
+            super::types::listed(slowed.iter().map(ToString::to_string).collect())
+        )
+    })
 }

@@ -33,8 +33,8 @@ const OPERATOR_RIGHTS: &str = "resetchannels -@all +ping +info +role +dbsize +cl
 /// Permissions of the operator's user for key-by-key migration. The source node also logs in to the
 /// target as this user (`MIGRATE … AUTH2`). Measured on Valkey 8.0.1 and 8.1.1.
 const KEY_MIGRATION_RIGHTS: &str = "+migrate +select +restore-asking +memory|usage ~*";
-/// Permissions to pause writers during a fork and a hand-over, and to find the connection of a stale
-/// replica.
+/// Permissions to pause writers during a fork and a hand-over, and to find the connection of a
+/// stale replica.
 const PACING_RIGHTS: &str = "+client|pause +client|unpause +client|list +wait";
 
 /// Permissions for function libraries. Each node has its own, and the operator copies them to every

@@ -106,12 +106,14 @@ fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot)
             None => node.slots().is_empty() || nodes.values().any(|(_, other)| is_rival(other)),
         }
     });
-    if !s.formation_complete {
+    if !s.formation_started {
         return;
     }
     let listed = distinct(nodes.values().map(|(_, node)| *node)).flat_map(|node| node.peers.iter());
     let silent = listed.filter(|(id, peer)| !peer.slots.is_empty() && !nodes.contains_key(id));
-    let silent: BTreeSet<&NodeId> = silent.map(|(id, _)| id).collect();
+    // If no node replies, only earlier passes know the owners.
+    let known = past.attempts.keys().filter(|id| !nodes.contains_key(id));
+    let silent: BTreeSet<&NodeId> = silent.map(|(id, _)| id).chain(known).collect();
     let replies = |id: &NodeId| s.podless_nodes.get(id).is_some_and(|seen| seen.now().is_some());
     past.silent_owners.extend(silent.into_iter().filter(|id| !replies(id)).cloned());
 }

@@ -16,7 +16,7 @@ use ledger::resp::{Access, Credentials};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use valkey_cluster_operator::api::ValkeyCluster;
-use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
+use valkey_cluster_operator::model::Desired;
 use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
@@ -287,10 +287,12 @@ impl Cluster {
     /// # Errors
     /// If that does not happen in time, with what is wrong.
     pub async fn whole(&self, shards: usize, replicas: usize, limit: Duration) -> Result<Truth> {
+        let size =
+            Desired { shards: shards.try_into()?, replicas: replicas.try_into()?, ..Desired::default() };
         let expected = Expected {
             shards: Some(shards),
             replicas: Some(replicas),
-            node_timeout_ms: Some(u64::from(NODE_TIMEOUT_MS)),
+            node_timeout_ms: Some(u64::from(size.node_timeout_ms())),
         };
         eventually("the nodes to be one whole cluster", limit, async || {
             let truth = self.truth().await?;

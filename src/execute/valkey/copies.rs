@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::outcome::{Done, StepError, refused, silent, stale};
 use super::{RETIRED, ValkeyExecutor, guard, is_itself};
-use crate::model::valkey_config::{PRIMARY_USER, STALE_USER};
+use crate::model::node::{PRIMARY_USER, STALE_USER};
 use crate::model::{NodeId, Target};
 use crate::resources::system_users::REPLICATION_USER;
 use crate::valkey::commands;
@@ -40,7 +40,8 @@ impl ValkeyExecutor {
 
     /// Marks a replica as stale, and closes the connection on which it waits for a fork.
     pub(super) async fn mark_stale(&self, on: &Target, primary: &Target, deposed: bool) -> Done {
-        // In this order: keys that it had before its primary shows it waiting are of an earlier sync.
+        // In this order: keys that it had before its primary shows it waiting are of an earlier
+        // sync.
         let (replica, facts) = self.facts(on).await?;
         let source = self.identified(primary).await?;
         let info = commands::info(source.as_ref(), &["persistence", "replication"]).await;

@@ -57,8 +57,8 @@ impl ValkeyExecutor {
 /// has taken over.
 ///
 /// The other copies of the shard reconnect within 100 ms. A fast client writes more in that time
-/// than a small backlog holds, and all of them would need a full sync. So clients wait at the former
-/// primary until then.
+/// than a small backlog holds, and all of them would need a full sync. So clients wait at the
+/// former primary until then.
 async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
     let until = Instant::now() + Duration::from_millis(HOLD_MS);
     loop {

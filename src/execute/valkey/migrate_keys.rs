@@ -38,7 +38,7 @@ const OPEN_SLOTS: usize = 16;
 /// Connections to each of the two nodes. `CLUSTER SETSLOT` blocks its connection until the replicas
 /// have acknowledged it, and commands on several connections wait for one acknowledgement. The
 /// connections are kept for the next pass, because with TLS each new one takes a handshake.
-const LANES: usize = 8;
+const LANES: usize = OPEN_SLOTS;
 
 /// Most keys in one burst of `MIGRATE`: both nodes are blocked meanwhile (measured: 1.3 ms for 100
 /// keys of 100 bytes, 7 ms for 1000).
@@ -175,8 +175,8 @@ impl ValkeyExecutor {
         if stands > patience {
             return Err(StepError::Failed(too_large(on.at, key, bytes, stands, patience)));
         }
-        // The target holds the key in the buffer of a client, and would disconnect it. The next pass
-        // restores the limit.
+        // The target holds the key in the buffer of a client, and would disconnect it. The next
+        // pass restores the limit.
         let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
         commands::config_set(to.first.as_ref(), &unlimited).await.map_err(|e| refused(to.at, &e))?;
         let limit = patience.max(BATCH_TIME);

@@ -1,13 +1,12 @@
-//! Guards of forks: one task for each primary that copies its data. It pauses and admits the writers
-//! as [`Pacer`](crate::model::pacing::Pacer) decides.
+//! Guards of forks: one task for each primary that copies its data. It pauses and admits the
+//! writers as [`Pacer`](crate::model::pacing::Pacer) decides.
 //!
 //! A guard runs beside the passes, because it has to react within milliseconds and must go on while
 //! the API server is away. It ends by itself after the copy.
 
 mod task;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,22 +14,16 @@ use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::connection::Connection;
-use crate::model::full_sync::{GuardFailure, GuardState};
-use crate::model::pacing::ForkLimits;
+use crate::model::full_sync::GuardState;
+use crate::model::pacing::GuardFailure;
 use crate::model::{PodUid, Target};
 use crate::util::mutex::lock;
+use task::{Request, Shared};
+
+pub use task::Order;
 
 /// How long the failure of a guard is remembered. It covers the longest delay of a new Pod.
 const REMEMBERED: Duration = Duration::from_mins(10);
-
-/// What a guard is asked to do.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Order {
-    /// What a fork has to fit into.
-    pub limits: ForkLimits,
-    /// Allows one full sync, unless a replica at one of these addresses asks for it, too.
-    pub sync_except: Option<BTreeSet<IpAddr>>,
-}
 
 /// Why a guard has not taken an order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,9 +34,6 @@ pub enum Refusal {
     Ended,
 }
 
-/// An order, and where to report that it is in force.
-type Request = (Order, oneshot::Sender<Result<(), GuardFailure>>);
-
 /// The guards of one cluster. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct ForkGuards(Arc<Mutex<BTreeMap<PodUid, Guard>>>);
@@ -52,23 +42,6 @@ pub struct ForkGuards(Arc<Mutex<BTreeMap<PodUid, Guard>>>);
 struct Guard {
     requests: mpsc::UnboundedSender<Request>,
     shared: Arc<Shared>,
-}
-
-/// What a task shares with the passes.
-#[derive(Debug)]
-struct Shared {
-    /// The state, and when it last changed.
-    state: Mutex<(GuardState, Instant)>,
-    /// Held by whoever may lift the pause of the node.
-    turn: Arc<tokio::sync::Mutex<()>>,
-}
-
-impl Shared {
-    fn update(&self, change: impl FnOnce(&mut GuardState)) {
-        let mut state = lock(&self.state);
-        change(&mut state.0);
-        state.1 = Instant::now();
-    }
 }
 
 impl ForkGuards {

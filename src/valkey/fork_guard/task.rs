@@ -1,17 +1,18 @@
 //! The loop of one guard: sample the primary, then pause or admit its writers.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::{Order, Request, Shared};
-use crate::model::full_sync::GuardFailure;
-use crate::model::pacing::{ForkSample, LONGEST_PAUSE_MS, Pace, Pacer};
+use crate::model::full_sync::GuardState;
+use crate::model::pacing::{ForkLimits, ForkSample, GuardFailure, LONGEST_PAUSE_MS, Pace, Pacer};
 use crate::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYNCS_WAIT};
 use crate::model::{FullSyncs, PodName};
+use crate::util::mutex::lock;
 use crate::valkey::connection::Connection;
 use crate::valkey::protocol::Info;
 use crate::valkey::protocol::error::ValkeyError;
@@ -19,35 +20,76 @@ use crate::valkey::{commands, pause};
 
 /// Time between two samples while writers are free, or held.
 const POLL: Duration = Duration::from_millis(20);
-/// How long a guard stays after its last order or fork. The next fork of a slot migration, or a
-/// replica that was just attached, comes within milliseconds.
+/// How long a guard waits for the fork of its order if nothing announces it, and how long it stays
+/// after that fork. A replica that was just attached asks for its sync within milliseconds.
 const LINGER: Duration = Duration::from_millis(700);
-/// How long replicas may hold a guard after the fork, while they read what was written meanwhile.
-const CATCH_UP: Duration = Duration::from_secs(10);
-/// Samples before the first order is in force. The second one shows what the writers cost.
+/// How long a guard stays after it has last delayed writers. Writers that are faster than the
+/// replicas would otherwise cost one replica after another.
+const STAY: Duration = Duration::from_secs(10);
+/// How long a pause lasts by itself while no fork can begin, in milliseconds.
+const SHORT_PAUSE_MS: u64 = 200;
+/// How long writers must have been paused until what they have queued is read before an admission.
+const QUEUES: Duration = Duration::from_millis(5);
+/// Samples before an order is in force. The second one shows what the writers cost.
 const FIRST_SAMPLES: u32 = 2;
+
+/// What a guard is asked to do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Order {
+    /// What a fork has to fit into.
+    pub limits: ForkLimits,
+    /// Allows one full sync, unless a replica at one of these addresses asks for it, too.
+    pub sync_except: Option<BTreeSet<IpAddr>>,
+}
+
+/// An order, and where to report that it is in force.
+pub(super) type Request = (Order, oneshot::Sender<Result<(), GuardFailure>>);
+
+/// What a task shares with the passes.
+#[derive(Debug)]
+pub(super) struct Shared {
+    /// The state, and when it last changed.
+    pub(super) state: Mutex<(GuardState, Instant)>,
+    /// Held by whoever may lift the pause of the node.
+    pub(super) turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Shared {
+    fn update(&self, change: impl FnOnce(&mut GuardState)) {
+        let mut state = lock(&self.state);
+        change(&mut state.0);
+        state.1 = Instant::now();
+    }
+}
 
 struct Task {
     node: Box<dyn Connection>,
     shared: Arc<Shared>,
+    pacer: Pacer,
     order: Order,
     /// Waits until `order` is in force.
     reply: Option<oneshot::Sender<Result<(), GuardFailure>>>,
+    /// The fork of the order, until it has ended.
+    fork: Option<Fork>,
     /// Whether the next full sync may fork.
     allows_sync: bool,
-    /// Whether the writers are paused by this task.
-    has_paused: bool,
-    /// Whether a child ran at the last sample.
-    is_forked: bool,
-    /// Whether a child has run at all.
-    has_forked: bool,
-    began: Instant,
-    /// When writers were last admitted.
-    admitted_at: Instant,
-    /// The longest time for which they were not.
+    /// Since when this task holds the writers.
+    paused_at: Option<Instant>,
     longest_pause: Duration,
-    /// The time of the last order, or of the last sample with a copy under way.
-    busy_at: Instant,
+    began: Instant,
+    /// When the task ends if no fork is left.
+    stays_until: Instant,
+}
+
+/// The state of the one fork that an order covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fork {
+    /// It has not begun. The node had forked `after` times, and something announced it `at` last.
+    Expected {
+        after: u64,
+        at: Instant,
+    },
+    Running,
 }
 
 /// Guards a primary until its copy has ended, and leaves it with free writers and waiting syncs.
@@ -58,38 +100,37 @@ pub(super) async fn run(
     (order, reply): Request,
     mut inbox: mpsc::UnboundedReceiver<Request>,
 ) {
-    let now = Instant::now();
     let mut task = Task {
         node,
         shared,
+        pacer: Pacer::default(),
         order,
         reply: Some(reply),
+        fork: None,
         allows_sync: false,
-        has_paused: false,
-        is_forked: false,
-        has_forked: false,
-        began: now,
-        admitted_at: now,
+        paused_at: None,
         longest_pause: Duration::ZERO,
-        busy_at: now,
+        began: Instant::now(),
+        stays_until: Instant::now(),
     };
     let ended = task.guard(&mut inbox).await;
+    let is_forked = task.fork == Some(Fork::Running);
     let failure = match &ended {
         Ok(failure) => *failure,
-        Err(error) => (task.is_forked && error.is_connection()).then_some(GuardFailure::SourceLost),
+        Err(error) => (is_forked && error.is_connection()).then_some(GuardFailure::SourceLost),
     };
     let longest_pause_ms = task.longest_pause.as_millis();
     tracing::info!(%pod, longest_pause_ms, ?failure, error = ?ended.as_ref().err(), "fork guard ended");
-    let turn = Arc::clone(&task.shared.turn);
-    let _turn = turn.lock().await;
+    let _turn = Arc::clone(&task.shared.turn).lock_owned().await;
     // After an error the child may still run. The pause then ends by itself.
-    if ended.is_ok() || !task.is_forked {
-        let restored = task.restore().await;
-        tracing::debug!(%pod, error = ?restored.err(), "fork guard restored the node");
+    if (ended.is_ok() || !is_forked)
+        && let Err(error) = task.restore().await
+    {
+        tracing::debug!(%pod, %error, "fork guard could not restore the node");
     }
     task.shared.update(|state| {
         (state.is_running, state.allows_sync, state.slows_writers) = (false, false, false);
-        state.failure = if task.has_forked { failure } else { failure.or(state.failure) };
+        state.failure = failure.or(state.failure);
     });
     if let (Some(reply), Some(failure)) = (task.reply, failure) {
         // The pass may have ended.
@@ -103,53 +144,76 @@ impl Task {
         &mut self,
         inbox: &mut mpsc::UnboundedReceiver<Request>,
     ) -> Result<Option<GuardFailure>, ValkeyError> {
-        let mut pacer = Pacer::default();
         let mut info = pause::sample(self.node.as_ref()).await?;
         let mut samples: u32 = 0;
         while info.get("role") == Some("master") {
-            samples = samples.saturating_add(1);
-            let sample =
-                info.fork_sample(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX));
-            let syncs = info.full_syncs();
-            (self.is_forked, self.has_forked) = (syncs.is_forked, self.has_forked || syncs.is_forked);
-            let pace = pacer.pace(sample, &self.order.limits);
-            tracing::trace!(?sample, ?pace, "paced the writers");
-            if let Pace::Abort(failure) = pace {
-                self.end_copy(&syncs).await?;
-                return Ok(Some(failure));
-            }
-            if samples >= FIRST_SAMPLES || pace == Pace::Free {
-                self.confirm_order(&syncs).await?;
-            }
-            if self.allows_sync && self.must_forbid_sync(&syncs) {
-                self.allow_sync(false).await?;
-            }
             if self.reply.is_none()
                 && let Ok((order, reply)) = inbox.try_recv()
             {
-                (self.order, self.reply) = (order, Some(reply));
+                (self.order, self.reply, samples) = (order, Some(reply), 0);
             }
-            if self.is_idle(&sample, &syncs).await? {
+            samples = samples.saturating_add(1);
+            let syncs = info.full_syncs();
+            self.track_fork(&syncs).await?;
+            if self.fork.is_none() && Instant::now() >= self.stays_until {
                 return Ok(None);
+            }
+            let at_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let sample = ForkSample { only_replicates: self.fork.is_none(), ..info.fork_sample(at_ms) };
+            let mut pace = self.pacer.pace(sample, &self.order.limits);
+            tracing::trace!(?sample, ?pace, "paced the writers");
+            if !matches!(pace, Pace::Abort(_)) {
+                self.set_sync_delay(&syncs, samples >= FIRST_SAMPLES || pace == Pace::Free).await?;
+                pace = self.wait(pace).await?;
+            }
+            if let Pace::Abort(failure) = pace {
+                self.end_copy(&syncs).await?;
+                return Ok(Some(failure));
             }
             info = self.follow(pace, &info).await?;
         }
         Ok(None)
     }
 
-    /// Puts a new order in force, now that the writers are paced.
-    async fn confirm_order(&mut self, syncs: &FullSyncs) -> Result<(), ValkeyError> {
-        let Some(reply) = self.reply.take() else { return Ok(()) };
-        self.busy_at = Instant::now();
-        if self.order.sync_except.is_some() && !self.must_forbid_sync(syncs) {
-            self.allow_sync(true).await?;
+    /// Follows the fork of the order from its announcement to its end.
+    async fn track_fork(&mut self, syncs: &FullSyncs) -> Result<(), ValkeyError> {
+        let expected = Some(Fork::Expected { after: syncs.forks, at: Instant::now() });
+        self.fork = match self.fork {
+            _ if syncs.is_forked => Some(Fork::Running),
+            _ if self.reply.is_some() || (self.allows_sync && !syncs.waiting.is_empty()) => expected,
+            Some(Fork::Expected { after, at }) if after == syncs.forks => {
+                let is_due =
+                    at.elapsed() < LINGER || commands::is_exporting_slots(self.node.as_ref()).await?;
+                self.fork.filter(|_| is_due)
+            }
+            Some(Fork::Expected { .. } | Fork::Running) => {
+                self.stays_until = self.stays_until.max(Instant::now() + LINGER);
+                self.shared.update(|state| state.failure = None);
+                None
+            }
+            None => None,
+        };
+        Ok(())
+    }
+
+    /// Puts a new order in force once the writers `are_paced`, and makes further syncs wait when
+    /// the allowed one has forked or a replica without room has asked for it.
+    async fn set_sync_delay(&mut self, syncs: &FullSyncs, are_paced: bool) -> Result<(), ValkeyError> {
+        let has_begun = syncs.is_forked && !syncs.waiting.is_empty();
+        let is_unfit = self.order.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip));
+        let reply = self.reply.take_if(|_| are_paced);
+        let is_wanted = self.allows_sync || (reply.is_some() && self.order.sync_except.is_some());
+        let allows = is_wanted && self.fork.is_some() && !has_begun && !is_unfit;
+        if allows != self.allows_sync {
+            self.allow_sync(allows).await?;
         }
         // The pass may have ended.
-        let _ = reply.send(Ok(()));
+        let _ = reply.map(|reply| reply.send(Ok(())));
         Ok(())
     }
 
     async fn allow_sync(&mut self, allows: bool) -> Result<(), ValkeyError> {
+        // If the reply is lost, the node may allow the sync all the same.
         self.allows_sync |= allows;
         let settings = [(SYNC_DELAY, if allows { "0" } else { SYNCS_WAIT }), (COMPRESSION, "no")];
         let settings: BTreeMap<_, _> = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
@@ -159,57 +223,55 @@ impl Task {
         Ok(())
     }
 
-    /// Whether the allowed sync has forked, or a replica without room for it has asked for it.
-    fn must_forbid_sync(&self, syncs: &FullSyncs) -> bool {
-        let has_begun = syncs.is_forked && !syncs.waiting.is_empty();
-        has_begun || self.order.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip))
+    /// Waits as long as the pace says, and returns the pace that holds afterwards.
+    async fn wait(&mut self, pace: Pace) -> Result<Pace, ValkeyError> {
+        let Some(paused_at) = self.paused_at else { return Ok(pace) };
+        let mut pace = pace;
+        if let Pace::Slowed { wait_ms, .. } = pace {
+            self.delay_writers(Duration::from_millis(wait_ms)).await;
+            if self.fork.is_some() && paused_at.elapsed() >= QUEUES {
+                pace = self.pacer.confirm(pause::queued(self.node.as_ref()).await?);
+            }
+        }
+        if pace == Pace::Held {
+            self.delay_writers(POLL).await;
+        }
+        self.longest_pause = self.longest_pause.max(paused_at.elapsed());
+        Ok(pace)
     }
 
-    /// Whether no copy is under way or about to begin.
-    async fn is_idle(&mut self, sample: &ForkSample, syncs: &FullSyncs) -> Result<bool, ValkeyError> {
-        if syncs.is_forked || self.reply.is_some() || (self.allows_sync && !syncs.waiting.is_empty()) {
-            self.busy_at = Instant::now();
+    async fn delay_writers(&mut self, time: Duration) {
+        if !time.is_zero() {
+            self.shared.update(|state| state.slows_writers = true);
+            sleep(time).await;
+            self.stays_until = Instant::now() + STAY;
         }
-        let is_behind = sample.unread > self.order.limits.replica_buffer / 3;
-        if self.busy_at.elapsed() < if is_behind { CATCH_UP } else { LINGER } {
-            return Ok(false);
-        }
-        let exports = commands::is_exporting_slots(self.node.as_ref()).await?;
-        self.busy_at = Instant::now();
-        Ok(!exports)
     }
 
     /// Pauses and admits the writers, and returns the next sample.
     async fn follow(&mut self, pace: Pace, last: &Info) -> Result<Info, ValkeyError> {
-        let pause_ms = self.order.limits.pause_ms();
+        let node = self.node.as_ref();
         // A longer pause is that of an administrator, and stays. Valkey 8.0 does not report it.
         let is_foreign = last.count("paused_timeout_milliseconds") > LONGEST_PAUSE_MS;
-        let wait = match pace {
-            _ if is_foreign => POLL,
-            Pace::Slowed { wait_ms, .. } => Duration::from_millis(wait_ms),
-            Pace::Held | Pace::Abort(_) if self.has_paused => POLL,
-            Pace::Free if !self.has_paused => POLL,
-            Pace::Free | Pace::Held | Pace::Abort(_) => Duration::ZERO,
+        if is_foreign || (pace == Pace::Free && self.paused_at.is_none()) {
+            self.paused_at = None;
+            sleep(POLL).await;
+            return pause::sample(node).await;
+        }
+        let pause_ms = if self.fork.is_some() { self.order.limits.pause_ms() } else { SHORT_PAUSE_MS };
+        let _turn = self.shared.turn.lock().await;
+        let paused_at = *self.paused_at.get_or_insert_with(Instant::now);
+        let (info, paused_at) = match pace {
+            Pace::Free => (pause::lift(node).await.and(pause::sample(node).await), None),
+            Pace::Slowed { admit_ms, .. } => {
+                (pause::admit_and_sample(node, admit_ms, pause_ms).await, Some(Instant::now()))
+            }
+            Pace::Held | Pace::Abort(_) => {
+                (pause::writes(node, pause_ms).await.and(pause::sample(node).await), Some(paused_at))
+            }
         };
-        if !wait.is_zero() && (self.has_paused || is_foreign || pace == Pace::Free) {
-            sleep(wait).await;
-            self.shared.update(|state| state.slows_writers |= self.has_paused);
-        }
-        let (node, _turn) = (self.node.as_ref(), self.shared.turn.lock().await);
-        if self.has_paused {
-            self.longest_pause = self.longest_pause.max(self.admitted_at.elapsed());
-        }
-        if pace != Pace::Held {
-            self.admitted_at = Instant::now();
-        }
-        let had_paused = std::mem::replace(&mut self.has_paused, !is_foreign && pace != Pace::Free);
-        match pace {
-            _ if is_foreign => pause::sample(node).await,
-            Pace::Free if had_paused => pause::lift(node).await.and(pause::sample(node).await),
-            Pace::Free => pause::sample(node).await,
-            Pace::Slowed { admit_ms, .. } => pause::admit_and_sample(node, admit_ms, pause_ms).await,
-            Pace::Held | Pace::Abort(_) => pause::writes(node, pause_ms).await.and(pause::sample(node).await),
-        }
+        self.paused_at = paused_at;
+        info
     }
 
     /// Ends the running copy: Valkey stops the child when its last receiver is gone.
@@ -227,6 +289,6 @@ impl Task {
         if self.allows_sync {
             self.allow_sync(false).await?;
         }
-        if self.has_paused { pause::lift(self.node.as_ref()).await } else { Ok(()) }
+        if self.paused_at.is_some() { pause::lift(self.node.as_ref()).await } else { Ok(()) }
     }
 }

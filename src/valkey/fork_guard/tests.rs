@@ -1,6 +1,9 @@
 //! Tests guards against a scripted primary that records their commands.
 
+use std::net::IpAddr;
+
 use super::*;
+use crate::model::pacing::ForkLimits;
 use crate::model::{NodeId, PodName, Shard};
 use crate::valkey::testing::{CLOSE, TinyServer, access, bulk};
 use crate::valkey::{Connector, FredConnector};

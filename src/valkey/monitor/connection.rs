@@ -1,6 +1,6 @@
-//! Monitors one node over a connection that sends `PING` and a short `INFO`. It detects the end of a
-//! process within milliseconds (the socket closes), that of a worker within seconds (no reply), and
-//! within a second that a node forks or waits for a sync.
+//! Monitors one node over a connection that sends `PING` and a short `INFO`. It detects the end of
+//! a process within milliseconds (the socket closes), that of a worker within seconds (no reply),
+//! and within a second that a node forks or waits for a sync.
 //!
 //! It decides nothing: a report is a reason to observe the cluster, never a fact about it.
 

@@ -108,6 +108,32 @@ fn a_copy_after_the_death_of_a_source_leaves_more_room() {
 }
 
 #[test]
+fn writers_stay_paused_if_they_have_queued_more_than_fits() {
+    let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
+    let forked = ForkSample { resident: 99 * MIB, child: Some(Child::default()), ..ForkSample::default() };
+    let after = |queued: u64| {
+        let mut pacer = Pacer::default();
+        pacer.pace(forked, &limits);
+        pacer.pace(ForkSample { at_ms: 2, changes: 100, written: 14_000, ..forked }, &limits);
+        pacer.confirm(queued)
+    };
+    assert!(matches!(after(14_000), Pace::Slowed { .. }));
+    assert_eq!(after(1_400_000), Pace::Held);
+}
+
+#[test]
+fn without_a_fork_only_writers_that_outrun_the_replicas_wait() {
+    let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: true };
+    let sample =
+        |unread| ForkSample { resident: 126 * MIB, unread, only_replicates: true, ..ForkSample::default() };
+    assert_eq!(Pacer::default().pace(sample(MIB), &limits), Pace::Free);
+    assert_eq!(
+        Pacer::default().pace(sample(8 * MIB), &limits),
+        Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 }
+    );
+}
+
+#[test]
 fn a_copy_is_ended_if_it_cannot_fit() {
     assert_eq!(copy(Load { fill: 150, ..FULL }).aborted, Some(GuardFailure::NoRoom));
     let endless = copy(Load { limit: 128 * MIB, speed: 100, ..FULL });

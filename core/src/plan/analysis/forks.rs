@@ -1,10 +1,10 @@
 //! Forks of a primary: the memory that they have, when the next full sync may begin, and the step
 //! that guards them.
 
-use crate::model::full_sync::{GuardFailure, GuardState, SyncAttempts};
+use crate::model::full_sync::{GuardState, SyncAttempts};
 use crate::model::memory_budget::MemoryBudget;
-use crate::model::pacing::ForkLimits;
-use crate::model::{Desired, NodeReport, Proposal, Reason, Step};
+use crate::model::pacing::{ForkLimits, GuardFailure};
+use crate::model::{Desired, NodeReport, Observed, Proposal, Reason, Step};
 use crate::view::{ClusterView, Member};
 
 /// What a guard is started for.
@@ -40,19 +40,29 @@ pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u32 {
 }
 
 /// Whether the replica has no room for a full sync beside its keys, which it keeps until the sync
-/// is complete.
+/// is complete. One that does not reply may have as many keys as its primary.
 fn lacks_room_for_sync(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
     let used = |node: &NodeReport| node.memory.map_or(0, |memory| memory.used);
-    let holder = replica.node().filter(|node| node.keys > 0).zip(budget(replica, desired));
-    holder.is_some_and(|(node, budget)| used(node) + used(primary) > budget.data.min(budget.limit / 3 * 2))
+    let own = replica.node().unwrap_or(primary);
+    let room = budget(replica, desired).map(|budget| budget.data.min(budget.limit / 3 * 2));
+    own.keys > 0 && room.is_some_and(|room| used(own) + used(primary) > room)
 }
 
 /// Whether the replica waits for the next fork of its primary, and must not get it.
 pub(crate) fn blocks_next_sync(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
     let waits = replica.pod.ip.is_some_and(|ip| primary.syncs.is_due_for(ip))
-        && replica.link().is_some_and(|(_, link)| !link.up)
-        && replica.node().is_some_and(|node| !node.loading);
+        && replica.link().is_none_or(|(_, link)| !link.up)
+        && replica.node().is_none_or(|node| !node.loading);
     waits && (replica.is_stale() || lacks_room_for_sync(replica, primary, desired))
+}
+
+/// Returns the replicas of this member, and the members of its shard that do not reply.
+fn possible_replicas<'v, 'a>(
+    v: &'v ClusterView<'a>,
+    source: &Member<'_>,
+) -> impl Iterator<Item = &'v Member<'a>> + use<'v, 'a> {
+    let silent = v.members(source.pod.shard).iter().filter(|m| matches!(m.seen, Observed::Unreachable(_)));
+    source.node().map_or(&[][..], |node| v.replicas_of(&node.id)).iter().chain(silent)
 }
 
 /// Returns the step that allows one full sync from this member, unless one is allowed already or
@@ -62,7 +72,7 @@ pub(crate) fn allow_sync(v: &ClusterView<'_>, source: &Member<'_>, why: Reason) 
     let is_delayed = |a: &SyncAttempts| s.now.since(a.failed_at) < i64::from(a.delay_s()) * 1000;
     let waits = running_guard(v, source).is_some_and(|guard| guard.allows_sync)
         || s.history.copies.attempts.get(&node.id).is_some_and(is_delayed)
-        || v.replicas_of(&node.id).iter().any(|replica| blocks_next_sync(replica, node, &s.desired));
+        || possible_replicas(v, source).any(|replica| blocks_next_sync(replica, node, &s.desired));
     if waits { None } else { guard(v, source, Purpose::FullSync, why) }
 }
 
@@ -90,7 +100,7 @@ pub(crate) fn guard(
         cautious: s.history.guards.values().any(lost_source),
     };
     let holders =
-        v.replicas_of(&node.id).iter().filter(|replica| lacks_room_for_sync(replica, node, &s.desired));
+        possible_replicas(v, source).filter(|replica| lacks_room_for_sync(replica, node, &s.desired));
     let sync_except = (purpose == Purpose::FullSync).then(|| holders.filter_map(|m| m.pod.ip).collect());
     Some(Proposal::new(Step::GuardFork { on: source.target()?, limits, sync_except }, why, note))
 }

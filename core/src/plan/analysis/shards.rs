@@ -52,8 +52,8 @@ pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
     }
 }
 
-/// Returns why the number of shards cannot be reduced: a remaining shard has no room for its part of
-/// the data.
+/// Returns why the number of shards cannot be reduced: a remaining shard has no room for its part
+/// of the data.
 pub(crate) fn would_not_fit(v: &ClusterView<'_>) -> Option<Blocked> {
     let (wanted, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
     if v.snapshot.desired.purge || served <= wanted {

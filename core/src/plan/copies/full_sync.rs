@@ -20,7 +20,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         } else if !node.syncs.is_forked && !node.syncs.waiting.is_empty() {
             plan.steps.extend(forks::allow_sync(v, source, Reason::Repair));
         }
-        if guard.is_some_and(|guard| guard.slows_writers) {
+        if node.syncs.is_forked && guard.is_some_and(|guard| guard.slows_writers) {
             let message =
                 format!("Writes to shard {shard} are slowed, so that its copy fits into the memory limit");
             plan.wait(Some(shard), Stage::Syncing, message);

@@ -220,7 +220,8 @@ fn refusal(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff) -> Opti
     if v.snapshot.desired.deleting && !matches!(p.step, Step::AllowTermination { .. }) {
         return blocked(BlockReason::Deleting, "Cluster is being deleted; no further changes".to_owned());
     }
-    // Without a guard no replica of a paused cluster could sync again, as Valkey would do by itself.
+    // Without a guard no replica of a paused cluster could sync again, as Valkey would do by
+    // itself.
     let goes_on =
         matches!((&p.step, p.why), (Step::SetGate { .. }, _) | (Step::GuardFork { .. }, Reason::Repair));
     if v.snapshot.desired.paused && !goes_on {

@@ -19,7 +19,8 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
             Some((source, primary)) => {
                 let attached: Vec<Proposal> =
                     members.iter().filter_map(|m| point(v, m, primary, by_name)).collect();
-                // A sync that is allowed beforehand forks at once, and one that waits up to a second later.
+                // A sync that is allowed beforehand forks at once, and one that waits up to a
+                // second later.
                 plan.steps.extend(attached.first().and_then(|p| forks::allow_sync(v, source, p.why)));
                 plan.steps.extend(attached);
                 plan.waiting.extend(syncing(v, shard, primary));

@@ -84,7 +84,8 @@ pub(crate) fn grace_seconds(asked: i64) -> i64 {
     asked.max(MIN_GRACE_SECONDS)
 }
 
-/// Returns for how many seconds a terminating Pod serves at most, from the grace period of the spec.
+/// Returns for how many seconds a terminating Pod serves at most, from the grace period of the
+/// spec.
 pub(crate) fn serving_seconds(asked: i64) -> i64 {
     grace_seconds(asked) - RESERVED_SECONDS
 }

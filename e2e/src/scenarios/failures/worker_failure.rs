@@ -41,7 +41,7 @@ const REDUNDANT: Duration = Duration::from_secs(27);
 /// first, and the standby asks for it every 2 s. It already knows how long the members have been
 /// unreachable.
 const TAKEN_OVER: Duration = Duration::from_secs(32);
-/// An outage of this length replaces no Pod.
+/// An outage of this length replaces no replica.
 const BLINK: Duration = Duration::from_secs(10);
 /// How long the majority of the workers is cut off.
 const APART: Duration = Duration::from_secs(20);
@@ -142,13 +142,17 @@ async fn lose(
 }
 
 /// Cuts off this many workers without the leading operator for a while, and checks that no Pod is
-/// created or deleted.
+/// created or deleted but to replace a primary that was deposed meanwhile.
 async fn outage(stage: &Stage, sandbox: &Sandbox, what: &str, how_long: Duration, many: usize) -> Result<()> {
     let cluster = formed(stage, 1).await?;
     let leader = worker_of_leader(stage).await?;
     let others = stage.workers().await?.into_iter().filter(|w| *w != leader).take(many);
     let others: Vec<String> = others.collect();
     let before = staying(&cluster).await?;
+    let mut primaries = Vec::new();
+    for shard in 0..3 {
+        primaries.push(cluster.primary_of(shard).await?);
+    }
     let after = outage_report::of(stage, &cluster, (3, 1), what, async |load| {
         let cuts: Vec<Mend> = others.iter().map(|w| cut(sandbox, w)).collect::<Result<_>>()?;
         tokio::time::sleep(how_long).await;
@@ -157,7 +161,8 @@ async fn outage(stage: &Stage, sandbox: &Sandbox, what: &str, how_long: Duration
         Ok(())
     })
     .await?;
-    let changed = unexplained(&before, &staying(&cluster).await?);
+    let (before, now) = without_replaced(before, staying(&cluster).await?, &primaries);
+    let changed = unexplained(&before, &now);
     ensure!(changed.is_empty(), "{what}: Pods were replaced: {}", changed.join(", "));
     // If the majority was cut off, the remaining primary acknowledged writes for a moment longer,
     // and Valkey may elect its replica when the workers are connected again. The writes that this
@@ -194,6 +199,24 @@ async fn staying(cluster: &Cluster) -> Result<BTreeMap<String, Kept>> {
         Some((p.uid()?, Kept { name, instead_of }))
     };
     Ok(staying.filter_map(kept).collect())
+}
+
+/// Leaves out those of these Pods that are gone, and one new Pod of the same shard for each.
+fn without_replaced(
+    mut before: BTreeMap<String, Kept>,
+    mut after: BTreeMap<String, Kept>,
+    names: &[String],
+) -> (BTreeMap<String, Kept>, BTreeMap<String, Kept>) {
+    let shard = |pod: &Kept| pod.name.rsplit_once('-').map(|(shard, _)| shard.to_owned());
+    let gone: Vec<_> =
+        before.extract_if(.., |uid, pod| names.contains(&pod.name) && !after.contains_key(uid)).collect();
+    for (_, old) in gone {
+        let new = after.iter().find(|(uid, pod)| !before.contains_key(*uid) && shard(pod) == shard(&old));
+        if let Some(uid) = new.map(|(uid, _)| uid.clone()) {
+            after.remove(&uid);
+        }
+    }
+    (before, after)
 }
 
 /// Returns the Pods that were created or deleted, except for moves to a better worker.

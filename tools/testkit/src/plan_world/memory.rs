@@ -1,7 +1,8 @@
 //! Parses the lines about the cluster memory, and about how other nodes see a node.
 
-use valkey_cluster_core::model::full_sync::{GuardFailure, GuardState, MeasuredSync, SyncAttempts};
+use valkey_cluster_core::model::full_sync::{GuardState, MeasuredSync, SyncAttempts};
 use valkey_cluster_core::model::history::RoleChange;
+use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::{
     Moment, NodeId, ObservationHistory, Observed, PodName, PodUid, Shard, Snapshot, WorkerName, acl,
 };
@@ -11,7 +12,8 @@ use super::words::{Done, parse, place};
 
 /// Changes the cluster memory: `lost`, `refused w1`, `home 1-0 w2`, `headless <ms ago>`, `flight
 /// <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`, `name <pod> <ms ago>`, `sync
-/// <bytes> <ms>`, `deposed 1-0`, `behind 1-1`, `failures 1-0 <count> <ms ago>`, `guard 1-0 <state>`.
+/// <bytes> <ms>`, `deposed 1-0`, `behind 1-1`, `failures 1-0 <count> <ms ago>`, `guard 1-0
+/// <state>`.
 pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
     let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
     match words {

@@ -21,8 +21,9 @@
 //! tls off                        # removed from the spec
 //! pod 0-1 bare                   # created without certificates
 //! node 0-0 speaks=plain          # tls, half
-//! node 0-0 data=1000 used=2000 limit=4000  # bytes; policy=allkeys, policy=volatile:<% with TTL>
-//! node 0-0 waiting=10.0.0.2      # for a full sync from it; forked, overflows=<n>, stale: marked so
+//! node 0-0 data=1000 used=2000 limit=4000  # bytes
+//! node 0-0 policy=allkeys        # or volatile:<percentage of the keys with a TTL>
+//! node 0-0 waiting=10.0.0.2      # for a full sync from it; forked, overflows=<n>, stale
 //! node 0-0 job=1-0:0-99          # <s>-<i>:<slots>[:failed]; also incoming=, out=, in=
 //! dead 1-0 Refused               # the process has ended: all others have lost the connection
 //! user app on nopass +get        # a user of the spec that every node has

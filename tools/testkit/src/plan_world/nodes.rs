@@ -1,6 +1,6 @@
 //! Applies the words of a plan case that describe one node.
 
-use valkey_cluster_core::model::valkey_config::{PRIMARY_USER, STALE_USER};
+use valkey_cluster_core::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_core::model::{
     CertificateSet, Fingerprint, JobState, Memory, NodeId, NodeReport, Observed, PodUid, ProbeFailure,
     ReplicationLink, Role, SlotMigration, Slots, Snapshot, TlsMode,
