@@ -42,6 +42,7 @@ fn one(shards: u16, replicas: u16, deep: usize, most: usize) {
         zones: 0,
         strict: false,
         strict_zones: false,
+        load: None,
     };
     let found = search(&start, deep, most, every_fault);
     let seen = if found.complete { "all" } else { "not all" };

@@ -16,6 +16,7 @@
 )]
 
 mod fault_search;
+mod full_nodes;
 mod large_clusters;
 mod mutants;
 mod planner_cost;

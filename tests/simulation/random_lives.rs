@@ -3,9 +3,11 @@
 //!
 //! - `LIVES=<n>`: their number (default 300); `FIRST=<seed>`: the first seed; `THREADS=<n>`: how
 //!   many run in parallel.
+//! - `LOADED=1` runs only those of them that have full nodes.
 //! - `ENDS=1` prints how each life ends. A change that keeps the behaviour keeps these lines.
 //! - The test prints the number of faults of each kind. For a failure it prints the seed, a reduced
 //!   script, and the command that repeats it.
+//!   `REDUCED=<n>` does that for so many failures (default 5).
 //! - `LIFE=<seed> cargo test --test simulation random_lives -- --nocapture` repeats a life, with
 //!   `WHOLE=1` without reducing it first.
 
@@ -26,10 +28,12 @@ fn every_life_ends_well() {
         return;
     }
     let (first, lives) = (number("FIRST").unwrap_or(0), number("LIVES").unwrap_or(300));
-    let all = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
-    let threads = number("THREADS").unwrap_or(all).max(1);
+    let all = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let threads: usize = number("THREADS").unwrap_or(all).max(1);
+    let only_loaded = std::env::var_os("LOADED").is_some();
+    let chosen = (first..first + lives).filter(|seed| !only_loaded || script(*seed).start.load.is_some());
     let lanes: Vec<Lane> = std::thread::scope(|scope| {
-        let seeds = |lane| (first..first + lives).filter(move |s| s % threads == lane);
+        let seeds = |lane| chosen.clone().skip(lane).step_by(threads);
         let lanes: Vec<_> = (0..threads).map(|lane| scope.spawn(move || several(seeds(lane)))).collect();
         lanes.into_iter().map(|lane| lane.join().unwrap()).collect()
     });
@@ -41,7 +45,7 @@ fn every_life_ends_well() {
     }
     // Written directly to stdout, because the test harness captures the output of `println!`.
     write!(std::io::stdout(), "{tally}").unwrap();
-    for (seed, why) in failures.iter().take(5) {
+    for (seed, why) in failures.iter().take(number("REDUCED").unwrap_or(5)) {
         println!("life {seed}: {why}\n{}", shrink(&script(*seed)));
     }
     let mut seeds: Vec<u64> = failures.iter().map(|(s, _)| *s).collect();

@@ -67,6 +67,7 @@ fn world(spec: &ValkeyClusterSpec, seed: u64, trace: Trace) -> World {
         zones: 0,
         strict: false,
         strict_zones: false,
+        load: None,
     };
     let mut world = World::new(&start, trace);
     world.resource.desired = desired(spec, 1);

@@ -55,7 +55,7 @@ impl Clients {
 
     fn write_one(&mut self, valkey: &mut Valkey, open: &BTreeSet<&NodeId>, slot: u16, rng: &mut StdRng) {
         let known = |n: &Node| open.contains(&n.id) || !n.data.is_empty();
-        let ours = |n: &&Node| n.cluster == 0 && valkey.reach(&n.worker, None) && known(n);
+        let ours = |n: &&Node| n.cluster == 0 && valkey.replies(n, None) && known(n);
         let seeds: Vec<&Node> = valkey.nodes.values().filter(ours).collect();
         if seeds.is_empty() {
             return;
@@ -68,6 +68,9 @@ impl Clients {
         };
         let Some(owner) = ip.and_then(|ip| valkey.listening(ip, None)).map(|n| n.id.clone()) else { return };
         let Some(owner) = asked_to(valkey, &owner, slot) else { return };
+        if valkey.is_paused(&valkey.nodes[&owner]) || valkey.nodes[&owner].is_blocked() {
+            return;
+        }
         let node = valkey.get_mut(&owner);
         if node.cluster == 0 && node.state_ok && node.of.is_none() && takes(node, slot) {
             let value = node.data.entry(slot).or_insert(0);
@@ -191,8 +194,7 @@ fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, lasting: boo
     let lasts = |n: &Node| {
         let primary = n.of.as_ref().and_then(|of| valkey.nodes.get(of));
         primary.is_none_or(|p| p.data.contains_key(&slot))
-            && (!valkey.cut.contains(&n.worker)
-                || newest.is_none_or(|id| n.id == *id || n.of.as_ref() == Some(id)))
+            && (!valkey.is_absent(n) || newest.is_none_or(|id| n.id == *id || n.of.as_ref() == Some(id)))
     };
     let holders = valkey.nodes.values().filter(|n| n.cluster == 0 && !except.contains(&n.id));
     let holders = holders.filter(|n| !lasting || lasts(n));

@@ -8,7 +8,8 @@ use valkey_cluster_operator::model::{NodeId, Object, PodName, PodUid, Shard, Wor
 use crate::sim::life::script::{Action, Who};
 use crate::sim::life::tally;
 use crate::sim::state::operator::Operator;
-use crate::sim::valkey::Cause;
+use crate::sim::ticks;
+use crate::sim::valkey::{Cause, Node};
 use crate::sim::world::World;
 
 impl World {
@@ -20,6 +21,10 @@ impl World {
             Action::Kill(who) | Action::ForceDelete(who) => {
                 self.find(who).is_none_or(|pod| gentle && !self.survivable(&BTreeSet::from([pod])))
             }
+            Action::Script(who, _)
+            | Action::Subscribers(who, _)
+            | Action::Burst(who)
+            | Action::Evict(who) => self.find(who).is_none(),
             Action::Cut(w) | Action::Power(w) => gentle && !self.survivable(&self.pods_on(*w)),
             Action::Shutdown(w) => !self.is_well(*w) || (gentle && !self.survivable(&self.pods_on(*w))),
             Action::KillShard(_) | Action::KillPrimaries(_) | Action::KillAll => gentle,
@@ -30,6 +35,9 @@ impl World {
         }
         self.note(&action.to_string());
         self.count(action);
+        if !action.is_planned() {
+            self.watch.harmed_at = self.now;
+        }
         match action {
             Action::Shards(_)
             | Action::Replicas(_)
@@ -44,6 +52,24 @@ impl World {
             Action::Kill(who) => self.kill(who),
             Action::Delete(who) => self.delete_by_person(who, false),
             Action::ForceDelete(who) => self.delete_by_person(who, true),
+            Action::Evict(who) => self.find(who).iter().for_each(|name| self.ask_to_evict(name)),
+            Action::Script(who, seconds) => {
+                let until = self.now + ticks(seconds * 1000);
+                self.process_mut(who).into_iter().for_each(|node| node.script_until = Some(until));
+            }
+            Action::Subscribers(who, seconds) => {
+                let until = self.now + ticks(seconds * 1000);
+                self.process_mut(who).into_iter().for_each(|node| node.memory.unread_until = until);
+            }
+            Action::Burst(who) => {
+                if let Some(id) = self.process_mut(who).map(|node| node.id.clone()) {
+                    self.valkey.burst(&id, self.now);
+                }
+            }
+            Action::Drain(w) => {
+                self.open(*w, false);
+                self.pods_on(*w).iter().for_each(|name| self.ask_to_evict(name));
+            }
             Action::Cordon(w) => self.open(*w, false),
             Action::Uncordon(w) => self.open(*w, true),
             Action::Capacity(w, n) => {
@@ -80,7 +106,10 @@ impl World {
             Action::KillShard(s) => self.kill_all(|shard, _| shard == Shard(*s)),
             Action::KillPrimaries(n) => self.kill_all(|shard, leads| leads && shard.0 < *n),
             Action::KillAll => self.kill_all(|_, _| true),
-            Action::Operators(n) => self.operators.resize(*n, Operator::default()),
+            Action::Operators(n) => {
+                self.operators.resize(*n, Operator::default());
+                self.guards.retain(|(operator, _), _| operator < n);
+            }
             Action::Crash(n) => self.mischief.crash_after = Some(*n),
             Action::Stale(age, n) => self.mischief.stale = Some((*age, *n)),
             Action::StalePods(age, n) => self.mischief.stale_pods = Some((*age, *n)),
@@ -158,6 +187,11 @@ impl World {
         found.map(|o| o.pod.name.clone())
     }
 
+    fn process_mut(&mut self, who: &Who) -> Option<&mut Node> {
+        let id = self.process(&self.find(who)?)?.id.clone();
+        self.valkey.nodes.get_mut(&id)
+    }
+
     fn pods_on(&self, w: u16) -> BTreeSet<PodName> {
         let here = self.kube.pods.iter().filter(|(_, o)| o.pod.worker.as_ref() == Some(&worker(w)));
         here.map(|(n, _)| n.clone()).collect()
@@ -179,19 +213,17 @@ impl World {
             let pod = self.kube.pods.values().find(|o| o.process.as_ref() == Some(id));
             pod.is_none_or(|o| o.is_ending() || gone.contains(&o.pod.name))
                 || self.valkey.nodes[id].dies_at.is_some()
-                || self.valkey.cut.contains(&self.valkey.nodes[id].worker)
+                || self.valkey.is_absent(&self.valkey.nodes[id])
         };
         let ours: Vec<_> = self.valkey.nodes.values().filter(|n| n.cluster == 0).collect();
         let mut owners: BTreeSet<&NodeId> = ours.iter().filter(|n| n.leads()).map(|n| &n.id).collect();
         owners.extend(
             ours.iter().flat_map(|n| n.view.iter()).filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i),
         );
-        let stays = |id: &&NodeId| {
-            self.valkey.nodes.get(*id).is_some_and(crate::sim::valkey::Node::leads) && !ending(id)
-        };
+        let stays = |id: &&NodeId| self.valkey.nodes.get(*id).is_some_and(Node::leads) && !ending(id);
         let left = owners.iter().filter(|id| stays(id)).count();
         let candidate = |id: &NodeId| {
-            let up = |n: &&&crate::sim::valkey::Node| n.repl.up && n.repl.partner.as_ref() == Some(id);
+            let up = |n: &&&Node| n.repl.up && n.repl.partner.as_ref() == Some(id);
             ours.iter().filter(up).any(|n| !ending(&n.id) && !n.retiring())
         };
         let all_kept = owners.iter().all(|id| stays(id) || candidate(id));
@@ -278,8 +310,7 @@ impl World {
     fn stranger_ip(&mut self) -> std::net::IpAddr {
         loop {
             let ip = self.kube.take_ip();
-            let awaited =
-                |n: &crate::sim::valkey::Node| n.view.values().any(|e| e.handshake && e.ip == Some(ip));
+            let awaited = |n: &Node| n.view.values().any(|e| e.handshake && e.ip == Some(ip));
             if !self.valkey.nodes.values().any(awaited) {
                 return ip;
             }

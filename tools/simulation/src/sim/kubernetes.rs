@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
+use k8s_openapi::api::policy::v1::PodDisruptionBudgetSpec;
 use rand::Rng;
 use rand::rngs::StdRng;
 use testkit::defaults;
@@ -44,6 +45,8 @@ pub struct PodObject {
     pub(crate) gone_at: Option<i64>,
     pub(crate) started_at: Option<i64>,
     pub(crate) process: Option<NodeId>,
+    /// Since when its eviction is asked for.
+    pub(crate) unwanted_since: Option<i64>,
 }
 
 impl PodObject {
@@ -57,8 +60,8 @@ impl PodObject {
     }
 }
 
-/// Maximum time of the preStop hook in ticks: the default grace period less 15 s.
-const HOLD: i64 = 2850;
+/// The seconds of the grace period that the preStop hook leaves to the server.
+const AFTER_HOOK_SECONDS: i64 = 15;
 
 /// The time that a kubelet gives its Pods when its worker shuts down (`shutdownGracePeriod`), in
 /// milliseconds.
@@ -114,6 +117,10 @@ pub struct Kubernetes {
     pub(crate) reuse_addresses: bool,
     /// The API server is unreachable: nothing is scheduled, written or removed.
     pub(crate) unreachable: bool,
+    /// The grace period of the Pods, in seconds.
+    pub(crate) grace_seconds: i64,
+    /// The `PodDisruptionBudget`.
+    pub(crate) budget: PodDisruptionBudgetSpec,
     next_uid: u64,
     next_ip: u32,
     free_ips: Vec<IpAddr>,
@@ -155,6 +162,7 @@ impl Kubernetes {
         let pod = Pod {
             failures: new.failures,
             applied_metadata: new.applied_metadata,
+            memory_limit: new.memory_limit,
             has_certificates: new.encrypted,
             has_exporter: true,
             place: PodPlacement {
@@ -179,6 +187,7 @@ impl Kubernetes {
             gone_at: None,
             started_at: None,
             process: None,
+            unwanted_since: None,
         };
         self.pods.insert(new.name, object);
     }
@@ -186,10 +195,11 @@ impl Kubernetes {
     /// Sets `deletionTimestamp`. A running server holds on in its preStop hook, at most until
     /// `stops_at`. A Pod whose server has ended or never started is removed soon.
     pub(crate) fn delete(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
+        let latest = now + ticks((self.grace_seconds - AFTER_HOOK_SECONDS) * 1000);
         if let Some(object) = self.pods.get_mut(name).filter(|o| !o.pod.terminating) {
             object.pod.terminating = true;
             let runs = object.pod.phase == Phase::Running;
-            object.stops_at = runs.then(|| object.stops_at.map_or(now + HOLD, |at| at.min(now + HOLD)));
+            object.stops_at = runs.then(|| object.stops_at.map_or(latest, |at| at.min(latest)));
             object.gone_at = (!runs).then(|| now + rng.random_range(1..=5));
         }
     }
@@ -403,6 +413,7 @@ pub(crate) struct NewPod {
     pub failures: u16,
     pub applied_metadata: String,
     pub encrypted: bool,
+    pub memory_limit: Option<u64>,
 }
 
 fn trouble(reason: &str, message: &str) -> PodProblem {

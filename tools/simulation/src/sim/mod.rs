@@ -7,12 +7,15 @@
 
 mod checks;
 pub mod clients;
+mod evictions;
 mod faults;
 pub mod kubernetes;
 pub mod life;
 pub mod operator;
 mod operator_network;
+mod startup;
 pub mod state;
+mod traffic;
 pub mod valkey;
 pub mod world;
 

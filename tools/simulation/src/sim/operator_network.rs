@@ -50,6 +50,7 @@ impl World {
                     | Action::User(..)
                     | Action::Disrupted(_)
                     | Action::Delete(_)
+                    | Action::Drain(_)
                     | Action::ForceDelete(_)
                     | Action::Cordon(_)
                     | Action::Uncordon(_)

@@ -2,19 +2,17 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use testkit::defaults;
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
-use valkey_cluster_operator::model::valkey_config::MANUAL_FAILOVER_TIMEOUT_MS;
 use valkey_cluster_operator::model::{
-    DataLayout, Desired, Moment, NodeId, Object, Phase, PodName, PodUid, Revision, Scheduling, Shard, Slots,
-    Spread, SpreadMode, Template, Version, WorkerName, Zone,
+    DataLayout, Desired, Moment, NodeId, Object, Phase, PodName, PodUid, Revision, Scheduling, Shard, Spread,
+    SpreadMode, Template, Version, WorkerName, Zone,
 };
-use valkey_cluster_operator::plan::configuration::users::of_file;
 use valkey_cluster_operator::resources;
 use valkey_cluster_operator::state::sampling::Sampling;
 
@@ -23,12 +21,13 @@ use crate::sim::kubernetes::{Kubelet, Kubernetes, PodObject};
 use crate::sim::life::tally::Tally;
 use crate::sim::operator::mutant::Mutant;
 use crate::sim::state::checks::Watch;
+use crate::sim::state::fork_guard::ForkGuard;
 use crate::sim::state::operator::Away;
 use crate::sim::state::operator::Operator;
 use crate::sim::state::secrets::Vault;
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
-use crate::sim::valkey::{Cause, Node, Replication, Valkey};
+use crate::sim::valkey::{Cause, Node, Valkey};
 use crate::sim::{TICK_MS, ticks};
 
 /// The `ValkeyCluster`: its spec and the relevant parts of its status.
@@ -80,6 +79,8 @@ pub struct World {
     /// The clients that write.
     pub clients: Clients,
     pub(crate) operators: Vec<Operator>,
+    /// The guards of forks, by the number of their operator and their Pod.
+    pub(crate) guards: BTreeMap<(usize, PodUid), ForkGuard>,
     /// Set while the API server is unreachable.
     pub(crate) away: Option<Away>,
     pub(crate) mischief: Mischief,
@@ -97,7 +98,11 @@ pub struct World {
     pub(crate) sampling: Sampling,
     /// The tick of each event of the script.
     pub happened: Vec<i64>,
-    lineages: u64,
+    /// Whether the script has evictions.
+    pub(crate) expects_evictions: bool,
+    /// The number of shards for which the load has data.
+    pub(crate) first_shards: u16,
+    pub(crate) lineages: u64,
 }
 
 fn template(strict: bool, strict_zones: bool) -> Template {
@@ -105,12 +110,6 @@ fn template(strict: bool, strict_zones: bool) -> Template {
     let spread = |required| Spread { shard: of(required), ..Spread::default() };
     let scheduling = Scheduling { node: spread(strict), zone: spread(strict_zones), ..Scheduling::default() };
     Template { image: "valkey:9".into(), scheduling, ..Template::default() }
-}
-
-/// Returns the version of an image with a tag such as `8.1.1`.
-fn version_of(image: &str) -> Option<Version> {
-    let (_, tag) = image.split_once(':')?;
-    (tag.split('.').count() == 3).then(|| tag.parse().ok())?
 }
 
 impl World {
@@ -123,10 +122,18 @@ impl World {
             kube.add_worker(&format!("w{i}"), (start.zones > 0).then(|| zone(start.zones)), 100);
         }
         kube.drifted.extend([Object::Secret, Object::ConfigMap, Object::Service, Object::Policy]);
-        let desired = Desired {
+        let mut desired = Desired {
             template: template(start.strict, start.strict_zones),
             ..defaults::desired(start.shards, start.replicas)
         };
+        let mut valkey = Valkey::default();
+        valkey.load = start.load;
+        kube.grace_seconds = start.load.unwrap_or_default().grace_seconds;
+        if let Some(load) = start.load {
+            let limit = Quantity(format!("{}Mi", load.limit_mib));
+            desired.template.resources.limits = Some([("memory".to_owned(), limit)].into());
+            desired.template.termination_grace_period_seconds = load.grace_seconds;
+        }
         Self {
             now: 0,
             rng: StdRng::seed_from_u64(start.seed),
@@ -140,9 +147,10 @@ impl World {
                 declared_dead: BTreeSet::new(),
             },
             kube,
-            valkey: Valkey::default(),
+            valkey,
             clients: Clients::default(),
             operators: vec![Operator::default()],
+            guards: BTreeMap::new(),
             away: None,
             mischief: Mischief::default(),
             vault: Vault::default(),
@@ -153,6 +161,8 @@ impl World {
             mutant: Mutant::None,
             sampling: Sampling { above: if start.brief { 1 } else { usize::MAX }, owners: 1, others: 1 },
             happened: Vec::new(),
+            expects_evictions: false,
+            first_shards: start.shards,
             lineages: 0,
         }
     }
@@ -179,6 +189,8 @@ impl World {
     /// Advances machines, processes and clients by one tick, and checks the invariants.
     pub(crate) fn tick(&mut self) {
         self.now += 1;
+        self.valkey.end_scripts(self.now);
+        self.evictions();
         self.holds();
         self.kubelets_bring_files();
         for worker in self.kube.shut(self.now) {
@@ -225,6 +237,7 @@ impl World {
         let open: BTreeSet<&NodeId> = open.filter_map(|o| o.process.as_ref()).collect();
         self.clients.writing |= !open.is_empty();
         self.clients.write(&mut self.valkey, &open, &mut self.rng);
+        self.traffic();
         // A write is acknowledged after the link has received it. What a crash destroys is then
         // lost only for lack of copies.
         self.valkey.replication(self.now, &mut self.rng);
@@ -247,86 +260,6 @@ impl World {
         }
     }
 
-    fn start(&mut self, name: &PodName) {
-        let Some(object) = self.kube.pods.get(name) else { return };
-        let (uid, worker) = (object.pod.uid.clone(), object.pod.worker.clone());
-        let version = version_of(&object.image).unwrap_or(self.version);
-        let Some(worker) = worker else { return };
-        let ip = self.kube.take_ip();
-        let id = self.spawn(0, uid, worker, ip);
-        let node = self.valkey.nodes.get_mut(&id).expect("just made");
-        node.version = version;
-        node.config.insert(NODENAME.to_owned(), name.to_string());
-        let object = self.kube.pods.get_mut(name).expect("just seen");
-        object.pod.phase = Phase::Running;
-        object.pod.ip = Some(ip);
-        object.pod.problem = None;
-        object.started_at = Some(self.now);
-        object.process = Some(id);
-        self.wake();
-    }
-
-    /// Starts a process that knows no other node, owns no slots, and has its replication user
-    /// disabled.
-    pub(crate) fn spawn(&mut self, cluster: u8, uid: PodUid, worker: WorkerName, ip: IpAddr) -> NodeId {
-        let id = self.valkey.fresh_id(&mut self.rng);
-        self.lineages += 1;
-        let mut config = self.first_config();
-        config.extend(self.first_files(&uid));
-        let node = Node {
-            id: id.clone(),
-            cluster,
-            uid,
-            worker,
-            ip,
-            started: self.now,
-            version: self.version,
-            of: None,
-            slots: Slots::none(),
-            open: BTreeMap::new(),
-            epoch: 0,
-            current_epoch: 0,
-            last_vote: 0,
-            view: BTreeMap::new(),
-            banned: BTreeMap::new(),
-            state_ok: false,
-            minority_at: self.now,
-            config,
-            admitted: false,
-            users: of_file(&self.vault.accounts()),
-            primary_password: self.vault.accounts().replication,
-            data: BTreeMap::new(),
-            dropped: 0,
-            lineage: self.lineages,
-            repl: Replication { down_since: self.now, ..Replication::default() },
-            election_at: None,
-            dies_at: None,
-        };
-        self.valkey.nodes.insert(id.clone(), node);
-        id
-    }
-
-    /// Returns the settings in `valkey.conf`, which include the final node timeout. Other settings
-    /// of the spec are applied when the node joins.
-    pub(crate) fn first_config(&self) -> BTreeMap<String, String> {
-        let desired = &self.resource.desired;
-        let failover_timeout = MANUAL_FAILOVER_TIMEOUT_MS.to_string();
-        let mut config: BTreeMap<String, String> = [
-            ("cluster-replica-no-failover", "no"),
-            ("cluster-manual-failover-timeout", &failover_timeout),
-            (NODENAME, "pod"),
-            ("shutdown-on-sigterm", "failover"),
-            ("maxmemory", "0"),
-            ("maxmemory-policy", "noeviction"),
-            ("timeout", "0"),
-        ]
-        .into_iter()
-        .map(|(k, v)| (k.to_owned(), v.to_owned()))
-        .collect();
-        config.insert("cluster-node-timeout".into(), desired.node_timeout_ms().to_string());
-        config
-    }
-
     /// Starts the next pass of all operators at once, as watches and monitor connections do.
     pub(crate) fn wake(&mut self) {
         for operator in &mut self.operators {
@@ -338,7 +271,8 @@ impl World {
     fn end(&mut self, name: &PodName) {
         let Some(object) = self.kube.pods.get(name) else { return };
         if let Some(id) = object.process.clone() {
-            let cause = if self.watch.deleted_by_operator(&object.pod.uid) {
+            let uid = &object.pod.uid;
+            let cause = if self.watch.deleted_by_operator(uid) || self.is_evicted_in_peace(uid) {
                 Cause::Operator
             } else {
                 Cause::Environment
@@ -445,7 +379,7 @@ impl World {
 
     /// Accepts the loss of data that only this process, or processes that are ending, hold.
     fn environment_takes(&mut self, id: &NodeId) {
-        self.watch.upset_at = self.now;
+        (self.watch.upset_at, self.watch.harmed_at) = (self.now, self.now);
         // A preStop hook ends with the next check of the release mark, so that a released node
         // counts as ending.
         let marked = |o: &PodObject| {

@@ -20,6 +20,7 @@ const SETTLING: i64 = 30;
 impl World {
     /// Checks the invariants. Called after each tick.
     pub(crate) fn check(&mut self) {
+        self.watch_copies();
         if let Some(why) = self.violation() {
             self.watch.broken(self.now, why);
         }
@@ -52,7 +53,7 @@ impl World {
         if let Some(why) = self.low_timeout() {
             return Some(why);
         }
-        if let Some(why) = self.lies() {
+        if let Some(why) = self.lies().or_else(|| self.stale_primary()) {
             return Some(why);
         }
         if self.resource.whole { self.owners() } else { None }
@@ -66,7 +67,8 @@ impl World {
         // ago.
         let newcomer = |n: &Node| n.of.is_none() && n.slots.is_empty() && n.data.is_empty();
         let away = |w: &WorkerName| self.valkey.cut.contains(w) || self.valkey.hidden.contains(w);
-        let out_of_reach = |n: &Node| away(&n.worker) || self.now - self.valkey.healed_at < SETTLING;
+        let out_of_reach =
+            |n: &Node| away(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING;
         let harmless = |n: &Node| self.resource.whole && (newcomer(n) || out_of_reach(n));
         let hasty = |n: &&Node| low.contains(&n.timeout_ms()) && !n.view.is_empty();
         let found = self.ours().find(|n| hasty(n) && !harmless(n));
@@ -89,7 +91,7 @@ impl World {
     fn owners(&mut self) -> Option<String> {
         let claims: Vec<(&NodeId, &Slots)> = self
             .ours()
-            .filter(|n| n.leads() && !self.valkey.cut.contains(&n.worker))
+            .filter(|n| n.leads() && !self.valkey.is_absent(n))
             .map(|n| (&n.id, &n.slots))
             .collect();
         let mut all = Slots::none();
@@ -180,6 +182,9 @@ impl World {
             return Some("the formation was never seen complete".to_owned());
         }
         if let Some(why) = self.wrong_certificates(going) {
+            return Some(why);
+        }
+        if let Some(why) = self.unequal_copy() {
             return Some(why);
         }
         let leaves = |n: &Node| going && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
@@ -281,6 +286,8 @@ impl World {
             | BlockReason::NoWorker
             | BlockReason::WouldNotFit
             | BlockReason::MigrationFailed
+            | BlockReason::SlotsStuck
+            | BlockReason::SyncFails
             | BlockReason::CrashLoop
             | BlockReason::CredentialsLost
             | BlockReason::ForeignOperator

@@ -1,5 +1,6 @@
 //! What must hold in every life: invariants, operations that do not overlap, and a true status.
 
+pub(crate) mod copies;
 pub(crate) mod invariants;
 pub(crate) mod overlaps;
 pub(crate) mod status;

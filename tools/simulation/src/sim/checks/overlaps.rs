@@ -131,6 +131,7 @@ impl World {
         let leaves = |n: &&Node| {
             n.id != *id
                 && n.retiring()
+                && !n.is_marked_stale()
                 && n.of == *of
                 && n.slots.is_empty()
                 && self.heard(n.ip).is_some_and(|other| other.id == n.id)
@@ -141,9 +142,12 @@ impl World {
         }
     }
 
-    /// Checks that a pass deletes only one retired replica of a shard.
+    /// Checks that a pass deletes only one retired replica of a shard. A stale one is no copy.
     pub(crate) fn removes(&mut self, uid: &PodUid, shard: Shard) {
         let Some(Acting { operator, .. }) = self.watch.turns.acting else { return };
+        if self.valkey.nodes.values().any(|n| n.uid == *uid && n.is_marked_stale()) {
+            return;
+        }
         let this = (self.now, operator, shard);
         if self.watch.turns.removed.replace(this) == Some(this) {
             let why = format!("{uid} is the second copy of shard {shard} that is removed at one moment");

@@ -7,6 +7,7 @@
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Outcome, Shard, Snapshot, Step, StepResult};
 use valkey_cluster_operator::report::report;
+use valkey_cluster_operator::report::types::Report;
 
 use crate::sim::life::tally;
 use crate::sim::operator::{ASKED_AGAIN, Pass};
@@ -35,7 +36,8 @@ impl World {
             .cloned()
             .map(|(proposal, outcome)| StepResult { proposal, outcome })
             .collect();
-        let status = report(snapshot, &pass.plan, &done, self.resource.status.as_ref()).status;
+        let Report { status, events, .. } =
+            report(snapshot, &pass.plan, &done, self.resource.status.as_ref());
         let was = self.resource.status.as_ref().is_some_and(says_ready);
         // In this case it is unknown whether the record of the dropped keys was written.
         let unknown = |d: &StepResult| {
@@ -49,7 +51,7 @@ impl World {
         // Checking the whole world is expensive: only for a change to Ready, and from time to time.
         let asked = !was || self.tally.of(tally::PASSES).is_multiple_of(ASKED_AGAIN);
         let honest = if asked && sees_now && says_ready(&status) { self.not_ready(pass) } else { None };
-        if let Some(why) = missing.or(honest) {
+        if let Some(why) = missing.or(honest).or_else(|| Self::unreported_loss(pass, &events)) {
             self.watch.broken(self.now, why);
         }
     }

@@ -1,5 +1,6 @@
 //! Runs a script tick by tick, until the operator stays quiet or an invariant is violated.
 
+mod full_nodes;
 pub mod random;
 pub mod script;
 pub mod search;
@@ -9,18 +10,21 @@ mod trace;
 
 use valkey_cluster_operator::model::BlockReason;
 
-use crate::sim::TICK_MS;
-use crate::sim::life::script::{Script, When};
+use crate::sim::life::script::{Action, Script, When};
 use crate::sim::operator::Pass;
 use crate::sim::operator::mutant::Mutant;
 use crate::sim::state::trace::Trace;
 use crate::sim::world::World;
+use crate::sim::{TICK_MS, ticks};
 
 /// Ticks without changes after which a cluster counts as quiet.
 pub const CALM: i64 = 60;
 
 /// Maximum number of ticks from the last event to the final state.
 pub(crate) const PATIENCE: i64 = 3000;
+
+/// Under a load, the number of copies of a whole node that may take their time in addition.
+const COPIES: i64 = 30;
 
 /// The result of a life.
 #[derive(Debug)]
@@ -50,8 +54,11 @@ pub fn live(script: &Script, trace: Trace) -> End {
 pub fn live_as(script: &Script, trace: Trace, mutant: Mutant) -> End {
     let mut world = World::new(&script.start, trace);
     world.mutant = mutant;
+    world.expects_evictions =
+        script.events.iter().any(|(_, a)| matches!(a, Action::Evict(_) | Action::Drain(_)));
     let mut events = script.events.iter().peekable();
     let (mut calm_since, mut last_event) = (0, 0);
+    let patience = PATIENCE + script.start.load.map_or(0, |load| COPIES * ticks(load.copy_ms(load.limit())));
     loop {
         let calm = world.now - calm_since >= CALM;
         while let Some((when, action)) = events.peek() {
@@ -69,7 +76,7 @@ pub fn live_as(script: &Script, trace: Trace, mutant: Mutant) -> End {
         }
         world.tick();
         let passes = due_passes(&mut world);
-        if passes.iter().any(busy) {
+        if passes.iter().any(busy) || world.has_waiting_eviction() {
             calm_since = world.now;
         }
         if let Some((_, why)) = world.watch.first_break.clone() {
@@ -79,7 +86,7 @@ pub fn live_as(script: &Script, trace: Trace, mutant: Mutant) -> End {
             let pass = world.pass(0);
             // Wait on: a member may move to a better place after a minute without changes, which
             // may be now, and a step that failed often is delayed for longer than the quiet time.
-            if (busy(&pass) || held_back(&world, &pass)) && world.now - last_event <= PATIENCE {
+            if (busy(&pass) || held_back(&world, &pass)) && world.now - last_event <= patience {
                 calm_since = world.now;
                 continue;
             }
@@ -90,10 +97,10 @@ pub fn live_as(script: &Script, trace: Trace, mutant: Mutant) -> End {
             };
             return end(world, why);
         }
-        if world.now - last_event > PATIENCE
+        if world.now - last_event > patience
             && !matches!(events.peek(), Some((When::At(t), _)) if *t > world.now)
         {
-            let why = format!("not quiet {} s after the last event", PATIENCE / 10);
+            let why = format!("not quiet {} s after the last event", patience / 10);
             return end(world, Some(why));
         }
     }
@@ -123,6 +130,7 @@ fn held_back(world: &World, pass: &Pass) -> bool {
 
 fn end(mut world: World, failure: Option<String>) -> End {
     world.tally.one(tally::LIVES);
+    world.tally.many(tally::LOADED, world.valkey.load.is_some().into());
     world.tally.many(tally::SECONDS, u64::try_from(world.now).unwrap_or(0) * TICK_MS.unsigned_abs() / 1000);
     world.tally.many(tally::HAND_OVERS, world.watch.hand_overs.0 as u64);
     world.tally.many(tally::WRITES, world.clients.acknowledged_writes);

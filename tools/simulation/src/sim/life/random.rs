@@ -6,13 +6,15 @@ use rand::{Rng, SeedableRng};
 use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::valkey_config::JOBS_SINCE;
 
+use crate::sim::life::full_nodes::{self, FULL_AT};
 use crate::sim::life::live;
 use crate::sim::life::script::{Action, Script, When, Who};
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 
-/// Returns the script of a seed.
+/// Returns the script of a seed. Every fifth one has a load.
 pub fn script(seed: u64) -> Script {
+    let mut full = StdRng::seed_from_u64(seed ^ 0xF011);
     let mut rng = StdRng::seed_from_u64(seed);
     let gentle = rng.random_bool(0.8);
     let sizes = [(1, 0), (1, 1), (2, 1), (3, 0), (3, 1), (3, 1), (3, 2), (4, 1)];
@@ -34,6 +36,7 @@ pub fn script(seed: u64) -> Script {
         seed,
         reuse_addresses: rng.random_bool(0.6),
         brief: more.random_bool(0.4) || std::env::var_os("BRIEF").is_some(),
+        load: seed.is_multiple_of(5).then(|| full_nodes::load(&mut full)),
     };
     // Half of the lives have their faults during formation, the others later.
     let span = if rng.random_bool(0.5) { 80 } else { 900 };
@@ -56,6 +59,12 @@ pub fn script(seed: u64) -> Script {
     }
     let mut newest = StdRng::seed_from_u64(seed ^ 0x0AFE);
     events.extend(out_of_reach(&mut newest, &start, span));
+    if start.load.is_some() {
+        events = on_full_nodes(&mut full, &start, events, span);
+    } else if full.random_bool(0.1) {
+        let primary = Who::Primary(full.random_range(0..shards));
+        events.push((When::At(FULL_AT + full.random_range(0..span)), Action::Script(primary, 5)));
+    }
     events.sort_by_key(|(when, _)| match when {
         When::At(tick) => *tick,
         When::Quiet => i64::MAX,
@@ -68,9 +77,37 @@ pub fn script(seed: u64) -> Script {
         _ => None,
     };
     peaceful.extend(events.iter().rev().find_map(certificates));
+    // Fewer shards may have no room for the keys of a store.
+    if start.load.is_some_and(|load| !load.is_cache) {
+        let asked =
+            events.iter().filter_map(|(_, a)| if let Action::Shards(n) = a { Some(*n) } else { None });
+        peaceful.push(Action::Shards(asked.fold(shards, u16::max)));
+    }
     let peace = peaceful.len();
     events.extend(peaceful.into_iter().map(|a| (When::At(last + 100), a)));
+    // A gentle life kills no primary whose only replica is stale.
+    let gentle = gentle && (start.load.is_none() || full.random_bool(0.5));
     Script { start, events, gentle, peace }
+}
+
+/// Returns the events of a life with a load: those of full nodes, and in half of the lives the usual
+/// ones, too, once the nodes are full.
+fn on_full_nodes(
+    rng: &mut StdRng,
+    start: &Start,
+    usual: Vec<(When, Action)>,
+    span: i64,
+) -> Vec<(When, Action)> {
+    let later = |(when, action)| match when {
+        When::At(tick) => (When::At(FULL_AT + tick), action),
+        When::Quiet => (when, action),
+    };
+    let mut events = if rng.random_bool(0.5) { usual } else { Vec::new() };
+    for _ in 0..rng.random_range(1..=3) {
+        let at = rng.random_range(0..span);
+        events.extend(full_nodes::fault(rng, start, at));
+    }
+    events.into_iter().map(later).collect()
 }
 
 /// Returns the events that end all faults.

@@ -4,6 +4,8 @@
 //! cluster 3x1 workers 3 seed 7          # shards x replicas; zones 2; strict-zones;
 //!                                       # strict: copies of a shard never share a worker;
 //!                                       # brief: sampled observations, as in large clusters
+//! load limit 256 filled 90 values 300   # optional: MiB; percent of maxmemory; bytes; writes 9000:
+//!                                       # per second; copy 50: MiB/s; grace 20; cache; old-pods
 //! at 12.5 kill primary 0                # seconds since the start
 //! quiet replicas 2                      # as soon as the operator has been quiet for a while
 //! ```
@@ -50,6 +52,16 @@ pub enum Action {
     /// `kubectl delete pod --force`: the object is removed at once, and the process ends a few
     /// seconds later.
     ForceDelete(Who),
+    /// Asks for the eviction of a Pod until the disruption budget allows it.
+    Evict(Who),
+    /// `kubectl drain`: cordons the worker and evicts its Pods.
+    Drain(u16),
+    /// Blocks a node for this many seconds with a script, which writes if the node is a primary.
+    Script(Who, i64),
+    /// Publishes to subscribers of a node that do not read for this many seconds.
+    Subscribers(Who, i64),
+    /// Closes the replication links of a node, and writes more than its backlog holds.
+    Burst(Who),
     /// `kubectl cordon`.
     Cordon(u16),
     /// `kubectl uncordon`.
@@ -112,6 +124,42 @@ pub enum Action {
     User(String, Option<String>),
 }
 
+impl Script {
+    /// Returns the events before those that end all faults.
+    pub fn faults(&self) -> &[(When, Action)] {
+        &self.events[..self.events.len() - self.peace]
+    }
+}
+
+impl Action {
+    /// Whether it is planned work, which must lose nothing, or the end of a fault.
+    pub(crate) fn is_planned(&self) -> bool {
+        matches!(
+            self,
+            Action::Evict(_)
+                | Action::Drain(_)
+                | Action::Cordon(_)
+                | Action::Uncordon(_)
+                | Action::Shards(_)
+                | Action::Replicas(1..)
+                | Action::Image(_)
+                | Action::Config(..)
+                | Action::Disrupted(_)
+                | Action::User(..)
+                | Action::Rotate
+                | Action::Certificate(..)
+                | Action::Subscribers(..)
+                | Action::Paused(false)
+                | Action::Operators(_)
+                | Action::Capacity(_, 100..)
+                | Action::Api(true)
+                | Action::Heal(_)
+                | Action::Show(_)
+                | Action::Boot(_)
+        )
+    }
+}
+
 /// When an event occurs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum When {
@@ -129,7 +177,7 @@ pub struct Script {
     /// The events in their order.
     pub events: Vec<(When, Action)>,
     /// Whether processes are killed only if their shards survive it.
-    pub(crate) gentle: bool,
+    pub gentle: bool,
     /// Number of events at the end that remove all faults. They are never left out.
     pub(crate) peace: usize,
 }
@@ -157,6 +205,11 @@ impl fmt::Display for Action {
             Action::Kill(who) => write!(f, "kill {who}"),
             Action::Delete(who) => write!(f, "delete {who}"),
             Action::ForceDelete(who) => write!(f, "force-delete {who}"),
+            Action::Evict(who) => write!(f, "evict {who}"),
+            Action::Drain(w) => write!(f, "drain w{w}"),
+            Action::Script(who, seconds) => write!(f, "script on {who} for {seconds}"),
+            Action::Subscribers(who, seconds) => write!(f, "subscribers on {who} for {seconds}"),
+            Action::Burst(who) => write!(f, "burst on {who}"),
             Action::Cordon(w) => write!(f, "cordon w{w}"),
             Action::Uncordon(w) => write!(f, "uncordon w{w}"),
             Action::Capacity(w, n) => write!(f, "capacity w{w} {n}"),
@@ -207,6 +260,9 @@ impl fmt::Display for Script {
             "cluster {}x{} workers {} seed {} version {}{reuse}{gentle}{zones}{strict}{zoned}{brief}",
             s.shards, s.replicas, s.workers, s.seed, s.version
         )?;
+        if let Some(load) = s.load {
+            writeln!(f, "load {load}")?;
+        }
         for (when, action) in &self.events {
             match when {
                 When::At(tick) => writeln!(f, "at {}.{} {action}", tick / 10, tick % 10)?,
@@ -227,8 +283,12 @@ impl FromStr for Script {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let lines = text.lines().map(|l| l.split('#').next().unwrap_or_default().trim());
-        let mut lines = lines.filter(|l| !l.is_empty());
-        let (start, gentle) = start(lines.next().ok_or("a life begins with: cluster <shards>x<replicas>")?)?;
+        let mut lines = lines.filter(|l| !l.is_empty()).peekable();
+        let (mut start, gentle) =
+            start(lines.next().ok_or("a life begins with: cluster <shards>x<replicas>")?)?;
+        let load =
+            lines.next_if(|line| line.starts_with("load ")).and_then(|line| line.strip_prefix("load "));
+        start.load = load.map(str::parse).transpose()?;
         let events: Result<Vec<_>, String> = lines.map(event).collect();
         Ok(Self { start, events: events?, gentle, peace: 0 })
     }
@@ -252,6 +312,7 @@ fn start(line: &str) -> Result<(Start, bool), String> {
         seed: 1,
         reuse_addresses: false,
         brief: false,
+        load: None,
     };
     while let Some(word) = words.next() {
         match word {
@@ -317,6 +378,11 @@ fn action(text: &str) -> Result<Action, String> {
         ["kill", rest @ ..] => Action::Kill(who(rest)?),
         ["delete", rest @ ..] => Action::Delete(who(rest)?),
         ["force-delete", rest @ ..] => Action::ForceDelete(who(rest)?),
+        ["evict", rest @ ..] => Action::Evict(who(rest)?),
+        ["drain", _] => Action::Drain(short(1)?),
+        ["script", "on", rest @ .., "for", _] => Action::Script(who(rest)?, short(5)?.into()),
+        ["subscribers", "on", rest @ .., "for", _] => Action::Subscribers(who(rest)?, short(5)?.into()),
+        ["burst", "on", rest @ ..] => Action::Burst(who(rest)?),
         ["cordon", _] => Action::Cordon(short(1)?),
         ["uncordon", _] => Action::Uncordon(short(1)?),
         ["capacity", _, _] => Action::Capacity(short(1)?, n(2)?),

@@ -7,7 +7,7 @@
 //! - Written data is reduced to which copies are behind.
 //!
 //! The hash ignores what operators saw in earlier passes, because only a stale read would show it
-//! again.
+//! again. It also ignores memory, because only worlds without a load are searched.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,7 +158,7 @@ impl<'w> Canon<'w> {
             n.banned.iter().filter(|(id, _)| alive(id)).map(|(id, t)| (self.id(id), t - now)).collect();
         let (r, voted) = (&n.repl, n.election_at.map(|t| t - now));
         let partner = r.partner.as_ref().map(|id| self.id(id));
-        let link = (partner, r.up, r.sync_until.map(|t| t - now), r.loading, r.synced);
+        let link = (partner, r.up, r.sync_until.map(|t| t - now), r.loading, r.synced, r.is_full);
         let down = if r.up { 0 } else { self.ago(r.down_since) };
         let times = (self.ago(n.started).min(30), self.ago(n.minority_at).min(60), down, voted);
         let dies = n.dies_at.map(|(t, cause)| ((t - now).min(LONG_AGO), cause));
@@ -221,9 +221,10 @@ impl<'w> Canon<'w> {
             let failures = o.failures_until.map_or(0, |t| (t - now).max(0));
             let tried = if failures > 0 { format!("{:?}", o.attempts) } else { String::new() };
             let next = o.next_pass - now;
+            let deposed: Vec<_> = p.copies.silent_owners.iter().map(|id| self.id(id)).collect();
             let _ = write!(
                 self.out,
-                "op {next}{changes:?}{synced:?}{silent:?}{missing:?}{applied:?}{failures}{tried}|"
+                "op {next}{deposed:?}{changes:?}{synced:?}{silent:?}{missing:?}{applied:?}{failures}{tried}|"
             );
         }
     }

@@ -69,6 +69,11 @@ pub(crate) fn kind(action: &Action) -> Option<&'static str> {
         },
         Action::Delete(_) => "Pod deleted",
         Action::ForceDelete(_) => "Pod deleted by force",
+        Action::Evict(_) => "eviction asked for",
+        Action::Drain(_) => "worker drained",
+        Action::Script(..) => "node blocked by a script",
+        Action::Subscribers(..) => "subscribers that do not read",
+        Action::Burst(_) => "replicas fallen out of the backlog",
         Action::Cordon(_) => "worker cordoned",
         Action::Capacity(_, 0..100) => "worker without room",
         Action::Cut(_) => "worker cut off",
@@ -113,3 +118,4 @@ pub(crate) const SECONDS: &str = "~ seconds lived";
 pub(crate) const HAND_OVERS: &str = "~ hand-overs";
 pub(crate) const WRITES: &str = "~ writes acknowledged";
 pub(crate) const LIVES: &str = "~ lives";
+pub(crate) const LOADED: &str = "~ lives with full nodes";

@@ -100,6 +100,7 @@ impl World {
             None => format!("PRIMARY {}", node.slots),
             Some(_) if node.repl.up => "replica".to_owned(),
             Some(_) if node.repl.sync_until.is_some() => "syncing".to_owned(),
+            Some(_) if node.repl.waits_since.is_some() => "waiting".to_owned(),
             Some(_) => "unlinked".to_owned(),
         };
         if !node.admitted {

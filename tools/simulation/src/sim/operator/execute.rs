@@ -19,6 +19,9 @@ use crate::sim::life::tally;
 use crate::sim::state::operator::Applied;
 use crate::sim::world::World;
 
+/// Milliseconds for which a hand-over holds the clients, until the other copies have reconnected.
+const RELINK_MS: i64 = 300;
+
 /// Why a step was not done.
 enum No {
     Stale(String),
@@ -140,7 +143,7 @@ impl World {
                 self.unless("configure", guard::configure(&facts, *only_empty), || ())?;
                 self.may_load(on, settings).map_err(No::Failed)?;
                 for (key, value) in settings {
-                    if let Err(why) = self.valkey.config_set(&on.node, key, value) {
+                    if let Err(why) = self.configure(&on.node, key, value) {
                         applied.insert((on.node.clone(), key.clone()), (value.clone(), refused(&why)));
                         return Err(No::Failed(why));
                     }
@@ -188,6 +191,16 @@ impl World {
                     self.valkey.replicate(&on.node, primary, self.now).map_err(No::Failed)?;
                 }
             }
+            Step::GuardFork { on, limits, sync_except } => {
+                self.identity(on).map_err(stale)?;
+                self.guard_fork(on, *limits, sync_except.clone())
+                    .map_err(|why| No::Failed(why.to_string()))?;
+            }
+            Step::MarkStale { on, primary, deposed } => {
+                self.mark_stale(on, primary, *deposed).map_err(stale)?
+            }
+            Step::AcceptStale { on } => self.accept_stale(on).map_err(stale)?,
+            Step::Shutdown { id, at } => self.shut_down(id, *at).map_err(stale)?,
             Step::Retire { on } => self.retire(on, true)?,
             Step::CancelRetirement { on } => {
                 self.retire(on, false)?;
@@ -256,7 +269,7 @@ impl World {
         }
         let votes = matches!(by, FailoverBasis::ConnectionRefused | FailoverBasis::MajoritySuspects);
         if let Some(alive) = self.valkey.nodes.get(dead)
-            && !(votes && self.valkey.cut.contains(&alive.worker))
+            && !(votes && self.valkey.is_absent(alive))
         {
             self.watch
                 .broken(self.now, format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod));
@@ -341,6 +354,7 @@ impl World {
             failures: *failures,
             applied_metadata: resources::metadata::note(&desired.template.metadata),
             encrypted: desired.template.tls.is_some(),
+            memory_limit: resources::valkey_conf::memory_limit(desired),
         };
         self.kube.create(new, self.now);
         Ok(())
@@ -393,6 +407,9 @@ impl World {
         }
         self.disrupts(from.shard);
         let done = self.valkey.failover(&on.node, self.now, &mut self.rng).map_err(No::Failed)?;
+        if done && self.valkey.load.is_some() {
+            self.valkey.get_mut(&on.node).paused_until_ms = self.valkey.clock_ms + RELINK_MS;
+        }
         self.begins_hand_over(on.shard, done);
         self.watch.hand_over(done);
         Ok(())

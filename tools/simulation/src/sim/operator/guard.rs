@@ -177,7 +177,7 @@ impl World {
         // newest claim counts.
         let Some(owner) = owners.max_by_key(|n| n.epoch) else { return Vec::new() };
         let copies = members.iter().filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&owner.id));
-        copies.map(|n| n.id.clone()).collect()
+        copies.filter(|n| !n.is_marked_stale()).map(|n| n.id.clone()).collect()
     }
 }
 

@@ -1,7 +1,9 @@
 //! Runs the operator's pass like `reconcile`: observes, plans, executes the steps in lanes, and
 //! records the results.
 
+mod copies;
 mod execute;
+mod fork_guard;
 mod guard;
 pub mod mutant;
 pub(crate) mod observe;
@@ -50,6 +52,7 @@ impl World {
             self.operators[number] = operator;
             return Pass { plan: Plan::default(), outcomes: Vec::new(), crashed: false, fresh: false };
         }
+        operator.past_looks.guards = self.guard_states(number);
         let (snapshot, fresh) = self.look(&mut operator);
         record_snapshot(&mut operator.past_looks, &snapshot);
         if snapshot.desired.generation != operator.generation {
@@ -64,6 +67,7 @@ impl World {
         self.watch.turns.acting = None;
         if crashed {
             self.watch.turns.forget(number);
+            self.guards.retain(|(operator, _), _| *operator != number);
             let next = self.now + 1;
             operator = Operator {
                 past: std::mem::take(&mut operator.past),
@@ -85,6 +89,10 @@ impl World {
         self.operators[number] = operator;
         let pass = Pass { plan, outcomes, crashed, fresh };
         if !crashed && self.away.is_none() {
+            // The budget only matters when an eviction asks for it, and takes time to compute.
+            if self.expects_evictions {
+                self.write_budget(&snapshot);
+            }
             self.publish(&snapshot, &pass, sees_now);
         }
         self.tally.one(tally::PASSES);

@@ -1,4 +1,5 @@
-//! Variants of the operator without one rule, one limit or one guard.
+//! Variants of the operator without one rule, one limit, one guard or one protection of full
+//! nodes.
 
 use std::fmt;
 
@@ -17,12 +18,21 @@ pub enum Mutant {
     Admission(&'static str),
     /// One guard: where it refuses, the effect is done nevertheless.
     Guard(&'static str),
+    /// One protection of full nodes: a setting by its name, or one of the constants here.
+    Protection(&'static str),
 }
 
 const BUDGET: &str = "the budget of disruptions";
 const CHANGES: &str = "changes of roles that are on their way";
 const BACK_OFF: &str = "the delay after a failure";
 const PAUSE: &str = "the pause";
+
+/// The protection that slows the writers during a fork.
+pub const PACING: &str = "the pacing of writers";
+/// The protection that allows no eviction while a shard is exposed.
+pub const EVICTIONS: &str = "the wait of evictions for the data";
+/// The protection that replaces a primary that was deposed while it ran.
+pub const DEPOSED: &str = "the memory of deposed primaries";
 
 /// The limits that can be omitted.
 pub const ADMISSIONS: &[&str] = &[BUDGET, CHANGES, BACK_OFF, PAUSE];
@@ -60,6 +70,8 @@ pub const GUARDS: &[&str] = &[
     "abandon",
     "abandon: it answers",
     "restore",
+    "mark_stale",
+    "shut_down",
 ];
 
 impl Mutant {
@@ -82,8 +94,20 @@ impl Mutant {
                 let desired = Desired { paused: false, ..s().desired };
                 as_if(Snapshot { desired, ..s() })
             }
-            Mutant::None | Mutant::Admission(_) | Mutant::Guard(_) => plan::plan(snapshot, attempts),
+            Mutant::Protection(DEPOSED) => {
+                let mut forgetful = s();
+                forgetful.history.copies.silent_owners.clear();
+                as_if(forgetful)
+            }
+            Mutant::None | Mutant::Admission(_) | Mutant::Guard(_) | Mutant::Protection(_) => {
+                plan::plan(snapshot, attempts)
+            }
         }
+    }
+
+    /// Whether nodes keep the value of earlier releases for this setting.
+    pub(crate) fn omits_setting(self, key: &str) -> bool {
+        matches!(self, Mutant::Protection(name) if name == key)
     }
 
     /// Returns the result of a guard, or of `anyhow` if this guard is omitted and refuses.
@@ -108,6 +132,7 @@ impl fmt::Display for Mutant {
             Mutant::Rule(name) => write!(f, "rule {name}"),
             Mutant::Admission(name) => write!(f, "admission: {name}"),
             Mutant::Guard(name) => write!(f, "guard {name}"),
+            Mutant::Protection(name) => write!(f, "protection: {name}"),
         }
     }
 }

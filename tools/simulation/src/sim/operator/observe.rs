@@ -9,10 +9,12 @@ use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::{
-    Memory, NodeId, NodeReport, ObservationHistory, Observed, Peer, Peers, Phase, Pod, PodName, PodUid,
-    ProbeFailure, ReplicationLink, Role, Snapshot, valkey_config,
+    NodeId, NodeReport, ObservationHistory, Observed, Peer, Peers, Phase, Pod, PodName, PodUid, ProbeFailure,
+    ReplicationLink, Role, Snapshot, valkey_config,
 };
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
+use valkey_cluster_operator::view::ClusterView;
+use valkey_cluster_operator::view::history::returned_nodes;
 
 use crate::sim::TICK_MS;
 use crate::sim::state::operator::Applied;
@@ -42,7 +44,7 @@ impl World {
         let nodes = self.ask_pods(&pods, past, looks);
         let podless_nodes = self.podless_nodes(&nodes);
         let (desired, certificates) = self.secured(&pods);
-        Snapshot {
+        let mut snapshot = Snapshot {
             now: self.moment(),
             revision: Self::revision(&desired),
             desired,
@@ -68,7 +70,14 @@ impl World {
             declared_dead: self.resource.declared_dead.clone(),
             functions: valkey_cluster_operator::model::Functions::default(),
             history: past.clone(),
+        };
+        if !past.departed.is_empty() {
+            let view = ClusterView::new(&snapshot);
+            let returned: Vec<_> =
+                returned_nodes(&view).map(|(id, ip)| (id.clone(), self.ask_for(id, ip))).collect();
+            snapshot.podless_nodes.extend(returned);
         }
+        snapshot
     }
 
     /// Observes the node of every running Pod. If two Pods have the same address, it belongs to the
@@ -147,7 +156,7 @@ impl World {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None if !self.valkey.refuses(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None => Observed::Unreachable(ProbeFailure::Refused),
-            Some(n) if !self.valkey.reach(&n.worker, None) => Observed::Unreachable(ProbeFailure::Timeout),
+            Some(n) if self.valkey.is_absent(n) => Observed::Unreachable(ProbeFailure::Timeout),
             Some(n) if n.cluster != 0 || !self.vault.opens(&n.users) => {
                 Observed::Unreachable(ProbeFailure::Auth)
             }
@@ -167,13 +176,17 @@ impl World {
             reports.iter().flat_map(|n| n.peers.iter()).filter(|(id, p)| !p.handshake && !known.contains(id))
         {
             let Some(ip) = peer.ip else { continue };
-            let seen = match self.ask(ip) {
-                Observed::Reported(other) if other.id != *id => Observed::Unreachable(ProbeFailure::Refused),
-                seen => seen,
-            };
-            out.insert(id.clone(), seen);
+            out.insert(id.clone(), self.ask_for(id, ip));
         }
         out
+    }
+
+    /// Returns the report of the node with this id, if it still has this address.
+    fn ask_for(&self, id: &NodeId, ip: IpAddr) -> Observed<NodeReport> {
+        match self.ask(ip) {
+            Observed::Reported(other) if other.id != *id => Observed::Unreachable(ProbeFailure::Refused),
+            seen => seen,
+        }
     }
 
     fn report(&self, node: &Node) -> NodeReport {
@@ -189,12 +202,13 @@ impl World {
             role,
             open_slots: crate::sim::valkey::slot_migration::open_slots(node),
             slot_migrations: crate::sim::valkey::slot_migration::jobs(&self.valkey, node, self.now),
-            memory: Some(memory(node)),
+            memory: Some(node.reported_memory(self.valkey.load)),
             state_ok: node.state_ok,
             epoch: node.epoch,
             peers: peers(node),
             online_replicas: online_replicas(&self.valkey, node),
-            keys: u64::try_from(node.data.len()).unwrap_or(u64::MAX),
+            syncs: self.valkey.full_syncs(node),
+            keys: node.key_count(self.valkey.load),
             loading: node.repl.loading,
             replication_enabled: node.admitted,
             users: Some(node.users.clone()),
@@ -202,19 +216,6 @@ impl World {
             config: asked.into_iter().filter_map(|k| node.config.get(&k).map(|v| (k, v.clone()))).collect(),
         }
     }
-}
-
-/// Bytes of a key, whatever its value is.
-const KEY_BYTES: u64 = 100;
-
-/// Memory of a node without keys, in bytes.
-const OWN_BYTES: u64 = 1000;
-
-fn memory(node: &Node) -> Memory {
-    let data = KEY_BYTES * u64::try_from(node.data.len()).unwrap_or(u64::MAX);
-    let limit = node.config.get("maxmemory").and_then(|v| v.parse().ok()).unwrap_or(0);
-    // No write is refused for lack of memory in this world.
-    Memory { used: OWN_BYTES + data, data, limit, evicts: true, ..Memory::default() }
 }
 
 /// Returns the replication link. The offset follows from the clients' counters, which only grow.

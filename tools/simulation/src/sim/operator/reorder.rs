@@ -28,6 +28,7 @@ pub(crate) fn reordered(s: &Snapshot) -> Snapshot {
     }
     out.history.unreachable_since =
         s.history.unreachable_since.iter().map(|(uid, since)| (of(uid), *since)).collect();
+    out.history.guards = s.history.guards.iter().map(|(uid, guard)| (of(uid), *guard)).collect();
     out.history.role_changes.reverse();
     out
 }

@@ -29,6 +29,22 @@ pub(crate) struct Watch {
     pub turns: Turns,
     /// Blocked steps that the status does not mention.
     pub unreported: Unreported,
+    /// When a fault was last in effect. Planned work is none.
+    pub harmed_at: i64,
+    /// The evicted members of shards with replicas, and when they were evicted.
+    pub evicted: BTreeMap<PodUid, i64>,
+    /// The copies that the operator can know to be stale.
+    pub stale: BTreeMap<NodeId, Mark>,
+}
+
+/// What has become of a stale copy.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Mark {
+    Known,
+    /// It is the primary since this tick.
+    Leads(i64),
+    /// It is the primary, and the operator has accepted the loss.
+    Accepted,
 }
 
 impl Watch {

@@ -1,6 +1,9 @@
 //! The data of the world besides Kubernetes, Valkey and the clients. The other folders change it.
 
 pub(crate) mod checks;
+pub(crate) mod fork_guard;
+pub mod load;
+pub(crate) mod memory;
 pub(crate) mod operator;
 pub(crate) mod secrets;
 pub mod start;

@@ -2,6 +2,8 @@
 
 use valkey_cluster_operator::model::Version;
 
+use crate::sim::state::load::Load;
+
 /// The initial state of a life.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Start {
@@ -25,4 +27,6 @@ pub struct Start {
     pub reuse_addresses: bool,
     /// Whether the operator uses sampled observations, as in large clusters.
     pub brief: bool,
+    /// The memory limit and the data. Without a load the nodes are nearly empty and have no limit.
+    pub load: Option<Load>,
 }

@@ -33,7 +33,8 @@ type Update = (NodeId, u64, Slots);
 impl Valkey {
     /// Runs the cluster bus for one tick.
     pub(crate) fn bus(&mut self, now: i64, rng: &mut StdRng) {
-        let mut order: Vec<NodeId> = self.nodes.keys().cloned().collect();
+        let mut order: Vec<NodeId> =
+            self.nodes.values().filter(|n| !n.is_blocked()).map(|n| n.id.clone()).collect();
         order.shuffle(rng);
         for id in &order {
             self.handshakes(id, now, rng);

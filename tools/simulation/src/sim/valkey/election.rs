@@ -5,7 +5,7 @@ use rand::rngs::StdRng;
 use valkey_cluster_operator::model::{NodeId, Slots, Version};
 
 use crate::sim::ticks;
-use crate::sim::valkey::{Node, Valkey};
+use crate::sim::valkey::{Node, Replication, Valkey};
 
 impl Valkey {
     /// Runs the elections of one tick.
@@ -37,13 +37,14 @@ impl Valkey {
         let Some(primary) = node.of.as_ref().and_then(|p| node.view.get(p)) else { return false };
         let age = if node.repl.up { 0 } else { now - node.repl.down_since };
         let limit = ticks(node.timeout_ms() * 10 + 2000);
-        primary.failed && !primary.slots.is_empty() && !node.retiring() && node.repl.synced && age <= limit
+        let is_fit = !node.retiring() && !node.is_blocked() && node.repl.synced && age <= limit;
+        primary.failed && !primary.slots.is_empty() && is_fit
     }
 
     /// Returns how many replicas of the same primary have more data. Those start earlier.
     fn rank(&self, id: &NodeId) -> usize {
         let node = &self.nodes[id];
-        let amount = |n: &crate::sim::valkey::Node| n.data.values().sum::<u64>();
+        let amount = |n: &Node| n.data.values().sum::<u64>();
         self.nodes
             .values()
             .filter(|n| n.of == node.of && n.id != *id && n.repl.synced && !n.retiring())
@@ -63,7 +64,7 @@ impl Valkey {
         let retry = ticks((node.timeout_ms() * 4).max(4000));
         let mut granted = 0;
         for voter in electorate {
-            let reachable = self.nodes.get(&voter).is_some_and(|v| self.reach(&v.worker, Some(&worker)));
+            let reachable = self.nodes.get(&voter).is_some_and(|v| self.replies(v, Some(&worker)));
             if reachable && self.vote(&voter, id, &primary, epoch, (&slots, slots_epoch), false) {
                 granted += 1;
             }
@@ -80,15 +81,19 @@ impl Valkey {
         let old = node.of.take();
         node.epoch = epoch;
         node.slots = slots.clone();
-        node.repl.up = false;
-        node.repl.partner = None;
+        node.repl = Replication {
+            synced: node.repl.synced,
+            down_since: node.repl.down_since,
+            ..Replication::default()
+        };
+        node.stream.branch(epoch);
         node.election_at = None;
         if let Some(entry) = old.as_ref().and_then(|p| node.view.get_mut(p)) {
             entry.slots = Slots::none();
         }
         if let Some(old) = &old {
             self.point_to_new_primary(old, id);
-            let behind_a_cut = |o: &&Node| self.cut.contains(&o.worker) && !o.open.is_empty();
+            let behind_a_cut = |o: &&Node| self.is_absent(o) && !o.open.is_empty();
             self.left_behind.extend(self.nodes.get(old).filter(behind_a_cut).map(|o| o.id.clone()));
         }
         let node = self.get_mut(id);
@@ -115,7 +120,7 @@ impl Valkey {
             node.view.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
         let mut granted = 0;
         for voter in electorate {
-            let reachable = self.nodes.get(&voter).is_some_and(|v| self.reach(&v.worker, Some(&worker)));
+            let reachable = self.nodes.get(&voter).is_some_and(|v| self.replies(v, Some(&worker)));
             if reachable && self.vote(&voter, id, &primary, epoch, (&slots, slots_epoch), true) {
                 granted += 1;
             }
@@ -144,21 +149,20 @@ impl Valkey {
     /// A primary without slots does so, too, and a retired replica is accepted: only automatic
     /// elections exclude it (both observed on 9.1.2).
     pub(crate) fn hand_over(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
-        let primary = |n: &&crate::sim::valkey::Node| n.of.is_none() && n.version >= Version::new(9, 0, 0);
+        let primary = |n: &&Node| n.of.is_none() && !n.is_blocked() && n.version >= Version::new(9, 0, 0);
         let Some(node) = self.nodes.get(id).filter(primary) else {
             return;
         };
         let (slots, needed) = (node.slots.clone(), node.voters() / 2 + 1);
-        let reached = |n: &&crate::sim::valkey::Node| self.reach(&n.worker, Some(&node.worker));
+        let reached = |n: &&Node| self.replies(n, Some(&node.worker));
         let replica = self
             .nodes
             .values()
             .filter(reached)
             .find(|n| n.repl.up && n.repl.partner.as_ref() == Some(id) && n.of.as_ref() == Some(id));
         let Some(replica) = replica.map(|n| n.id.clone()) else { return };
-        let sees = |n: &&crate::sim::valkey::Node| {
-            n.leads() && n.view.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id))
-        };
+        let sees =
+            |n: &&Node| n.leads() && n.view.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id));
         if self.nodes.values().filter(reached).filter(sees).count() < needed {
             return;
         }
@@ -180,12 +184,11 @@ impl Valkey {
             return Err("Master is down or failed, please use CLUSTER FAILOVER FORCE".to_owned());
         };
         let linked = node.repl.up && node.repl.partner.as_ref() == Some(&primary);
-        let reached = |n: &&crate::sim::valkey::Node| self.reach(&n.worker, Some(&node.worker));
-        let sees = |n: &&crate::sim::valkey::Node| {
-            n.leads() && n.view.get(id).is_some_and(|e| e.replica_of.as_ref() == Some(&primary))
-        };
+        let reached = |n: &&Node| self.replies(n, Some(&node.worker));
+        let sees =
+            |n: &&Node| n.leads() && n.view.get(id).is_some_and(|e| e.replica_of.as_ref() == Some(&primary));
         let votes = self.nodes.values().filter(reached).filter(sees).count();
-        if !linked || !self.reach(&old.worker, Some(&node.worker)) || votes < node.voters() / 2 + 1 {
+        if !linked || !self.replies(old, Some(&node.worker)) || votes < node.voters() / 2 + 1 {
             return Ok(false);
         }
         let (slots, data) = (old.slots.clone(), old.data.clone());

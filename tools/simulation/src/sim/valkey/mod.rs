@@ -4,8 +4,12 @@
 pub(crate) mod certificates;
 mod cluster_bus;
 mod election;
+mod forks;
+pub(crate) mod memory;
 mod replication;
+mod scripts;
 pub(crate) mod slot_migration;
+mod stream;
 pub(crate) mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +18,11 @@ use std::net::IpAddr;
 use rand::Rng;
 use rand::rngs::StdRng;
 use valkey_cluster_operator::model::acl::AclList;
+use valkey_cluster_operator::model::valkey_config::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_operator::model::{JobState, NodeId, PodUid, Slots, Version, WorkerName};
+
+use crate::sim::state::load::Load;
+use crate::sim::state::memory::{Fork, Stream, Taken};
 
 /// The cause of a process's end. Data may be lost if the environment ends it, but not if the
 /// operator does.
@@ -76,6 +84,12 @@ pub struct Replication {
     pub up: bool,
     /// The tick at which a running full sync ends.
     pub(crate) sync_until: Option<i64>,
+    /// Whether the primary has refused a partial sync.
+    pub(crate) is_full: bool,
+    /// Since when the replica waits for the fork of a full sync.
+    pub(crate) waits_since: Option<i64>,
+    /// Bytes that a running full sync has brought.
+    pub(crate) received: u64,
     pub(crate) loading: bool,
     pub(crate) down_since: i64,
     /// Whether a full sync was ever completed. Valkey does not elect a replica without one.
@@ -126,6 +140,15 @@ pub struct Node {
     pub(crate) lineage: u64,
     /// The link to its primary.
     pub repl: Replication,
+    pub(crate) stream: Stream,
+    /// Since when it has keys that only a full sync can bring up to date.
+    pub(crate) stale_since: Option<i64>,
+    pub(crate) memory: Taken,
+    pub(crate) fork: Option<Fork>,
+    /// The tick at which the script ends that blocks it.
+    pub(crate) script_until: Option<i64>,
+    /// The end of `CLIENT PAUSE WRITE`, in milliseconds.
+    pub(crate) paused_until_ms: i64,
     pub(crate) election_at: Option<i64>,
     pub(crate) dies_at: Option<(i64, Cause)>,
 }
@@ -137,6 +160,11 @@ impl Node {
 
     pub(crate) fn retiring(&self) -> bool {
         self.config.get("cluster-replica-no-failover").is_some_and(|v| v == "yes")
+    }
+
+    /// Whether the operator has marked it as stale, so that no primary accepts it.
+    pub(crate) fn is_marked_stale(&self) -> bool {
+        self.is_set(PRIMARY_USER, STALE_USER)
     }
 
     /// Whether the cluster bus and replication use TLS. Nodes with different modes cannot
@@ -178,6 +206,10 @@ pub struct Valkey {
     pub(crate) transfers: Vec<Transfer>,
     /// Addresses on workers without power, where connections time out.
     pub(crate) dark: BTreeSet<IpAddr>,
+    /// The memory limit and the data, if the life has them.
+    pub(crate) load: Option<Load>,
+    /// The time of the load in milliseconds, which is finer than the ticks.
+    pub(crate) clock_ms: i64,
     next: u64,
 }
 
@@ -208,7 +240,22 @@ impl Valkey {
     /// Returns the process that listens at an address and can be reached from a worker (`None`:
     /// from the operator and the clients).
     pub(crate) fn listening(&self, ip: IpAddr, from: Option<&WorkerName>) -> Option<&Node> {
-        self.nodes.values().find(|n| n.ip == ip).filter(|n| self.reach(&n.worker, from))
+        self.nodes.values().find(|n| n.ip == ip).filter(|n| self.replies(n, from))
+    }
+
+    /// Whether a node replies to what comes from a worker.
+    pub(crate) fn replies(&self, node: &Node, from: Option<&WorkerName>) -> bool {
+        !node.is_blocked() && self.reach(&node.worker, from)
+    }
+
+    /// Whether a node runs and learns nothing of the others: it is cut off or blocked.
+    pub(crate) fn is_absent(&self, node: &Node) -> bool {
+        !self.replies(node, None)
+    }
+
+    /// Whether a node holds back the writes of its clients.
+    pub(crate) fn is_paused(&self, node: &Node) -> bool {
+        self.clock_ms < node.paused_until_ms
     }
 
     pub(crate) fn reach(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {

@@ -22,14 +22,14 @@ impl Valkey {
 
     /// Returns the process at the other end of the replication link, if it accepts this replica.
     fn source(&self, id: &NodeId) -> Option<&Node> {
-        let node = &self.nodes[id];
+        let node = Some(&self.nodes[id]).filter(|n| !n.is_blocked())?;
         let ip = node.view.get(node.of.as_ref()?)?.ip?;
         let source = self.listening(ip, Some(&node.worker))?;
         let serves = source.of.is_none() || source.repl.up;
         // An open link stays open when the password changes.
         let linked = node.repl.partner.as_ref() == Some(&source.id);
-        let welcome =
-            linked || (source.takes(&node.primary_password) && source.speaks_tls() == node.speaks_tls());
+        let is_known = !node.is_marked_stale() && source.takes(&node.primary_password);
+        let welcome = linked || (is_known && source.speaks_tls() == node.speaks_tls());
         // A process that does not accept replicas replies WRONGPASS or NOPERM, and so does one of
         // another cluster.
         (source.admitted && welcome && serves && source.cluster == node.cluster && source.id != *id)
@@ -39,65 +39,76 @@ impl Valkey {
     fn copy(&mut self, id: &NodeId, source: &NodeId, now: i64, rng: &mut StdRng) {
         // Removed from the map while it changes, so that its source can be read at the same time.
         let mut node = self.nodes.remove(id).expect("just listed");
-        node.copy(&self.nodes[source], now, rng);
+        if node.repl.partner.as_ref() == Some(source) {
+            node.copy(&self.nodes[source], now);
+        } else {
+            node.link_lost(now);
+            if rng.random_bool(0.6) {
+                self.connect(&mut node, source, now, rng);
+            }
+        }
         self.nodes.insert(id.clone(), node);
+    }
+
+    /// `PSYNC`: the replica continues, or needs a full sync. Under a load that waits for a fork.
+    fn connect(&mut self, node: &mut Node, source: &NodeId, now: i64, rng: &mut StdRng) {
+        let has_load = self.load.is_some();
+        let source = self.get_mut(source);
+        node.repl.partner = Some(source.id.clone());
+        // Without a load a full sync is harmless, and the first primary of a shard always takes one.
+        let may_continue = node.repl.synced || has_load || node.stream.stray_write != 0;
+        if may_continue && node.lineage == source.lineage && source.can_continue(node) {
+            node.repl.sync_until = Some(now);
+            return;
+        }
+        node.repl.is_full = true;
+        source.stream.full_syncs += 1;
+        source.stream.feeds.remove(&node.id);
+        if has_load {
+            node.repl.waits_since = Some(now);
+            node.stale_since = node.stale_since.or((!node.data.is_empty()).then_some(now));
+        } else {
+            source.stream.forks += 1;
+            node.repl.sync_until = Some(now + rng.random_range(2..=25));
+        }
     }
 }
 
 impl Node {
-    /// Advances the link to this source by one tick.
-    fn copy(&mut self, source: &Node, now: i64, rng: &mut StdRng) {
-        if self.repl.partner.as_ref() != Some(&source.id) {
-            self.link_lost(now);
-            if rng.random_bool(0.6) {
-                let continues = self.repl.synced && self.lineage == source.lineage;
-                let until = if continues { now } else { now + rng.random_range(2..=25) };
-                self.repl.partner = Some(source.id.clone());
-                self.repl.sync_until = Some(until);
-            }
-            return;
-        }
+    /// Advances the open link to this source by one tick.
+    fn copy(&mut self, source: &Node, now: i64) {
         match self.repl.sync_until {
+            None if self.repl.waits_since.is_some() => {}
             Some(until) if until > now => self.repl.loading = until - now <= 2,
             Some(_) => {
                 self.lineage = source.lineage;
-                self.data.clone_from(&source.data);
                 self.open.clone_from(&source.open);
-                self.dropped = source.dropped;
-                self.repl = Replication {
-                    up: true,
-                    synced: true,
-                    sync_until: None,
-                    loading: false,
-                    ..self.repl.clone()
-                };
-            }
-            None => {
-                // A partial sync brings what the replica missed. Later changes arrive through the
-                // link.
-                if !self.repl.up {
-                    self.open.clone_from(&source.open);
+                if self.repl.is_full {
+                    self.stream.stray_write = source.stream.stray_write;
                 }
-                self.repl.up = true;
-                if self.data != source.data {
-                    self.data.clone_from(&source.data);
-                }
-                self.dropped = source.dropped;
+                let (partner, down_since) = (self.repl.partner.take(), self.repl.down_since);
+                self.repl =
+                    Replication { partner, up: true, synced: true, down_since, ..Replication::default() };
+                self.catch_up(source);
             }
+            None => self.catch_up(source),
         }
     }
 
-    fn link_lost(&mut self, now: i64) {
-        if self.repl.up || self.repl.partner.is_some() {
-            self.repl.down_since = now;
+    /// Applies all writes of the source.
+    fn catch_up(&mut self, source: &Node) {
+        if self.data != source.data {
+            self.data.clone_from(&source.data);
         }
-        self.repl = Replication {
-            partner: None,
-            up: false,
-            sync_until: None,
-            loading: false,
-            down_since: self.repl.down_since,
-            synced: self.repl.synced,
-        };
+        self.dropped = source.dropped;
+        self.memory.data = source.memory.data;
+        (self.stream.at, self.stream.branched) = (source.stream.at, source.stream.branched);
+        self.stale_since = None;
+    }
+
+    pub(crate) fn link_lost(&mut self, now: i64) {
+        let was_open = self.repl.up || self.repl.partner.is_some();
+        let down_since = if was_open { now } else { self.repl.down_since };
+        self.repl = Replication { down_since, synced: self.repl.synced, ..Replication::default() };
     }
 }

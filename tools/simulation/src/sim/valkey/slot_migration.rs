@@ -6,10 +6,11 @@
 
 use rand::Rng;
 use rand::rngs::StdRng;
-use valkey_cluster_operator::model::valkey_config::JOBS_SINCE;
+use valkey_cluster_operator::model::valkey_config::{JOBS_SINCE, MAXMEMORY};
 use valkey_cluster_operator::model::{JobState, NodeId, OpenSlots, SlotMigration, SlotRange, Slots};
 
 use crate::sim::TICK_MS;
+use crate::sim::valkey::forks::QUEUED;
 use crate::sim::valkey::{Node, Refusal, Transfer, Valkey};
 
 /// Maximum number of slots that one call migrates.
@@ -40,7 +41,7 @@ impl Valkey {
         }
         // The server takes one snapshot at a time; further migrations wait.
         let begins = self.transfers.iter().filter(running).map(|t| t.ends_at).fold(now, i64::max);
-        let ends_at = begins + rng.random_range(1..=20);
+        let ends_at = if self.load.is_some() { QUEUED } else { begins + rng.random_range(1..=20) };
         let (source, target, slots, message) = (on.clone(), to.clone(), slots.clone(), String::new());
         let state = JobState::Running;
         self.transfers.insert(0, Transfer { source, target, slots, ends_at, moved_at: now, state, message });
@@ -49,13 +50,15 @@ impl Valkey {
 
     /// Advances the slot migrations by one tick.
     pub(crate) fn transfers(&mut self, now: i64, rng: &mut StdRng) {
+        // Under a load a migration takes many more ticks.
+        let risk = if self.load.is_some() { 0.001 } else { 0.01 };
         for i in 0..self.transfers.len() {
             let t = self.transfers[i].clone();
             if t.state != JobState::Running {
                 continue;
             }
             let broken =
-                self.broken(&t).or_else(|| rng.random_bool(0.01).then_some("the connection was lost"));
+                self.broken(&t).or_else(|| rng.random_bool(risk).then_some("the connection was lost"));
             if let Some(why) = broken {
                 let t = &mut self.transfers[i];
                 (t.state, t.moved_at, t.message) = (JobState::Failed, now, why.to_owned());
@@ -75,13 +78,26 @@ impl Valkey {
         if source.of.is_some() || target.of.is_some() || !t.slots.is_subset(&source.slots) {
             return Some("a failover has taken place");
         }
-        let apart = !self.reach(&target.worker, Some(&source.worker));
+        if self.overfills(t) && !target.evicts() {
+            return Some("the target is out of memory");
+        }
+        let apart = source.is_blocked() || !self.replies(target, Some(&source.worker));
         (apart || !target.admitted || !source.admitted).then_some("the connection was lost")
+    }
+
+    /// Whether the data of these slots takes the target above its `maxmemory`.
+    fn overfills(&self, t: &Transfer) -> bool {
+        let (source, target) = (&self.nodes[&t.source], &self.nodes[&t.target]);
+        self.load.is_some() && target.memory.data + source.bytes_in(&t.slots) > target.size(MAXMEMORY)
     }
 
     /// Moves the slots and their data to the target at once, with an epoch above all others.
     fn hand_over_slots(&mut self, t: &Transfer, now: i64, rng: &mut StdRng) {
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
+        // The target does not pass on what it evicts during an import (before 9.0.7 and 9.1.3).
+        if self.overfills(t) {
+            self.get_mut(&t.target).stream.stray_write = now;
+        }
         let source = self.get_mut(&t.source);
         let mut data = source.data.clone();
         data.retain(|slot, _| t.slots.contains(*slot));

@@ -1,0 +1,92 @@
+//! Tests that random lives with full nodes find the damage that each protection prevents: the
+//! operator runs without it, and a life must fail in the expected way.
+//!
+//! Only short lives that can show the damage are run, so that each search takes a few of them.
+
+use simulation::sim::life::live_as;
+use simulation::sim::life::random::script;
+use simulation::sim::life::script::{Action, Script, When, Who};
+use simulation::sim::operator::mutant::Mutant::{self, Protection};
+use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, PACING};
+use simulation::sim::state::load::Load;
+use simulation::sim::state::trace::Trace;
+use valkey_cluster_operator::model::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY, COMPRESSION};
+
+/// Number of lives after which a search gives up.
+const LIVES: usize = 10;
+
+/// Runs the short random lives with a load that `is_suited` accepts, until one fails with these
+/// words.
+fn assert_found(mutant: Mutant, words: &str, is_suited: impl Fn(Load, &Script) -> bool) {
+    let short = (0..1_000_000).map(script).filter(|s| s.faults().len() <= 2 && s.start.replicas == 1);
+    let suited = short.filter(|s| s.start.load.is_some_and(|load| is_suited(load, s)));
+    let found = suited.take(LIVES).find_map(|script| {
+        let why = live_as(&script, Trace::default(), mutant).failure.filter(|why| why.contains(words))?;
+        Some((script.start.seed, why))
+    });
+    let (seed, why) = found.unwrap_or_else(|| panic!("{mutant}: none of {LIVES} lives fails with {words:?}"));
+    println!("without {mutant}, life {seed} fails: {why}");
+}
+
+fn has(script: &Script, matches: impl Fn(&Action) -> bool) -> bool {
+    script.faults().iter().any(|(_, action)| matches(action))
+}
+
+/// Whether the life replaces all members, each with a full sync.
+fn restarts(script: &Script) -> bool {
+    has(script, |a| matches!(a, Action::Image(_)))
+}
+
+#[test]
+fn a_fork_that_compresses_kills_its_source() {
+    assert_found(Protection(COMPRESSION), "OOMKilled: compression", |load, script| {
+        load.value_bytes == 10_000 && load.writes == 0 && restarts(script)
+    });
+}
+
+#[test]
+fn a_fork_with_free_writers_kills_its_source() {
+    assert_found(Protection(PACING), "OOMKilled: copy-on-write", |load, script| {
+        load.is_cache && load.value_bytes < 1000 && load.writes > 0 && restarts(script)
+    });
+}
+
+#[test]
+fn a_stalled_replica_kills_a_primary_that_buffers_too_much() {
+    assert_found(Protection(BUFFER_LIMITS), "OOMKilled: replica buffers", |load, script| {
+        let stalls = has(script, |a| matches!(a, Action::Script(Who::Replica(_), 5..)));
+        load.limit_mib == 128 && load.writes > 0 && stalls
+    });
+}
+
+#[test]
+fn stalled_subscribers_kill_a_node_that_buffers_too_much() {
+    assert_found(Protection(CLIENT_MEMORY), "OOMKilled: client buffers", |_, script| {
+        has(script, |a| matches!(a, Action::Subscribers(..)))
+    });
+}
+
+#[test]
+fn a_stale_copy_that_is_not_replaced_leads_unreported() {
+    assert_found(Mutant::Rule("stale copies"), "no loss is reported", |_, script| match script.faults() {
+        [(When::At(burst), Action::Burst(_)), (When::At(kill), Action::Kill(Who::Primary(_)))] => {
+            !script.gentle && kill - burst > 40
+        }
+        _ => false,
+    });
+}
+
+#[test]
+fn a_budget_that_sinks_lets_evictions_take_a_shard() {
+    assert_found(Protection(EVICTIONS), "was acknowledged", |load, script| {
+        load.grace_seconds < 30 && load.is_cache && has(script, |a| matches!(a, Action::Evict(_)))
+    });
+}
+
+#[test]
+fn a_deposed_primary_that_is_not_replaced_differs_from_its_copies() {
+    assert_found(Protection(DEPOSED), "the copies differ", |load, script| {
+        let blocks = has(script, |a| matches!(a, Action::Script(Who::Primary(_), 5..)));
+        load.writes == 0 && script.start.shards > 2 && blocks
+    });
+}

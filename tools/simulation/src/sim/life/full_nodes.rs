@@ -1,0 +1,59 @@
+//! Generates the random parts of a life with a load: the load itself, and the faults and planned
+//! work that matter when nodes are full.
+
+use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+
+use crate::sim::life::script::{Action, When, Who};
+use crate::sim::state::load::Load;
+use crate::sim::state::start::Start;
+
+/// The tick at which the nodes of a new cluster are full.
+pub(super) const FULL_AT: i64 = 120;
+
+/// Sizes of values in bytes, with the overwrites per second of a client that sends without a pause.
+const VALUES: [(u64, u64); 3] = [(300, 30_000), (10_000, 1500), (100_000, 200)];
+
+/// Returns a random load.
+pub(super) fn load(rng: &mut StdRng) -> Load {
+    let (value_bytes, fastest) = *VALUES.choose(rng).expect("not empty");
+    let limit_mib = *[128, 256, 1024].choose(rng).expect("not empty");
+    let is_cache = rng.random_bool(0.5);
+    // A copy takes about 2 s, or longer than a short grace period holds a server.
+    let is_slow = rng.random_bool(0.25);
+    Load {
+        limit_mib,
+        filled_percent: if is_cache { 100 } else { rng.random_range(50..=90) },
+        value_bytes,
+        writes: *[0, fastest / 2, fastest].choose(rng).expect("not empty"),
+        copy_mib: limit_mib / if is_slow { 16 } else { 3 },
+        grace_seconds: if is_slow { 20 } else { 300 },
+        is_cache,
+        has_old_pods: rng.random_bool(0.3),
+    }
+}
+
+/// Returns one fault or one piece of planned work that begins at this tick.
+pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
+    let shard = rng.random_range(0..start.shards);
+    let (primary, replica) = (Who::Primary(shard), Who::Replica(shard));
+    let w = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
+    let seconds = rng.random_range(3..=10);
+    let after = |ticks: i64| When::At(at + ticks);
+    match rng.random_range(0..8) {
+        0 => vec![(after(0), Action::Image("valkey:10".into()))],
+        1 => vec![(after(0), Action::Script(primary, seconds))],
+        2 => vec![(after(0), Action::Script(replica, seconds))],
+        3 => {
+            let kill = (after(rng.random_range(10..100)), Action::Kill(primary.clone()));
+            [(after(0), Action::Burst(primary))].into_iter().chain((seconds > 4).then_some(kill)).collect()
+        }
+        4 => vec![(after(0), Action::Subscribers(primary, seconds))],
+        5 => vec![(after(0), Action::Drain(w)), (after(rng.random_range(50..400)), Action::Uncordon(w))],
+        _ => {
+            let [first, second] = if rng.random_bool(0.5) { [primary, replica] } else { [replica, primary] };
+            vec![(after(0), Action::Evict(first)), (after(rng.random_range(0..40)), Action::Evict(second))]
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Executes the steps about copies of the data: marks and accepts stale copies, and shuts down
+//! podless nodes. Each returns why it was not done, because its precondition no longer holds.
+
+use std::net::IpAddr;
+
+use valkey_cluster_operator::execute::valkey::guard;
+use valkey_cluster_operator::model::valkey_config::{PRIMARY_USER, STALE_USER};
+use valkey_cluster_operator::model::{NodeId, Target};
+use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
+
+use crate::sim::operator::guard::{Stale, read};
+use crate::sim::state::checks::Mark;
+use crate::sim::valkey::Cause;
+use crate::sim::world::World;
+
+impl World {
+    pub(crate) fn mark_stale(&mut self, on: &Target, primary: &Target, deposed: bool) -> Result<(), Stale> {
+        let facts = self.identity(on)?;
+        self.identity(primary)?;
+        let waits = self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(on.ip);
+        self.mutant.guarded("mark_stale", guard::mark_stale(&facts, &primary.node, deposed, waits), || ())?;
+        self.set_mark(&on.node, STALE_USER, "yes")?;
+        if waits {
+            self.valkey.disconnect(&primary.node, &on.node, self.now);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn accept_stale(&mut self, on: &Target) -> Result<(), Stale> {
+        if self.identity(on)?.own.slots.is_empty() {
+            return Err("it owns no slots".to_owned());
+        }
+        self.watch.stale.entry(on.node.clone()).and_modify(|mark| *mark = Mark::Accepted);
+        self.set_mark(&on.node, REPLICATION_USER, "no")
+    }
+
+    pub(crate) fn shut_down(&mut self, id: &NodeId, at: IpAddr) -> Result<(), Stale> {
+        let node =
+            self.heard(at).filter(|n| n.cluster == 0).ok_or_else(|| format!("node {id} does not answer"))?;
+        self.mutant.guarded("shut_down", guard::shut_down(&read(node), id), || ())?;
+        self.die(&node.id.clone(), Cause::Operator);
+        Ok(())
+    }
+
+    fn set_mark(&mut self, on: &NodeId, user: &str, retired: &str) -> Result<(), Stale> {
+        self.valkey.config_set(on, PRIMARY_USER, user)?;
+        self.valkey.config_set(on, "cluster-replica-no-failover", retired)
+    }
+}

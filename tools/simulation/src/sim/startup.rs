@@ -1,0 +1,132 @@
+//! Starts the server of a Pod, with the settings of its configuration file.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use valkey_cluster_operator::model::node::NODENAME;
+use valkey_cluster_operator::model::valkey_config::{
+    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PRIMARY_USER,
+};
+use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName};
+use valkey_cluster_operator::plan::configuration::users::of_file;
+use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
+use valkey_cluster_operator::resources::valkey_conf::valkey_conf;
+
+use crate::sim::state::load::Load;
+use crate::sim::state::memory::{Stream, Taken};
+use crate::sim::valkey::memory::EARLIER_SETTINGS;
+use crate::sim::valkey::{Node, Replication};
+use crate::sim::world::World;
+
+/// Returns the version of an image with a tag such as `8.1.1`.
+fn version_of(image: &str) -> Option<Version> {
+    let (_, tag) = image.split_once(':')?;
+    (tag.split('.').count() == 3).then(|| tag.parse().ok())?
+}
+
+impl World {
+    /// Starts the server of a Pod that has a worker.
+    pub(crate) fn start(&mut self, name: &PodName) {
+        let Some(object) = self.kube.pods.get(name) else { return };
+        let (uid, worker) = (object.pod.uid.clone(), object.pod.worker.clone());
+        let version = version_of(&object.image).unwrap_or(self.version);
+        let Some(worker) = worker else { return };
+        let ip = self.kube.take_ip();
+        let id = self.spawn(0, uid, worker, ip);
+        let node = self.valkey.nodes.get_mut(&id).expect("just made");
+        node.version = version;
+        node.config.insert(NODENAME.to_owned(), name.to_string());
+        let object = self.kube.pods.get_mut(name).expect("just seen");
+        object.pod.phase = Phase::Running;
+        object.pod.ip = Some(ip);
+        object.pod.problem = None;
+        object.started_at = Some(self.now);
+        object.process = Some(id);
+        self.wake();
+    }
+
+    /// Starts a process that knows no other node, owns no slots, and has its replication user
+    /// disabled.
+    pub(crate) fn spawn(&mut self, cluster: u8, uid: PodUid, worker: WorkerName, ip: IpAddr) -> NodeId {
+        let id = self.valkey.fresh_id(&mut self.rng);
+        self.lineages += 1;
+        let mut config = self.first_config();
+        config.extend(self.first_files(&uid));
+        let node = Node {
+            id: id.clone(),
+            cluster,
+            uid,
+            worker,
+            ip,
+            started: self.now,
+            version: self.version,
+            of: None,
+            slots: Slots::none(),
+            open: BTreeMap::new(),
+            epoch: 0,
+            current_epoch: 0,
+            last_vote: 0,
+            view: BTreeMap::new(),
+            banned: BTreeMap::new(),
+            state_ok: false,
+            minority_at: self.now,
+            config,
+            admitted: false,
+            users: of_file(&self.vault.accounts()),
+            primary_password: self.vault.accounts().replication,
+            data: BTreeMap::new(),
+            dropped: 0,
+            lineage: self.lineages,
+            repl: Replication { down_since: self.now, ..Replication::default() },
+            stream: Stream::default(),
+            stale_since: None,
+            memory: Taken::default(),
+            fork: None,
+            script_until: None,
+            paused_until_ms: 0,
+            election_at: None,
+            dies_at: None,
+        };
+        self.valkey.nodes.insert(id.clone(), node);
+        id
+    }
+
+    /// Returns the settings in `valkey.conf`, which include the final node timeout. Other settings
+    /// of the spec are applied when the node joins.
+    pub(crate) fn first_config(&self) -> BTreeMap<String, String> {
+        let desired = &self.resource.desired;
+        let failover_timeout = MANUAL_FAILOVER_TIMEOUT_MS.to_string();
+        let mut config: BTreeMap<String, String> = [
+            ("cluster-replica-no-failover", "no"),
+            ("cluster-manual-failover-timeout", &failover_timeout),
+            (NODENAME, "pod"),
+            (PRIMARY_USER, REPLICATION_USER),
+            ("shutdown-on-sigterm", "failover"),
+            ("maxmemory", "0"),
+            ("maxmemory-policy", "noeviction"),
+            ("timeout", "0"),
+        ]
+        .into_iter()
+        .map(|(k, v)| (k.to_owned(), v.to_owned()))
+        .collect();
+        config.insert("cluster-node-timeout".into(), desired.node_timeout_ms().to_string());
+        config.extend(self.valkey.load.into_iter().flat_map(|load| self.memory_settings(load)));
+        config
+    }
+
+    /// Returns the settings that decide about memory, from the operator's real `valkey.conf`.
+    fn memory_settings(&self, load: Load) -> BTreeMap<String, String> {
+        let file = valkey_conf(&self.resource.desired);
+        let in_file = |key: &str| {
+            let value = file.lines().rev().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+            value.expect("the file has each setting about memory").trim_matches('"')
+        };
+        let is_old =
+            |key: &str| self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.whole);
+        let chosen = EARLIER_SETTINGS.map(|(key, old)| (key, if is_old(key) { old } else { in_file(key) }));
+        let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
+        let others =
+            [(MAXMEMORY, in_file(MAXMEMORY)), (BACKLOG, in_file(BACKLOG)), ("maxmemory-policy", policy)];
+        chosen.into_iter().chain(others).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+}

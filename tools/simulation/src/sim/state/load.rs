@@ -1,0 +1,97 @@
+//! The memory limit of a life, and what its clients ask of the nodes.
+
+use std::fmt;
+use std::str::FromStr;
+
+/// Bytes in a mebibyte.
+pub(crate) const MIB: u64 = 1 << 20;
+
+/// Nodes with a memory limit, much data and busy clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Load {
+    /// The memory limit of each Pod, in MiB.
+    pub limit_mib: u64,
+    /// The data of each of the first shards, in percent of `maxmemory`.
+    pub filled_percent: u64,
+    /// The size of each value, in bytes.
+    pub value_bytes: u64,
+    /// Overwrites of random keys on each primary, per second.
+    pub writes: u64,
+    /// The speed of a full sync or a slot migration, in MiB per second.
+    pub copy_mib: u64,
+    /// The grace period of the Pods, in seconds.
+    pub grace_seconds: i64,
+    /// Whether the nodes evict keys to make room.
+    pub is_cache: bool,
+    /// Whether the first Pods have the `valkey.conf` of an earlier release, without a memory budget.
+    pub has_old_pods: bool,
+}
+
+impl Default for Load {
+    fn default() -> Self {
+        Self {
+            limit_mib: 256,
+            filled_percent: 90,
+            value_bytes: 1000,
+            writes: 0,
+            copy_mib: 100,
+            grace_seconds: 300,
+            is_cache: false,
+            has_old_pods: false,
+        }
+    }
+}
+
+impl Load {
+    /// Returns the memory limit in bytes.
+    pub(crate) fn limit(self) -> u64 {
+        self.limit_mib * MIB
+    }
+
+    /// Returns the milliseconds that a copy of this many bytes takes.
+    pub(crate) fn copy_ms(self, bytes: u64) -> i64 {
+        (bytes * 1000 / (self.copy_mib * MIB)).cast_signed()
+    }
+
+    /// Returns the bytes that a copy transfers in this many milliseconds.
+    pub(crate) fn copied_in(self, ms: i64) -> u64 {
+        self.copy_mib * MIB * ms.unsigned_abs() / 1000
+    }
+}
+
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { limit_mib, filled_percent, value_bytes, writes, copy_mib, grace_seconds, .. } = self;
+        write!(f, "limit {limit_mib} filled {filled_percent} values {value_bytes} writes {writes} ")?;
+        let cache = if self.is_cache { " cache" } else { "" };
+        let old = if self.has_old_pods { " old-pods" } else { "" };
+        write!(f, "copy {copy_mib} grace {grace_seconds}{cache}{old}")
+    }
+}
+
+impl FromStr for Load {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let mut load = Self::default();
+        let mut words = text.split_whitespace();
+        while let Some(word) = words.next() {
+            let mut number = || {
+                let parsed = words.next().and_then(|n| n.parse::<u64>().ok());
+                parsed.ok_or_else(|| format!("{word} needs a number in {text:?}"))
+            };
+            match word {
+                "limit" => load.limit_mib = number()?,
+                "filled" => load.filled_percent = number()?,
+                "values" => load.value_bytes = number()?,
+                "writes" => load.writes = number()?,
+                "copy" => load.copy_mib = number()?,
+                "grace" => load.grace_seconds = number()?.cast_signed(),
+                "cache" => load.is_cache = true,
+                "old-pods" => load.has_old_pods = true,
+                _ => return Err(format!("unknown word {word:?} in {text:?}")),
+            }
+        }
+        Ok(load)
+    }
+}

@@ -1,0 +1,146 @@
+//! Simulates the child process that copies the data for a full sync or a slot migration. A node has
+//! one at a time, for a time in proportion to the data.
+//!
+//! Only lives with a load have forks; in the others a copy takes a random time.
+
+use valkey_cluster_operator::model::valkey_config::{COMPRESSION, DIRECTORY, SYNC_DELAY, SYNC_LOAD};
+use valkey_cluster_operator::model::{FullSyncs, JobState, NodeId};
+
+use crate::sim::state::load::{Load, MIB};
+use crate::sim::state::memory::{ChildReport, Feed, Fork};
+use crate::sim::valkey::{Node, Transfer, Valkey};
+use crate::sim::{TICK_MS, ticks};
+
+/// The end of a slot migration whose fork has not begun.
+pub(crate) const QUEUED: i64 = i64::MAX;
+
+/// The size of `/dev/shm` in a container, in bytes.
+const SHM_BYTES: u64 = 64 * MIB;
+
+/// The sizes of values for which a child that compresses takes as much memory again as it has sent,
+/// in bytes (measured on Valkey 8.1 and 9.1).
+const COSTLY_VALUES: std::ops::RangeInclusive<u64> = 8000..=30_000;
+
+impl Valkey {
+    /// Advances the forks by one tick: ends those that nothing needs, and starts the next.
+    pub(crate) fn forks(&mut self, load: Load, now: i64) {
+        for id in self.nodes.keys().cloned().collect::<Vec<_>>() {
+            if self.nodes[&id].fork.is_some() {
+                self.send(&id, load, now);
+            }
+            if self.nodes[&id].fork.is_none() && !self.nodes[&id].is_blocked() {
+                self.fork_if_due(&id, load, now);
+            }
+        }
+    }
+
+    /// Starts a fork for the replicas that wait, once one has waited for
+    /// `repl-diskless-sync-delay`; otherwise for the oldest slot migration.
+    fn fork_if_due(&mut self, id: &NodeId, load: Load, now: i64) {
+        let node = &self.nodes[id];
+        let delay = node.size(SYNC_DELAY).cast_signed() * 1000 / TICK_MS;
+        let is_costly = node.is_set(COMPRESSION, "yes") && COSTLY_VALUES.contains(&load.value_bytes);
+        let is_next =
+            |t: &&mut Transfer| t.source == *id && t.state == JobState::Running && t.ends_at == QUEUED;
+        let end_of = |size| now + ticks(load.copy_ms(size));
+        let mut size = node.memory.data;
+        if self.waiting_for(id).filter_map(|n| n.repl.waits_since).any(|since| now - since >= delay) {
+            self.begin_full_sync(id, end_of(size), now);
+        } else if let Some(transfer) = self.transfers.iter_mut().rev().find(is_next) {
+            size = node.bytes_in(&transfer.slots);
+            transfer.ends_at = end_of(size);
+        } else {
+            return;
+        }
+        let report = ChildReport::default();
+        self.get_mut(id).stream.forks += 1;
+        self.get_mut(id).fork =
+            Some(Fork { began: now, copied_on_write: 0, size, is_costly, sent: 0, report });
+    }
+
+    /// Returns what a node reports about the full syncs that it serves.
+    pub(crate) fn full_syncs(&self, node: &Node) -> FullSyncs {
+        FullSyncs {
+            waiting: self.linked_to(&node.id).filter(|n| n.repl.is_full).map(|n| Some(n.ip)).collect(),
+            is_forked: node.fork.is_some() || self.receiving_from(&node.id).next().is_some(),
+            forks: node.stream.forks,
+            requested: node.stream.full_syncs,
+            overflows: node.stream.overflows,
+        }
+    }
+
+    /// Whether a slot migration from this node runs or is queued.
+    pub(crate) fn is_exporting(&self, source: &NodeId) -> bool {
+        self.transfers.iter().any(|t| t.source == *source && t.state == JobState::Running)
+    }
+
+    /// Ends the child of a node, if one runs: disconnects its replicas and cancels its migrations.
+    pub(crate) fn end_copy(&mut self, source: &NodeId, now: i64) {
+        if self.get_mut(source).fork.take().is_none() {
+            return;
+        }
+        let replicas = self.linked_to(source).filter(|n| n.repl.is_full).map(|n| n.id.clone());
+        for id in replicas.collect::<Vec<_>>() {
+            self.disconnect(source, &id, now);
+        }
+        for t in self.transfers.iter_mut().filter(|t| t.source == *source && t.state == JobState::Running) {
+            (t.state, t.moved_at) = (JobState::Failed, now);
+        }
+    }
+
+    /// Returns the replicas that wait for a fork of this node (`wait_bgsave`).
+    fn waiting_for<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
+        self.linked_to(source).filter(|n| n.repl.waits_since.is_some())
+    }
+
+    /// Returns the replicas that a fork of this node sends its data to.
+    fn receiving_from<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
+        self.linked_to(source).filter(|n| n.repl.is_full && n.repl.sync_until.is_some())
+    }
+
+    fn linked_to<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
+        self.nodes.values().filter(move |n| n.repl.partner.as_ref() == Some(source))
+    }
+
+    fn begin_full_sync(&mut self, source: &NodeId, until: i64, now: i64) {
+        let sent = self.nodes[source].stream.at.offset;
+        for id in self.waiting_for(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
+            let replica = self.get_mut(&id);
+            (replica.repl.waits_since, replica.repl.sync_until) = (None, Some(until));
+            let feed = Feed { ip: replica.ip, sent, heard: now };
+            self.get_mut(source).stream.feeds.insert(id, feed);
+        }
+    }
+
+    /// Sends the data of one tick, and ends the fork when nothing receives it any more.
+    fn send(&mut self, source: &NodeId, load: Load, now: i64) {
+        let node = self.get_mut(source);
+        let Some(fork) = &mut node.fork else { return };
+        fork.sent = load.copied_in((now - fork.began) * TICK_MS).min(fork.size);
+        if (now - fork.began) % ticks(1000) == 0 {
+            let copied = fork.copied_on_write + fork.compression_bytes();
+            fork.report = ChildReport { copied, percent_done: fork.sent * 100 / fork.size.max(1) };
+        }
+        let sent = fork.sent;
+        for id in self.receiving_from(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
+            if !self.get_mut(&id).receive(sent) {
+                self.disconnect(source, &id, now);
+            }
+        }
+        let migrates =
+            |t: &Transfer| t.source == *source && t.state == JobState::Running && t.ends_at != QUEUED;
+        if self.receiving_from(source).next().is_none() && !self.transfers.iter().any(migrates) {
+            self.get_mut(source).fork = None;
+        }
+    }
+}
+
+impl Node {
+    /// Takes the first bytes of a full sync, beside the keys that the node has. Returns whether it
+    /// has a place for them: with `on-empty-db` a node with keys needs a file in its `dir`.
+    fn receive(&mut self, bytes: u64) -> bool {
+        self.repl.received = bytes;
+        let needs_file = !self.data.is_empty() && !self.is_set(SYNC_LOAD, "swapdb");
+        !needs_file || (self.is_set(DIRECTORY, "/dev/shm") && bytes <= SHM_BYTES)
+    }
+}

@@ -1,0 +1,170 @@
+//! Simulates the memory of a node: what takes it, and the settings that limit it.
+
+use std::fmt;
+
+use valkey_cluster_operator::model::pacing::{Child, ForkSample};
+use valkey_cluster_operator::model::valkey_config::{
+    BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, COMPRESSION, DIRECTORY, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
+};
+use valkey_cluster_operator::model::{Memory, Slots, setting_values};
+
+use crate::sim::state::load::{Load, MIB};
+use crate::sim::valkey::{Node, Valkey};
+
+/// The settings that decide about memory, as the nodes of earlier releases have them. Those that
+/// follow from the limit are as in this release.
+pub(crate) const EARLIER_SETTINGS: [(&str, &str); 8] = [
+    (BUFFER_LIMITS, "replica 512mb 256mb 60"),
+    (CLIENT_MEMORY, "0"),
+    (COMPRESSION, "yes"),
+    ("appendonly", "no"),
+    ("save", ""),
+    (DIRECTORY, "/dev/shm"),
+    (SYNC_LOAD, "on-empty-db"),
+    (SYNC_DELAY, "0"),
+];
+
+/// Bytes of the program in `used_memory_rss`. The kernel reclaims them before it kills.
+const CODE_BYTES: u64 = 8 * MIB;
+
+/// Memory of a container that `maxmemory` does not count, in bytes: stacks, the shell of the hook.
+const PROCESS_BYTES: u64 = 6 * MIB;
+
+/// Memory of a node without keys that `maxmemory` counts, in bytes.
+const OWN_BYTES: u64 = 1000;
+
+/// Bytes of a key in a life without a load, whatever its value is.
+const KEY_BYTES: u64 = 100;
+
+/// What the memory of a container is used for, in bytes.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct Footprint {
+    data: u64,
+    backlog: u64,
+    replica_buffers: u64,
+    client_buffers: u64,
+    copy_on_write: u64,
+    compression: u64,
+    /// What a full sync has brought so far.
+    received: u64,
+}
+
+impl Footprint {
+    /// Returns the memory of the container.
+    pub(crate) fn total(&self) -> u64 {
+        PROCESS_BYTES + self.data + self.backlog + self.surplus().iter().map(|(_, bytes)| bytes).sum::<u64>()
+    }
+
+    /// Returns what a node at rest does not need.
+    fn surplus(&self) -> [(&'static str, u64); 5] {
+        [
+            ("replica buffers", self.replica_buffers),
+            ("client buffers", self.client_buffers),
+            ("copy-on-write", self.copy_on_write),
+            ("compression", self.compression),
+            ("a second copy", self.received),
+        ]
+    }
+}
+
+impl fmt::Display for Footprint {
+    /// Names the largest surplus first, as the cause.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut parts = self.surplus();
+        parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
+        for (name, bytes) in parts.into_iter().filter(|(_, bytes)| *bytes > 0) {
+            write!(f, "{name} {} MiB, ", bytes / MIB)?;
+        }
+        write!(f, "data {} MiB, backlog {} MiB", self.data / MIB, self.backlog / MIB)
+    }
+}
+
+impl Valkey {
+    /// Returns what the guard of a fork reads in `INFO`.
+    pub(crate) fn fork_sample(&self, node: &Node) -> ForkSample {
+        let footprint = node.footprint();
+        let server = footprint.total() - footprint.copy_on_write - footprint.compression;
+        ForkSample {
+            at_ms: self.clock_ms.unsigned_abs(),
+            resident: server + CODE_BYTES,
+            allocated: server - PROCESS_BYTES,
+            unread: if footprint.replica_buffers > 0 { node.stream.unsent_bytes() } else { 0 },
+            written: node.stream.at.offset,
+            changes: self.load.map_or(0, |load| node.stream.at.offset / load.value_bytes),
+            cpu_us: None,
+            child: node.fork.map(|fork| Child {
+                number: node.stream.forks,
+                copied: fork.report.copied,
+                copied_age_ms: 1000,
+                percent_done: fork.report.percent_done,
+            }),
+        }
+    }
+}
+
+impl Node {
+    /// Returns the bytes of keys and values that `maxmemory` has room for beside the backlog.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.size(MAXMEMORY).saturating_sub(self.size(BACKLOG))
+    }
+
+    /// Returns what the memory of its container is used for.
+    pub(crate) fn footprint(&self) -> Footprint {
+        let backlog = self.size(BACKLOG).min(self.stream.at.offset);
+        Footprint {
+            data: self.memory.data,
+            backlog,
+            // The backlog is the newest part of the same buffer.
+            replica_buffers: self.stream.unsent_bytes().saturating_sub(backlog),
+            client_buffers: self.memory.unread,
+            copy_on_write: self.fork.map_or(0, |fork| fork.copied_on_write),
+            compression: self.fork.map_or(0, |fork| fork.compression_bytes()),
+            received: self.repl.received,
+        }
+    }
+
+    /// Returns what `INFO memory` says. No write is refused for lack of memory in this world.
+    pub(crate) fn reported_memory(&self, load: Option<Load>) -> Memory {
+        let data = if load.is_some() { self.memory.data } else { KEY_BYTES * self.data.len() as u64 };
+        let used = OWN_BYTES + data + self.footprint().backlog;
+        Memory { used, data, limit: self.size(MAXMEMORY), evicts: self.evicts(), ..Memory::default() }
+    }
+
+    /// Returns the number of its keys: the counters, and the values of the load.
+    pub(crate) fn key_count(&self, load: Option<Load>) -> u64 {
+        self.data.len() as u64 + load.map_or(0, |load| self.memory.data / load.value_bytes)
+    }
+
+    /// Returns the bytes of keys and values in some of its slots.
+    pub(crate) fn bytes_in(&self, slots: &Slots) -> u64 {
+        self.memory.data * u64::from(slots.len()) / u64::from(self.slots.len()).max(1)
+    }
+
+    /// Whether it evicts keys when it is full.
+    pub(crate) fn evicts(&self) -> bool {
+        !self.is_set("maxmemory-policy", "noeviction")
+    }
+
+    /// Returns the hard limit of the buffer for a replica, which is never below the backlog.
+    pub(crate) fn replica_buffer_limit(&self) -> u64 {
+        let words = self.config.get(BUFFER_LIMITS).map_or("", String::as_str).split(' ');
+        let hard = words.skip_while(|class| !["replica", "slave"].contains(class)).nth(1);
+        let hard = hard.and_then(setting_values::bytes).filter(|bytes| *bytes > 0);
+        hard.unwrap_or(u64::MAX).max(self.size(BACKLOG))
+    }
+
+    /// Returns the bytes that all clients may hold together.
+    pub(crate) fn client_buffer_limit(&self) -> u64 {
+        Some(self.size(CLIENT_MEMORY)).filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the value of a setting that is a size or a number; 0 if the node has none.
+    pub(crate) fn size(&self, key: &str) -> u64 {
+        self.config.get(key).and_then(|value| setting_values::bytes(value)).unwrap_or(0)
+    }
+
+    /// Whether a setting has this value.
+    pub(crate) fn is_set(&self, key: &str, value: &str) -> bool {
+        self.config.get(key).is_some_and(|set| set == value)
+    }
+}

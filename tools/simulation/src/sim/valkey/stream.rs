@@ -1,0 +1,84 @@
+//! Simulates the replication stream in bytes: the backlog, the buffers for replicas that do not
+//! read, and who may continue without a full sync.
+//!
+//! Only lives with a load have bytes in their streams.
+
+use valkey_cluster_operator::model::NodeId;
+use valkey_cluster_operator::model::valkey_config::BACKLOG;
+
+use crate::sim::state::memory::Feed;
+use crate::sim::ticks;
+use crate::sim::valkey::{Node, Valkey};
+
+/// Milliseconds after which a primary closes the link to a silent replica (`repl-timeout`).
+const TIMEOUT_MS: i64 = 20_000;
+
+impl Node {
+    /// Whether this node still has all writes that the replica lacks, and the replica has no others.
+    pub(crate) fn can_continue(&self, replica: &Node) -> bool {
+        let (own, wanted) = (&self.stream, replica.stream.at);
+        let is_prefix =
+            wanted.id == own.at.id || (wanted.id == own.branched.id && wanted.offset <= own.branched.offset);
+        let is_kept = wanted.offset + self.size(BACKLOG) >= own.at.offset
+            || own.feeds.get(&replica.id).is_some_and(|feed| feed.sent <= wanted.offset);
+        wanted.offset.max(own.at.offset) == 0 || (is_prefix && is_kept)
+    }
+}
+
+impl Valkey {
+    /// Notes what the replicas have read, and closes the links of those that are gone or have been
+    /// silent for too long.
+    pub(crate) fn feed_replicas(&mut self, now: i64) {
+        let reading = self.nodes.values().filter(|n| n.repl.up).filter_map(|n| {
+            let feed = Feed { ip: n.ip, sent: n.stream.at.offset, heard: now };
+            Some((n.repl.partner.clone()?, n.id.clone(), feed))
+        });
+        for (source, replica, feed) in reading.collect::<Vec<_>>() {
+            if let Some(source) = self.nodes.get_mut(&source) {
+                source.stream.feeds.insert(replica, feed);
+            }
+        }
+        self.close_links(|valkey, source, id, feed| match valkey.nodes.get(id) {
+            Some(replica) if replica.repl.partner.as_ref() == Some(&source.id) => false,
+            _ if now - feed.heard > ticks(TIMEOUT_MS) => true,
+            Some(replica) => replica.of.as_ref() != Some(&source.id),
+            None => !valkey.dark.contains(&feed.ip),
+        });
+    }
+
+    fn close_links(&mut self, is_over: impl Fn(&Self, &Node, &NodeId, &Feed) -> bool) {
+        let all = self.nodes.values().flat_map(|n| n.stream.feeds.iter().map(move |(id, f)| (n, id, f)));
+        let over = all.filter(|(source, id, feed)| is_over(self, source, id, feed));
+        for (source, id) in over.map(|(source, id, _)| (source.id.clone(), id.clone())).collect::<Vec<_>>() {
+            self.get_mut(&source).stream.feeds.remove(&id);
+        }
+    }
+
+    /// Closes the links whose buffers exceed the hard limit of `client-output-buffer-limit`.
+    pub(crate) fn close_overflowing_links(&mut self, source: &NodeId, now: i64) {
+        let node = self.get_mut(source);
+        let oldest = node.stream.at.offset.saturating_sub(node.replica_buffer_limit());
+        let behind = node.stream.feeds.iter().filter(|(_, feed)| feed.sent < oldest);
+        for replica in behind.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.get_mut(source).stream.overflows += 1;
+            self.disconnect(source, &replica, now);
+        }
+    }
+
+    /// Closes all links of a primary, and writes more than its backlog holds.
+    pub(crate) fn burst(&mut self, source: &NodeId, now: i64) {
+        for replica in self.nodes[source].stream.feeds.keys().cloned().collect::<Vec<_>>() {
+            self.disconnect(source, &replica, now);
+        }
+        let node = self.get_mut(source);
+        node.stream.at.offset += 2 * node.size(BACKLOG);
+    }
+
+    /// Closes a replication link at both ends.
+    pub(crate) fn disconnect(&mut self, source: &NodeId, replica: &NodeId, now: i64) {
+        self.get_mut(source).stream.feeds.remove(replica);
+        if let Some(node) = self.nodes.get_mut(replica).filter(|n| n.repl.partner.as_ref() == Some(source)) {
+            node.link_lost(now);
+        }
+    }
+}
