@@ -41,7 +41,7 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
     let w = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
     let seconds = rng.random_range(3..=10);
     let after = |ticks: i64| When::At(at + ticks);
-    match rng.random_range(0..8) {
+    match rng.random_range(0..10) {
         0 => vec![(after(0), Action::Image("valkey:10".into()))],
         1 => vec![(after(0), Action::Script(primary, seconds))],
         2 => vec![(after(0), Action::Script(replica, seconds))],
@@ -51,6 +51,16 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
         }
         4 => vec![(after(0), Action::Subscribers(primary, seconds))],
         5 => vec![(after(0), Action::Drain(w)), (after(rng.random_range(50..400)), Action::Uncordon(w))],
+        6 => {
+            // The operator dies at its next step, which the changed object calls for.
+            let during = after(rng.random_range(15..60));
+            let restart = Action::Image("valkey:10".into());
+            vec![(after(0), restart), (during, Action::Crash(0)), (during, Action::Drift)]
+        }
+        7 => {
+            let shards = if rng.random_bool(0.5) { start.shards + 1 } else { start.shards - 1 };
+            vec![(after(0), Action::Shards(shards.max(1)))]
+        }
         _ => {
             let [first, second] = if rng.random_bool(0.5) { [primary, replica] } else { [replica, primary] };
             vec![(after(0), Action::Evict(first)), (after(rng.random_range(0..40)), Action::Evict(second))]

@@ -197,7 +197,7 @@ impl World {
                     .map_err(|why| No::Failed(why.to_string()))?;
             }
             Step::MarkStale { on, primary, deposed } => {
-                self.mark_stale(on, primary, *deposed).map_err(stale)?
+                self.mark_stale(on, primary, *deposed).map_err(stale)?;
             }
             Step::AcceptStale { on } => self.accept_stale(on).map_err(stale)?,
             Step::Shutdown { id, at } => self.shut_down(id, *at).map_err(stale)?,
