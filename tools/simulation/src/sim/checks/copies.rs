@@ -13,9 +13,9 @@ use crate::sim::world::World;
 const NOTICED: i64 = 30;
 
 impl World {
-    /// Returns a replica in sync whose data differs from that of its primary.
-    pub(crate) fn unequal_copy(&self) -> Option<String> {
-        self.valkey.nodes.values().filter(|n| n.repl.up).find_map(|replica| {
+    /// Returns a replica in sync whose data differs from that of its primary, unless it `leaves`.
+    pub(crate) fn unequal_copy(&self, leaves: impl Fn(&Node) -> bool) -> Option<String> {
+        self.valkey.nodes.values().filter(|n| n.repl.up && !leaves(n)).find_map(|replica| {
             let primary = self.valkey.nodes.get(replica.repl.partner.as_ref()?)?;
             let differs = replica.stream.stray_write != primary.stream.stray_write;
             differs.then(|| format!("the copies differ: {} and its primary {}", replica.id, primary.id))

@@ -184,10 +184,10 @@ impl World {
         if let Some(why) = self.wrong_certificates(going) {
             return Some(why);
         }
-        if let Some(why) = self.unequal_copy() {
+        let leaves = |n: &Node| going && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
+        if let Some(why) = self.unequal_copy(leaves) {
             return Some(why);
         }
-        let leaves = |n: &Node| going && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
         let ids: BTreeSet<NodeId> = self.ours().filter(|n| !leaves(n)).map(|n| n.id.clone()).collect();
         let owned = self.ours().fold(Slots::none(), |all, n| all.or(&n.slots));
         if owned != Slots::all() {
