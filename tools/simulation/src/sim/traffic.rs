@@ -73,7 +73,8 @@ impl World {
 }
 
 impl Node {
-    /// Adds keys for this many milliseconds, until its slots have their share of the data or the node is full.
+    /// Adds keys for this many milliseconds, until its slots have their share of the data or the
+    /// node is full.
     fn fill(&mut self, load: Load, first_shards: u16, ms: i64) {
         let most = self.capacity();
         let all = most * load.filled_percent / 100 * u64::from(first_shards);

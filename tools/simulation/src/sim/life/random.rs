@@ -90,8 +90,8 @@ pub fn script(seed: u64) -> Script {
     Script { start, events, gentle, peace }
 }
 
-/// Returns the events of a life with a load: those of full nodes, and in half of the lives the usual
-/// ones, too, once the nodes are full.
+/// Returns the events of a life with a load: those of full nodes, and in half of the lives the
+/// usual ones, too, once the nodes are full.
 fn on_full_nodes(
     rng: &mut StdRng,
     start: &Start,

@@ -23,7 +23,8 @@ pub struct Load {
     pub grace_seconds: i64,
     /// Whether the nodes evict keys to make room.
     pub is_cache: bool,
-    /// Whether the first Pods have the `valkey.conf` of an earlier release, without a memory budget.
+    /// Whether the first Pods have the `valkey.conf` of an earlier release, without a memory
+    /// budget.
     pub has_old_pods: bool,
 }
 

@@ -55,7 +55,8 @@ impl Valkey {
         let has_load = self.load.is_some();
         let source = self.get_mut(source);
         node.repl.partner = Some(source.id.clone());
-        // Without a load a full sync is harmless, and the first primary of a shard always takes one.
+        // Without a load a full sync is harmless, and the first primary of a shard always takes
+        // one.
         let may_continue = node.repl.synced || has_load || node.stream.stray_write != 0;
         if may_continue && node.lineage == source.lineage && source.can_continue(node) {
             node.repl.sync_until = Some(now);

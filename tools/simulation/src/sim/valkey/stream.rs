@@ -14,7 +14,8 @@ use crate::sim::valkey::{Node, Valkey};
 const TIMEOUT_MS: i64 = 20_000;
 
 impl Node {
-    /// Whether this node still has all writes that the replica lacks, and the replica has no others.
+    /// Whether this node still has all writes that the replica lacks, and the replica has no
+    /// others.
     pub(crate) fn can_continue(&self, replica: &Node) -> bool {
         let (own, wanted) = (&self.stream, replica.stream.at);
         let is_prefix =
