@@ -31,8 +31,11 @@ const ASSUMED_SPEED: u64 = 50_000;
 const CYCLE_MS: u64 = 100;
 /// Longest admission, in milliseconds.
 const LONGEST_ADMISSION_MS: u64 = 50;
-/// Longest pause between two admissions while memory is left, in milliseconds.
-const LONGEST_WAIT_MS: u64 = 400;
+/// Longest pause between two admissions while memory is left, in milliseconds. It is below the
+/// shortest pause that ends by itself.
+const LONGEST_WAIT_MS: u64 = 1_500;
+/// The same until the child reports its progress: the copy may be much faster than assumed.
+const EARLY_WAIT_MS: u64 = 500;
 /// Pause while replicas are far behind, in milliseconds. It only slows the writers, because the
 /// replica may be dead.
 const CATCH_UP_MS: u64 = 25;
@@ -287,7 +290,7 @@ impl Pacer {
         self.free_memory = Some(free.memory);
         match self.remaining_ms(now, limits) {
             _ if free.memory == 0 || free.times(self.rate) < 2 => self.hold(now),
-            Some(remaining_ms) => spread(free.times(self.rate), remaining_ms, free.safe_ms()),
+            Some(remaining_ms) => self.spread(now, free, remaining_ms),
             None => self.without_child(now, limits, free),
         }
     }
@@ -305,6 +308,16 @@ impl Pacer {
         Pace::Slowed { wait_ms: 0, admit_ms: (free.times(self.rate) / 4).clamp(1, free.safe_ms()) }
     }
 
+    /// Spreads the milliseconds of writing that are affordable over the rest of the copy.
+    fn spread(&self, now: &ForkSample, free: Cost, remaining_ms: u64) -> Pace {
+        let affordable_ms = free.times(self.rate).max(1);
+        let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms).clamp(1, free.safe_ms());
+        let period_ms = admit_ms * remaining_ms / affordable_ms;
+        let has_progress = now.child.is_some_and(|child| child.percent_done > 0);
+        let longest_ms = if has_progress { LONGEST_WAIT_MS } else { EARLY_WAIT_MS };
+        Pace::Slowed { wait_ms: period_ms.saturating_sub(admit_ms).min(longest_ms), admit_ms }
+    }
+
     fn hold(&self, now: &ForkSample) -> Pace {
         let is_over = now.at_ms.saturating_sub(self.admitted_at_ms) >= LONGEST_HOLD_MS;
         if is_over { Pace::Abort(GuardFailure::TooSlow) } else { Pace::Held }
@@ -318,13 +331,6 @@ impl Pacer {
         let assumed = || (limits.copy / ASSUMED_SPEED).saturating_sub(elapsed).max(elapsed);
         Some((elapsed * (100 - done)).checked_div(done).unwrap_or_else(assumed).max(2 * CYCLE_MS))
     }
-}
-
-/// Spreads the milliseconds of writing that are affordable over the rest of the copy.
-fn spread(affordable_ms: u64, remaining_ms: u64, safe_ms: u64) -> Pace {
-    let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms).clamp(1, safe_ms);
-    let period_ms = admit_ms * remaining_ms / affordable_ms.max(1);
-    Pace::Slowed { wait_ms: period_ms.saturating_sub(admit_ms).min(LONGEST_WAIT_MS), admit_ms }
 }
 
 #[cfg(test)]

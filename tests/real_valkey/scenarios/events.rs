@@ -67,7 +67,14 @@ impl World {
                 lock(&self.mischief).api_away = !back;
                 self.api.cut_watches();
             }
-            Action::Stale(..) | Action::StalePods(..) | Action::Stranger => {
+            Action::Stale(..)
+            | Action::StalePods(..)
+            | Action::Stranger
+            | Action::Evict(_)
+            | Action::Drain(_)
+            | Action::Script(..)
+            | Action::Subscribers(..)
+            | Action::Burst(_) => {
                 return Err(format!("{action}: cannot be done to real processes"));
             }
         }

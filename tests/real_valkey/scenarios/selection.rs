@@ -48,4 +48,13 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("retired_without_a_primary", "the same, and events that are tenths of a second apart"),
     ("scale_in_would_not_fit", "its maxmemory of 1,500 bytes is a size of the simulated world"),
     ("target_dies_half_way", "it kills only what the simulated world can answer for (gentle)"),
+    ("full_cache_scale_in", UNDER_A_LIMIT),
+    ("full_evictions", UNDER_A_LIMIT),
+    ("full_first_replica", UNDER_A_LIMIT),
+    ("full_restart", UNDER_A_LIMIT),
+    ("full_stale_copy_promoted", UNDER_A_LIMIT),
+    ("full_stalled_readers", UNDER_A_LIMIT),
+    ("long_script", UNDER_A_LIMIT),
 ];
+
+const UNDER_A_LIMIT: &str = "it needs a memory limit and load; the sandbox runs it as `full_inputs`";

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use valkey_cluster_operator::model::node::NODENAME;
-use valkey_cluster_operator::model::valkey_config::{
-    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PRIMARY_USER,
-};
+use valkey_cluster_operator::model::node::PRIMARY_USER;
+use valkey_cluster_operator::model::valkey_config::{BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY};
 use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName};
 use valkey_cluster_operator::plan::configuration::users::of_file;
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use valkey_cluster_operator::execute::valkey::guard;
-use valkey_cluster_operator::model::valkey_config::{PRIMARY_USER, STALE_USER};
+use valkey_cluster_operator::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_operator::model::{NodeId, Target};
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
 

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use valkey_cluster_operator::model::full_sync::{GuardFailure, GuardState};
+use valkey_cluster_operator::model::full_sync::GuardState;
+use valkey_cluster_operator::model::pacing::GuardFailure;
 use valkey_cluster_operator::model::pacing::{ForkLimits, Pace, Pacer};
 use valkey_cluster_operator::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYNCS_WAIT};
 use valkey_cluster_operator::model::{NodeId, PodUid, Target};

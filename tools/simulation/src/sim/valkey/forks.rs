@@ -3,7 +3,8 @@
 //!
 //! Only lives with a load have forks; in the others a copy takes a random time.
 
-use valkey_cluster_operator::model::valkey_config::{COMPRESSION, DIRECTORY, SYNC_DELAY, SYNC_LOAD};
+use valkey_cluster_operator::model::node::DIRECTORY;
+use valkey_cluster_operator::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYNC_LOAD};
 use valkey_cluster_operator::model::{FullSyncs, JobState, NodeId};
 
 use crate::sim::state::load::{Load, MIB};

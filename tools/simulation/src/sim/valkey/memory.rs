@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use valkey_cluster_operator::model::node::DIRECTORY;
 use valkey_cluster_operator::model::pacing::{Child, ForkSample};
 use valkey_cluster_operator::model::valkey_config::{
-    BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, COMPRESSION, DIRECTORY, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
+    BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, COMPRESSION, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
 };
 use valkey_cluster_operator::model::{Memory, Slots, setting_values};
 
@@ -92,6 +93,7 @@ impl Valkey {
             written: node.stream.at.offset,
             changes: self.load.map_or(0, |load| node.stream.at.offset / load.value_bytes),
             cpu_us: None,
+            only_replicates: false,
             child: node.fork.map(|fork| Child {
                 number: node.stream.forks,
                 copied: fork.report.copied,

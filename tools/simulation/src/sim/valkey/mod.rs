@@ -18,7 +18,7 @@ use std::net::IpAddr;
 use rand::Rng;
 use rand::rngs::StdRng;
 use valkey_cluster_operator::model::acl::AclList;
-use valkey_cluster_operator::model::valkey_config::{PRIMARY_USER, STALE_USER};
+use valkey_cluster_operator::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_operator::model::{JobState, NodeId, PodUid, Slots, Version, WorkerName};
 
 use crate::sim::state::load::Load;
