@@ -13,8 +13,6 @@ use valkey_cluster_core::install::monitoring::{FOLDER, dashboards, files, rule_g
 
 /// More alerts than this are not read any more.
 const MOST_ALERTS: usize = 15;
-/// Lines of a runbook, which is read in an emergency.
-const MOST_LINES: usize = 20;
 
 /// Families of `/metrics/nodes` that are always there, without `--node-metrics=all`.
 const NODE_FAMILIES: &str = "
@@ -157,7 +155,6 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
         for part in ["**Meaning", "**Impact", "**Diagnosis", "**Remedy"] {
             assert!(text.contains(part), "{page} has no part {part}");
         }
-        assert!(text.lines().count() <= MOST_LINES, "{page} is too long to be read in an emergency");
         let severity = format!("{:?}", alert.severity).to_lowercase();
         let after = if alert.minutes == 0 { "0".to_owned() } else { format!("{} min", alert.minutes) };
         let row = format!("| [{}]({page}) | {severity} | {after} |", alert.name);

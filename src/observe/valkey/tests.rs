@@ -17,7 +17,9 @@ pub(super) fn recorded_server(
     move |argv| match argv.join(" ").as_str() {
         "CLUSTER NODES" => Some(bulk(&recorded(line, nodes))),
         "CLUSTER INFO" => Some(bulk(&recorded(line, cluster))),
-        "INFO server persistence replication keyspace memory errorstats" => Some(bulk(&recorded(line, info))),
+        "INFO server persistence replication keyspace memory errorstats stats" => {
+            Some(bulk(&recorded(line, info)))
+        }
         "ACL GETUSER _replication" => Some(
             "%3\r\n+flags\r\n*1\r\n+on\r\n+passwords\r\n*0\r\n+commands\r\n+-@all +cluster|syncslots\r\n"
                 .to_owned(),

@@ -18,6 +18,8 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
 use crate::harness::context::Stage;
 use crate::harness::context::Suite;
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::test_data::keys;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_process::OperatorProcess;
 use crate::harness::operator::{operator_install, previous_release};
@@ -49,7 +51,11 @@ async fn run(stage: &Stage) -> Result<()> {
         return Ok(());
     }
     match previous_release::program(stage) {
-        Ok(program) => taken_over(stage, sandbox, &program).await.context("from an earlier build"),
+        Ok(program) => {
+            taken_over(stage, sandbox, &program).await.context("from an earlier build")?;
+            stage.clean().await?;
+            full_cache_taken_over(stage, sandbox, &program).await.context("a full cache of an earlier build")
+        }
         Err(why) => {
             stage.leave_out("an operator that was really built earlier", &why);
             Ok(())
@@ -105,6 +111,40 @@ async fn taken_over(stage: &Stage, sandbox: &Sandbox, program: &std::path::Path)
     even(&cluster, 4).await?;
     load.follow(&cluster).await?;
     load.judged(stage, "taken over from an earlier build, and a shard more", 2, GAP).await
+}
+
+/// Fills a cache that an earlier version has created, then starts this one. The nodes get the
+/// memory budget, and keep their Pods and all their keys.
+async fn full_cache_taken_over(stage: &Stage, sandbox: &Sandbox, program: &std::path::Path) -> Result<()> {
+    operator_install::scale(&stage.client, 0).await?;
+    let earlier = OperatorProcess::start(sandbox, program)?;
+    let made = async {
+        let (resources, config) =
+            (json!({ "limits": { "memory": "128Mi" } }), json!({ "maxmemory-policy": "allkeys-lru" }));
+        let spec = json!({ "shards": 3, "replicas": 1, "resources": resources, "config": config });
+        let cluster = stage.cluster(spec).await?;
+        cluster.ready(cluster.applied, LIMIT).await?;
+        BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Full).await?;
+        Ok::<_, anyhow::Error>((cluster.uids().await?, keys(&cluster).await?, cluster))
+    };
+    let made = made.await;
+    drop(earlier);
+    let began = Instant::now();
+    operator_install::scale(&stage.client, 2).await?;
+    let (pods, before, cluster) = made?;
+    eventually("a limit for the clients of every node", LIMIT, async || {
+        for pod in cluster.addresses().await?.into_keys() {
+            let limit = ask(&cluster, &pod, &["CONFIG", "GET", "maxmemory-clients"]).await?;
+            ensure!(limit.lines().last().is_some_and(|bytes| bytes != "0"), "{pod} has {limit}");
+        }
+        Ok(())
+    })
+    .await?;
+    same_pods(&cluster, &pods, began).await?;
+    let after = keys(&cluster).await?;
+    ensure!(after == before, "{after} of {before} keys are left");
+    stage.say(format_args!("a full cache of an earlier build has the memory budget, and all {after} keys"));
+    Ok(())
 }
 
 /// Checks that the cluster is Ready and whole, with the same Pods as before.
