@@ -63,17 +63,17 @@ impl MemoryBudget {
         let own_data = percent(limit, DATA_PERCENT) + share.saturating_sub(USUAL_BACKLOG);
         let data = given_data.unwrap_or(own_data);
         let usual_spare = spare(limit, own_data);
-        let spare = spare(limit, data).clamp(usual_spare / 2, usual_spare);
+        let free = spare(limit, data).clamp(usual_spare / 2, usual_spare);
         let given_clients = given(CLIENT_MEMORY).and_then(|value| client_memory(value, data));
         let replica_buffer =
-            given(BUFFER_LIMITS).and_then(replica_limit).map_or(percent(spare, REPLICA_PERCENT), or_all);
+            given(BUFFER_LIMITS).and_then(replica_limit).map_or(percent(free, REPLICA_PERCENT), or_all);
         Self {
             limit,
             data,
             backlog: given(BACKLOG).and_then(bytes).unwrap_or(own_backlog),
             server: server(limit, data),
             replica_buffer,
-            client_buffers: given_clients.map_or(percent(spare, CLIENT_PERCENT), or_all),
+            client_buffers: given_clients.map_or(percent(free, CLIENT_PERCENT), or_all),
             migration: share.min(data / 8).min(replica_buffer / 3),
         }
     }

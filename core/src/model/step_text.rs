@@ -119,6 +119,12 @@ fn library(name: &str, on: &Target, from: Option<&Target>) -> String {
     }
 }
 
+fn guard(on: &Target, allows_sync: bool, is_cautious: bool) -> String {
+    let purpose = if allows_sync { " for a full sync" } else { "" };
+    let care = if is_cautious { ", cautiously" } else { "" };
+    format!("guard the fork of {}{purpose}{care}", on.pod)
+}
+
 impl fmt::Display for Step {
     /// Writes the text that logs and test cases show.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -184,9 +190,7 @@ impl fmt::Display for Step {
             Step::Meet { on, with } => write!(f, "meet {} with {}", on.pod, pods(with)),
             Step::Replicate { on, primary } => write!(f, "replicate {} of {primary}", on.pod),
             Step::GuardFork { on, limits, sync_except } => {
-                let purpose = if sync_except.is_some() { " for a full sync" } else { "" };
-                let care = if limits.cautious { ", cautiously" } else { "" };
-                write!(f, "guard the fork of {}{purpose}{care}", on.pod)
+                f.write_str(&guard(on, sync_except.is_some(), limits.cautious))
             }
             Step::MarkStale { on, .. } => write!(f, "mark {} as stale", on.pod),
             Step::AcceptStale { on } => write!(f, "accept the stale copy {}", on.pod),

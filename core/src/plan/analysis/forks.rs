@@ -86,7 +86,7 @@ pub(crate) fn guard(
     let (s, node) = (v.snapshot, source.node()?);
     let budget = budget(source, &s.desired).filter(|_| is_gated(v, source))?;
     let all_data = node.memory.map_or(0, |memory| memory.used);
-    let (copy, note) = match purpose {
+    let (copy, occasion) = match purpose {
         Purpose::FullSync => (all_data, "a full sync begins"),
         Purpose::Migration(bytes) => (bytes, "a slot migration begins"),
         Purpose::Running => (all_data, "it has forked"),
@@ -102,7 +102,7 @@ pub(crate) fn guard(
     let holders =
         possible_replicas(v, source).filter(|replica| lacks_room_for_sync(replica, node, &s.desired));
     let sync_except = (purpose == Purpose::FullSync).then(|| holders.filter_map(|m| m.pod.ip).collect());
-    Some(Proposal::new(Step::GuardFork { on: source.target()?, limits, sync_except }, why, note))
+    Some(Proposal::new(Step::GuardFork { on: source.target()?, limits, sync_except }, why, occasion))
 }
 
 /// Returns how many seconds a full sync of the largest shard takes at the measured rate, if that is

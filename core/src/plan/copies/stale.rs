@@ -34,7 +34,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
 /// Marks a replica as stale. One that still waits for a fork is marked again, which disconnects it.
 fn mark(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let primary = v.by_id(m.link()?.0)?;
-    let note = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
+    let why = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
         "it needs a full sync, and has no room for it beside its keys"
     } else if m.is_stale() && !node.is_marked_stale() {
         "it was deposed while it ran, and may have writes that its successor lacks"
@@ -42,7 +42,7 @@ fn mark(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Propos
         return None;
     };
     let step = Step::MarkStale { on: m.target()?, primary: primary.target()?, deposed: m.is_stale() };
-    Some(Proposal::new(step, Reason::Repair, note))
+    Some(Proposal::new(step, Reason::Repair, why))
 }
 
 /// Accepts a stale copy that has become a primary, whether the operator or Valkey has promoted it.

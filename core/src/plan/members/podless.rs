@@ -16,8 +16,8 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
         let departed = v.snapshot.history.departed.get(id).map(|node| node.ip);
         let (Some(node), Some(at)) = (seen.now(), v.lists().address(id).or(departed)) else { continue };
         if !is_needed(v, node) {
-            let note = format!("node {} has no Pod, and other nodes have its data", short(id));
-            plan.steps.push(Proposal::new(Step::Shutdown { id: id.clone(), at }, Reason::Repair, note));
+            let why = format!("node {} has no Pod, and other nodes have its data", short(id));
+            plan.steps.push(Proposal::new(Step::Shutdown { id: id.clone(), at }, Reason::Repair, why));
         }
     }
     plan

@@ -34,7 +34,7 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
             s.history.unreachable_since.insert(PodUid::new(format!("u{shard}-{index}")), ago(text)?);
         }
         ["sync", bytes, ms] => {
-            s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? })
+            s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
         }
         ["deposed", at] => drop(s.history.copies.silent_owners.insert(id_at(at)?)),
         ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),

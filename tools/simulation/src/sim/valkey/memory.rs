@@ -132,9 +132,11 @@ impl Node {
         Memory { used, data, limit: self.size(MAXMEMORY), evicts: self.evicts(), ..Memory::default() }
     }
 
-    /// Returns the number of its keys: the counters, and the values of the load.
+    /// Returns the number of its keys: the counters, and the values of the load. A stray write
+    /// leaves at least one.
     pub(crate) fn key_count(&self, load: Option<Load>) -> u64 {
-        self.data.len() as u64 + load.map_or(0, |load| self.memory.data / load.value_bytes)
+        let keys = self.data.len() as u64 + load.map_or(0, |load| self.memory.data / load.value_bytes);
+        keys.max(u64::from(self.stream.stray_write != 0))
     }
 
     /// Returns the bytes of keys and values in some of its slots.
