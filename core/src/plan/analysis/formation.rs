@@ -32,6 +32,15 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     if v.all().any(|m| m.is_staying() && !v.snapshot.desired.wants(m.pod.shard) && unreachable(m)) {
         return false;
     }
+    // So may a member that stops, as long as it runs on a worker that is not given up.
+    let has_worker = |m: &Member<'_>| {
+        let worker = m.pod.worker.as_ref().and_then(|name| v.snapshot.workers.get(name));
+        worker.is_some_and(|worker| !worker.is_given_up())
+    };
+    let may_own = |m: &Member<'_>| m.is_stopping() && unreachable(m) && !m.has_ended() && has_worker(m);
+    if v.snapshot.formation_started && !v.owned().is_all() && v.all().any(may_own) {
+        return false;
+    }
     v.snapshot.desired.shards().all(|shard| {
         let members: Vec<_> = v.staying(shard).collect();
         members.len() >= v.snapshot.desired.copies()

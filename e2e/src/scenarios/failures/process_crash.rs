@@ -91,9 +91,11 @@ impl Shape {
         Ok(shape)
     }
 
-    /// Creates a cluster whose servers can be made to exceed their memory limit.
+    /// Creates a cluster whose servers can be made to exceed their memory limit: neither the data
+    /// nor the buffers of clients are limited.
     async fn small(stage: &Stage, replicas: usize) -> Result<Self> {
-        let spec = json!({ "shards": 3, "replicas": replicas, "config": { "maxmemory": "0" },
+        let config = json!({ "maxmemory": "0", "maxmemory-clients": "0" });
+        let spec = json!({ "shards": 3, "replicas": replicas, "config": config,
             "resources": { "limits": { "memory": "96Mi" } } });
         Self::with(stage, replicas, spec).await
     }

@@ -124,7 +124,8 @@ async fn full_cache_taken_over(stage: &Stage, sandbox: &Sandbox, program: &std::
         let spec = json!({ "shards": 3, "replicas": 1, "resources": resources, "config": config });
         let cluster = stage.cluster(spec).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
-        BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Full).await?;
+        // At exactly `maxmemory`, the buffers of any new connection displace a few keys.
+        BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(98)).await?;
         Ok::<_, anyhow::Error>((cluster.uids().await?, keys(&cluster).await?, cluster))
     };
     let made = made.await;

@@ -82,10 +82,10 @@ fn spec(shards: u16, memory: &str) -> Value {
     json!({ "shards": shards, "replicas": 0, "config": { "maxmemory": memory } })
 }
 
-/// Whether the status says in bytes what would move and what is free.
+/// Whether the status says in bytes what a remaining shard needs and what it has.
 fn refused(cr: &ValkeyCluster) -> bool {
     let named = |message: &str| {
-        ["bytes would move", "bytes free under maxmemory"].iter().all(|w| message.contains(w))
+        ["shard 0 needs", "bytes of free memory", "bytes under maxmemory"].iter().all(|w| message.contains(w))
     };
     cr.status.as_ref().is_some_and(|s| s.reason == "WouldNotFit" && named(&s.message))
 }
