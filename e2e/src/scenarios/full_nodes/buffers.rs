@@ -1,8 +1,9 @@
 //! Readers that stop reading: the server drops them before their buffers fill its memory.
 
 use anyhow::{Result, ensure};
+use serde_json::Value;
 
-use super::trial::{Trial, limited};
+use super::trial::{Trial, limited, with};
 use crate::harness::fault_guard::{pause, server};
 use crate::harness::load::bulk_data::{BulkData, Level, Values, noise};
 use crate::harness::load::test_data::keys;
@@ -20,7 +21,7 @@ const SUBSCRIBERS: usize = 6;
 
 /// Stops the process of the replica while the primary takes writes.
 pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, before) = partly_filled(trial, 1).await?;
+    let (cluster, before) = partly_filled(trial, limited(1, 1, MEMORY)).await?;
     let name = cluster.primary_of(0).await?;
     let mut primary = Server::of_pod(&cluster, &name).await?;
     let replica = server(trial.stage, &cluster, &cluster.replica_of(0, &name).await?).await?;
@@ -31,8 +32,9 @@ pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
 }
 
 /// Publishes to subscribers that read nothing.
-pub(super) async fn slow_subscribers(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, before) = partly_filled(trial, 0).await?;
+pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result<()> {
+    let spec = with(&limited(1, 0, MEMORY), "image", format!("docker.io/valkey/valkey:{version}"));
+    let (cluster, before) = partly_filled(trial, spec).await?;
     let mut subscribers = Vec::new();
     for _ in 0..SUBSCRIBERS {
         let mut subscriber = Server::primary(&cluster, 0).await?;
@@ -48,7 +50,7 @@ pub(super) async fn slow_subscribers(trial: &Trial<'_>) -> Result<()> {
 
 /// Writes while a client of `MONITOR` reads nothing. The server may also refuse that command.
 pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, before) = partly_filled(trial, 0).await?;
+    let (cluster, before) = partly_filled(trial, limited(1, 0, MEMORY)).await?;
     let mut monitor = Server::primary(&cluster, 0).await?;
     monitor.attempt(&["MONITOR"]).await?;
     flood(&mut Server::primary(&cluster, 0).await?, "SET").await?;
@@ -56,9 +58,9 @@ pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
     trial.ends_with_keys(&cluster, before + 1).await
 }
 
-/// Returns a store with one shard at 60 % of `maxmemory`, and the number of its keys.
-async fn partly_filled(trial: &Trial<'_>, replicas: u16) -> Result<(Cluster, i64)> {
-    let cluster = trial.cluster(limited(1, replicas, MEMORY)).await?;
+/// Returns a store at 60 % of `maxmemory`, and the number of its keys.
+async fn partly_filled(trial: &Trial<'_>, spec: Value) -> Result<(Cluster, i64)> {
+    let cluster = trial.cluster(spec).await?;
     BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(60)).await?;
     let keys = keys(&cluster).await?;
     Ok((cluster, keys))
