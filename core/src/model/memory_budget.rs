@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::setting_values::{buffer_limits, bytes, unquoted};
-use super::valkey_config::{BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, MAXMEMORY};
+use super::valkey_config::{BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, MAXMEMORY, UNCOUNTED_REPLIES};
 
 /// Share of the limit for `maxmemory`, in percent. It must never sink: running caches would evict
 /// keys, and stores would refuse writes.
@@ -93,7 +93,7 @@ impl MemoryBudget {
     }
 
     /// Returns the settings that keep the buffers of a node within this budget, except those that
-    /// `config` sets itself.
+    /// `config` sets itself. Older versions lack some of them.
     pub fn buffer_settings(&self, config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let given = config.get(BUFFER_LIMITS).map(|value| buffer_limits(unquoted(value))).unwrap_or_default();
         let replica = format!("{} 0 0", self.replica_buffer);
@@ -101,7 +101,8 @@ impl MemoryBudget {
         let classes = classes.filter(|(class, _)| !given.contains_key(*class));
         let classes: Vec<String> = classes.map(|(class, limits)| format!("{class} {limits}")).collect();
         let sizes = [(BACKLOG, self.backlog), (CLIENT_MEMORY, self.client_buffers)];
-        let sizes = sizes.into_iter().filter(|(key, _)| !config.contains_key(*key));
+        let sizes = sizes.into_iter().chain(UNCOUNTED_REPLIES.map(|key| (key, 0)));
+        let sizes = sizes.filter(|(key, _)| !config.contains_key(*key));
         let mut settings: BTreeMap<_, _> =
             sizes.map(|(key, size)| (key.to_owned(), size.to_string())).collect();
         settings.extend((!classes.is_empty()).then(|| (BUFFER_LIMITS.to_owned(), classes.join(" "))));
@@ -190,9 +191,15 @@ mod tests {
 
     #[test]
     fn only_what_the_spec_leaves_open_is_set() {
-        let given = config(&[("client-output-buffer-limit", "pubsub 1mb 0 0"), ("maxmemory-clients", "5mb")]);
+        let given = config(&[
+            ("client-output-buffer-limit", "pubsub 1mb 0 0"),
+            ("maxmemory-clients", "5mb"),
+            ("min-io-threads-avoid-copy-reply", "7"),
+        ]);
         let expected = config(&[
             ("client-output-buffer-limit", "normal 0 0 0 replica 15401484 0 0"),
+            ("min-string-size-avoid-copy-reply", "0"),
+            ("min-string-size-avoid-copy-reply-threaded", "0"),
             ("repl-backlog-size", "4194304"),
         ]);
         assert_eq!(MemoryBudget::new(128 * MIB, &given).buffer_settings(&given), expected);

@@ -78,6 +78,15 @@ pub const BUFFER_LIMITS: &str = "client-output-buffer-limit";
 /// Setting with the limit for the buffers of all clients together.
 pub const CLIENT_MEMORY: &str = "maxmemory-clients";
 
+/// Settings with which Valkey 9 sends large replies without copying them. It charges such a reply
+/// to no client, so [`CLIENT_MEMORY`] does not limit it: six subscribers that did not read held
+/// 145 MiB instead of 11 MiB (measured on 9.1.2). The value 0 switches each of them off.
+pub const UNCOUNTED_REPLIES: [&str; 3] = [
+    "min-io-threads-avoid-copy-reply",
+    "min-string-size-avoid-copy-reply",
+    "min-string-size-avoid-copy-reply-threaded",
+];
+
 /// Setting that compresses values in a full sync. With values of 8 to 30 kB the child then takes as
 /// much memory again as the data (Valkey 8.1.1 and 9.1.2), and a sync takes twice as long.
 pub const COMPRESSION: &str = "rdbcompression";
@@ -161,7 +170,8 @@ pub fn asked<'a>(desired: &'a Desired, pods: impl IntoIterator<Item = &'a Pod>) 
         DIRECTORY,
         PRIMARY_USER,
     ];
-    let managed: Vec<&str> = managed.into_iter().chain(WITHOUT_FILES.map(|(key, _)| key)).collect();
+    let of_memory = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
+    let managed: Vec<&str> = managed.into_iter().chain(of_memory).collect();
     let announced = super::announcement::SETTINGS;
     let mut keys: Vec<String> = managed.iter().chain(&announced).map(|k| (*k).to_owned()).collect();
     let pods: Vec<&Pod> = pods.into_iter().collect();

@@ -36,9 +36,8 @@ const INPUTS: [Input; 19] = [
     input("second-full-sync", Ci, |t| forks::second_full_sync(t).boxed_local()),
     input("failing-sync", Ci, |t| forks::failing_sync(t).boxed_local()),
     input("slow-replica", Ci, |t| buffers::slow_replica(t).boxed_local()),
-    input("slow-subscribers-8.1", Ci, |t| buffers::slow_subscribers(t, "8.1.1").boxed_local()),
-    // This one can fail: Valkey 9 does not count large messages. See docs/sizing.md.
-    input("slow-subscribers-9.1", Full, |t| buffers::slow_subscribers(t, "9.1.2").boxed_local()),
+    input("slow-subscribers-8.1", Full, |t| buffers::slow_subscribers(t, "8.1.1").boxed_local()),
+    input("slow-subscribers-9.1", Ci, |t| buffers::slow_subscribers(t, "9.1.2").boxed_local()),
     input("slow-monitor", Ci, |t| buffers::slow_monitor(t).boxed_local()),
     input("save-by-hand", Ci, |t| files::save_by_hand(t).boxed_local()),
     input("append-only-by-hand", Ci, |t| files::append_only_by_hand(t).boxed_local()),
