@@ -31,11 +31,10 @@ const ASSUMED_SPEED: u64 = 50_000;
 const CYCLE_MS: u64 = 100;
 /// Longest admission, in milliseconds.
 const LONGEST_ADMISSION_MS: u64 = 50;
-/// Longest pause between two admissions while memory is left, in milliseconds. It is below the
-/// shortest pause that ends by itself.
-const LONGEST_WAIT_MS: u64 = 1_500;
+/// Longest pause between two admissions while memory is left, in milliseconds.
+const LONGEST_WAIT_MS: u64 = LONGEST_HOLD_MS / 2;
 /// The same until the child reports its progress: the copy may be much faster than assumed.
-const EARLY_WAIT_MS: u64 = 500;
+const EARLY_WAIT_MS: u64 = 900;
 /// Pause while replicas are far behind, in milliseconds. It only slows the writers, because the
 /// replica may be dead.
 const CATCH_UP_MS: u64 = 25;
@@ -308,14 +307,17 @@ impl Pacer {
         Pace::Slowed { wait_ms: 0, admit_ms: (free.times(self.rate) / 4).clamp(1, free.safe_ms()) }
     }
 
-    /// Spreads the milliseconds of writing that are affordable over the rest of the copy.
+    /// Spreads the milliseconds of writing that are affordable evenly over the rest of the copy. A
+    /// long wait is decided anew with each sample, because the copy may end earlier.
     fn spread(&self, now: &ForkSample, free: Cost, remaining_ms: u64) -> Pace {
         let affordable_ms = free.times(self.rate).max(1);
         let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms).clamp(1, free.safe_ms());
-        let period_ms = admit_ms * remaining_ms / affordable_ms;
+        let waited_ms = now.at_ms.saturating_sub(self.admitted_at_ms);
+        let period_ms = admit_ms * (waited_ms + remaining_ms) / affordable_ms;
         let has_progress = now.child.is_some_and(|child| child.percent_done > 0);
         let longest_ms = if has_progress { LONGEST_WAIT_MS } else { EARLY_WAIT_MS };
-        Pace::Slowed { wait_ms: period_ms.saturating_sub(admit_ms).min(longest_ms), admit_ms }
+        let wait_ms = period_ms.min(longest_ms).saturating_sub(admit_ms + waited_ms);
+        if wait_ms > 2 * CYCLE_MS { Pace::Held } else { Pace::Slowed { wait_ms, admit_ms } }
     }
 
     fn hold(&self, now: &ForkSample) -> Pace {

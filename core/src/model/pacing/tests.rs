@@ -17,6 +17,8 @@ struct Load {
     value: u64,
     /// Writes in each millisecond.
     writes: u64,
+    /// Writes that paused clients have sent, and that run at once in the next admission.
+    queued: u64,
     /// Speed of the copy, in bytes per millisecond.
     speed: u64,
     cautious: bool,
@@ -59,7 +61,7 @@ fn copy(load: Load) -> Run {
         run.longest_gap_ms = run.longest_gap_ms.max(now.at_ms - written_at);
         now.at_ms += admit_ms;
         written_at = if admit_ms > 0 { now.at_ms } else { written_at };
-        let writes = load.writes * admit_ms;
+        let writes = load.writes * admit_ms + if admit_ms > 0 { load.queued } else { 0 };
         now.changes += writes;
         now.written += writes * load.value;
         if now.at_ms >= 10 {
@@ -77,14 +79,14 @@ fn copy(load: Load) -> Run {
 }
 
 const FULL: Load =
-    Load { limit: 1024 * MIB, fill: 100, value: 100, writes: 200, speed: 50_000, cautious: false };
+    Load { limit: 1024 * MIB, fill: 100, value: 100, writes: 200, queued: 0, speed: 50_000, cautious: false };
 
 #[test]
 fn no_load_exceeds_the_limit_or_the_buffer_or_waits_for_a_second() {
     for limit in [128 * MIB, 1024 * MIB, 48 << 30] {
         for (value, writes) in [(100, 200), (12_000, 40), (1 << 20, 1)] {
             for (fill, speed) in [(100, 50_000), (100, 300_000), (60, 100_000), (10, 100_000)] {
-                let load = Load { limit, fill, value, writes, speed, cautious: false };
+                let load = Load { limit, fill, value, writes, speed, ..FULL };
                 let run = copy(load);
                 assert!(run.aborted.is_none() && run.peak < limit, "{load:?}: {run:?}");
                 let buffer = MemoryBudget::new(limit, &BTreeMap::new()).replica_buffer;
@@ -139,4 +141,15 @@ fn a_copy_is_ended_if_it_cannot_fit() {
     let endless = copy(Load { limit: 128 * MIB, speed: 100, ..FULL });
     assert_eq!(endless.aborted, Some(GuardFailure::TooSlow));
     assert!(endless.peak < 128 * MIB);
+}
+
+#[test]
+fn the_few_admissions_that_deep_pipelines_can_have_are_spread_over_the_copy() {
+    for (limit, queued) in [(1024 * MIB, 2_500), (8 << 30, 10_000)] {
+        let load = Load { limit, queued, ..FULL };
+        let copy_ms = MemoryBudget::new(limit, &BTreeMap::new()).data / load.speed;
+        let run = copy(load);
+        assert!(run.aborted.is_none() && run.peak < limit, "{load:?}: {run:?}");
+        assert!(run.longest_gap_ms < copy_ms / 3, "{load:?}: {run:?} in {copy_ms} ms");
+    }
 }
