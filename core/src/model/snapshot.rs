@@ -86,6 +86,11 @@ impl Snapshot {
         pod.revision != self.revision || (self.desired.host_names.is_some() && !pod.has_host_name)
     }
 
+    /// Returns the worker that the Pod is bound to, if it still exists.
+    pub fn worker_of(&self, pod: &Pod) -> Option<&Worker> {
+        self.workers.get(pod.worker.as_ref()?)
+    }
+
     /// Returns the number of members that serve clients and are not stopping.
     pub fn serving(&self) -> usize {
         serving(&self.pods)
@@ -94,8 +99,7 @@ impl Snapshot {
     /// Whether Kubernetes counts no member as ready although some have been: each is terminating,
     /// has a failing container, or is on an unreachable worker.
     pub fn is_deserted(&self) -> bool {
-        let worker = |p: &Pod| self.workers.get(p.worker.as_ref()?);
-        let is_reachable = |p: &Pod| worker(p).is_none_or(|w| w.unreachable_since.is_none());
+        let is_reachable = |p: &Pod| self.worker_of(p).is_none_or(|w| w.unreachable_since.is_none());
         let runs = |p: &&Pod| p.gate.is_some() && p.phase == Phase::Running;
         let mut members = self.pods.values().filter(runs).peekable();
         members.peek().is_some()

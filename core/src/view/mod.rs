@@ -233,7 +233,7 @@ fn by_id<'a>(
 
 /// Returns why a Pod needs a replacement, regardless of where the other members run.
 pub(crate) fn outdated(s: &Snapshot, pod: &Pod) -> Option<Reason> {
-    let worker = pod.worker.as_ref().and_then(|w| s.workers.get(w));
+    let worker = s.worker_of(pod);
     if worker.is_some_and(|w| w.draining) {
         return Some(Reason::Evacuate);
     }

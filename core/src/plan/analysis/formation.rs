@@ -32,13 +32,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     if v.all().any(|m| m.is_staying() && !v.snapshot.desired.wants(m.pod.shard) && unreachable(m)) {
         return false;
     }
-    // So may a member that stops, as long as it runs on a worker that is not given up.
-    let has_worker = |m: &Member<'_>| {
-        let worker = m.pod.worker.as_ref().and_then(|name| v.snapshot.workers.get(name));
-        worker.is_some_and(|worker| !worker.is_given_up())
-    };
-    let may_own = |m: &Member<'_>| m.is_stopping() && unreachable(m) && !m.has_ended() && has_worker(m);
-    if v.snapshot.formation_started && !v.owned().is_all() && v.all().any(may_own) {
+    if silent_stopping_member(v).is_some() {
         return false;
     }
     v.snapshot.desired.shards().all(|shard| {
@@ -46,6 +40,19 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
         members.len() >= v.snapshot.desired.copies()
             && members.iter().all(|m| started(m))
             && members.iter().any(|m| m.node().is_some())
+    })
+}
+
+/// Returns a stopping member that does not reply and may own the slots that no node lists. It may
+/// do so as long as it runs on a worker that is not given up.
+pub(crate) fn silent_stopping_member<'a, 'v>(v: &'v ClusterView<'a>) -> Option<&'v Member<'a>> {
+    if !v.snapshot.formation_started || v.owned().is_all() {
+        return None;
+    }
+    v.all().find(|m| {
+        let runs = m.pod.phase == Phase::Running && !m.has_ended();
+        let has_worker = v.snapshot.worker_of(m.pod).is_some_and(|worker| !worker.is_given_up());
+        m.is_stopping() && m.node().is_none() && runs && has_worker
     })
 }
 

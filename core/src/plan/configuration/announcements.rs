@@ -18,7 +18,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     let names = Names::wanted(v);
     for (member, node) in v.responding() {
         let name = names.of(member, node);
-        let zone = member.pod.worker.as_ref().and_then(|w| v.snapshot.workers.get(w)?.zone.as_ref());
+        let zone = v.snapshot.worker_of(member.pod).and_then(|worker| worker.zone.as_ref());
         let wanted = [(HOST_NAME, name), (ZONE, zone.map(|zone| zone.as_str().to_owned()))];
         let settings = wanted.into_iter().filter_map(|(key, value)| Some((key, value?)));
         plan.steps.extend(configure(v, member, node, settings, "what the node announces to clients"));

@@ -82,6 +82,5 @@ fn remove(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
 fn is_in_the_way(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let s = v.snapshot;
     let waits = |new: &Member<'_>| new.pod.is_unschedulable() && s.now.since(new.pod.created) >= PATIENCE_MS;
-    let worker = m.pod.worker.as_ref().and_then(|name| s.workers.get(name));
-    worker.is_some_and(|worker| worker.schedulable) && v.staying(m.pod.shard).any(waits)
+    s.worker_of(m.pod).is_some_and(|worker| worker.schedulable) && v.staying(m.pod.shard).any(waits)
 }

@@ -24,6 +24,8 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
 }
 
 /// Whether the node has a newer claim to slots than a member, or is a copy that a shard would lack.
+/// An older claim ends even if the new owner began empty: that needs a user who has declared the
+/// node dead, and Valkey itself would delete the keys as soon as the node learns of the new owner.
 fn is_needed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     match &node.role {
         Role::Primary { slots } => {

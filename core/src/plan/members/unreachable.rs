@@ -29,7 +29,7 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
 }
 
 fn delete(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal> {
-    let worker = m.pod.worker.as_ref().and_then(|w| v.snapshot.workers.get(w));
+    let worker = v.snapshot.worker_of(m.pod);
     let lost = worker.and_then(|w| w.unreachable_since);
     let (only_if, note) = match m.pod.phase {
         // The new copy needs a primary of the shard to sync from.

@@ -147,7 +147,7 @@ fn relocation(
     m: &Member<'_>,
 ) -> Option<Relocation> {
     let shard = m.pod.shard;
-    let here = v.snapshot.workers.get(m.pod.worker.as_ref()?)?;
+    let here = v.snapshot.worker_of(m.pod)?;
     let demands = placement_constraints(v, tally, shard);
     let in_wrong_zone = demands.zone.is_some() && here.zone != demands.zone;
     let now = colocation_counts(v, tally, shard, tally.number(&here.name));

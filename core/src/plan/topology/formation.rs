@@ -7,7 +7,9 @@
 use crate::model::{
     BlockReason, Blocked, Observed, Phase, Plan, Proposal, Reason, Slots, Stage, Step, Target, Waiting,
 };
-use crate::plan::analysis::formation::{PATIENCE_MS, all_nodes_respond, candidates, complete};
+use crate::plan::analysis::formation::{
+    PATIENCE_MS, all_nodes_respond, candidates, complete, silent_stopping_member,
+};
 use crate::plan::placement::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
 
@@ -24,7 +26,10 @@ pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     if !all_nodes_respond(v) {
         let there = candidates(v).count();
         let wanted = v.snapshot.desired.members();
-        let message = format!("{there} of {wanted} nodes are responding");
+        let message = match silent_stopping_member(v) {
+            Some(m) => format!("{} is terminating and may own slots, but does not respond", m.pod.name),
+            None => format!("{there} of {wanted} nodes are responding"),
+        };
         plan.wait(None, Stage::AddingPods, message);
         plan.blocked.extend(v.all().filter_map(|m| unreachable(v, m)));
         return plan;
