@@ -308,7 +308,7 @@ impl Pacer {
     }
 
     /// Spreads the milliseconds of writing that are affordable evenly over the rest of the copy. A
-    /// long wait is decided anew with each sample, because the copy may end earlier.
+    /// long wait is decided again with each sample, because the copy may end earlier.
     fn spread(&self, now: &ForkSample, free: Cost, remaining_ms: u64) -> Pace {
         let affordable_ms = free.times(self.rate).max(1);
         let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms).clamp(1, free.safe_ms());
