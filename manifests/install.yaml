@@ -574,10 +574,10 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               image:
-                default: docker.io/valkey/valkey:9.1.2
+                default: docker.io/valkey/valkey:9.1.4
                 description: >-
                   Valkey image, 8.0 or newer, with `valkey-server`, `sh` and `sleep` on its path.
-                  Default docker.io/valkey/valkey:9.1.2. Pulled only if the worker does not have
+                  Default docker.io/valkey/valkey:9.1.4. Pulled only if the worker does not have
                   it yet (IfNotPresent).
                 maxLength: 512
                 minLength: 1
@@ -585,7 +585,7 @@ spec:
                 x-kubernetes-validations:
                 - message: >-
                     image must be one image reference without spaces, such as
-                    docker.io/valkey/valkey:9.1.2
+                    docker.io/valkey/valkey:9.1
                   rule: self.matches('^[^\\s]+$')
               imagePullSecrets:
                 description: >-
@@ -1651,7 +1651,7 @@ spec:
             description: State of the cluster as last observed. Written by the operator only.
             properties:
               conditions:
-                description: "Conditions: Ready, Progressing, ClusterFormed and SlotsAssigned; UsersReady if spec.users is set. Present only while true: Degraded, Paused, KnownFault (a Valkey fault affects the change to spec.image) and FunctionsDiffer (a function library was changed differently on several primaries)."
+                description: "Conditions: Ready, Progressing, ClusterFormed and SlotsAssigned; UsersReady if spec.users is set. Present only while true: Degraded, Paused, and notices such as KnownFault (a fault of Valkey affects the running version or the change to spec.image)."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1770,6 +1770,29 @@ spec:
                 required:
                 - request
                 - state
+                type: object
+              lastLoss:
+                description: The last loss of data, which stays until the next one. Absent if there was none.
+                nullable: true
+                properties:
+                  message:
+                    description: What has happened.
+                    type: string
+                  reason:
+                    description: "Kind of loss: ShardLost (all keys of the slots), WritesLost (their last writes) or KeysPurged (as spec.purgeKeysOnRebalance requests)."
+                    type: string
+                  slots:
+                    description: Hash slots concerned, as ranges that include both ends, such as 0-5460.
+                    type: string
+                  time:
+                    description: Time at which the slots were served again without that data.
+                    format: date-time
+                    type: string
+                required:
+                - message
+                - reason
+                - slots
+                - time
                 type: object
               message:
                 description: Explanation of the reason, and what to do, if anything.

@@ -7,6 +7,7 @@
 //! - 1: could not start, or a part ended unexpectedly
 //! - 2: invalid command line
 //! - 3: another process holds the lease that this one held
+//! - 4: the API server refuses the token of this Pod
 
 use std::pin::pin;
 use std::process::ExitCode;
@@ -21,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use valkey_cluster_operator::cli::{Command, ExporterFlags, Flags};
 use valkey_cluster_operator::controller::{self, cleanup, reconcile};
+use valkey_cluster_operator::install::metadata::TOKEN_REFUSED;
 use valkey_cluster_operator::kubernetes::client::{self, Timeouts};
 use valkey_cluster_operator::kubernetes::leader_election::{Election, Ended, Leadership, LeaseSettings};
 use valkey_cluster_operator::kubernetes::watch;
@@ -171,6 +173,10 @@ async fn supervise(
         ended = &mut lost => {
             // Another process already acts: abort the running passes instead of waiting for them.
             acting.abort();
+            if matches!(ended, Ok(Ended::Unauthorized)) {
+                tracing::error!("the API server refuses the token of this Pod; delete the Pod, so that a new one gets a valid token");
+                return Ok(ExitCode::from(TOKEN_REFUSED));
+            }
             tracing::error!(?ended, "lost leadership");
             return Ok(ExitCode::from(3));
         }

@@ -57,7 +57,8 @@ pub async fn reconcile(cr: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> 
     ctx.metrics.part_took(Part::Execute, planned.elapsed());
 
     let previous = lock(&memory).published.status.clone().or_else(|| cr.status.clone());
-    let report = report(&snapshot, &plan, &done, previous.as_ref());
+    let mut report = report(&snapshot, &plan, &done, previous.as_ref());
+    lock(&memory).published.keep_last_loss(&mut report.status);
     publish::publish(&ctx, &cr, &plan, &done, report, previous, &memory).await?;
     let again = requeue_delay(&snapshot, &plan, &done, repeats);
     let again = if lock(&memory).functions.restless { again.min(FUNCTIONS_DIFFER) } else { again };

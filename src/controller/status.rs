@@ -76,14 +76,15 @@ pub(super) async fn write(
                 if lock(&ctx.crd_outdated).replace(now).is_none() {
                     tracing::warn!(
                         %error,
-                        "the installed CRD is of an earlier release, so that the status has no waiting and refused steps; apply the CRD of this release"
+                        "the installed CRD is of an earlier release, so that the status lacks delayed steps and the last loss; apply the CRD of this release"
                     );
                 }
             }
             written => return written,
         }
     }
-    let known = ValkeyClusterStatus { waiting: Vec::new(), refused: Vec::new(), ..wanted.clone() };
+    let known =
+        ValkeyClusterStatus { waiting: Vec::new(), refused: Vec::new(), last_loss: None, ..wanted.clone() };
     apply_status(ctx, cr, &known, memory).await
 }
 

@@ -86,6 +86,7 @@ fn remember(memory: &std::sync::Mutex<ClusterMemory>, s: &Snapshot, plan: &Plan,
     let mut h = lock(memory);
     let shards = ShardMembership::new(s.pods.values(), s.desired.copies());
     h.history.sampler.request_full_reports(done.iter().map(|d| &d.proposal.step), &plan.waiting, &shards);
+    h.history.observations.progress.record(plan, s.desired.generation, s.now);
     for d in done {
         h.history.observations.tried(&d.proposal.step, &d.outcome, s.now);
         match &d.outcome {

@@ -120,7 +120,14 @@ pub enum Ended {
         /// Name of the other process.
         holder: String,
     },
+    /// The API server has refused the credentials of this process for [`REFUSED_FOR_GOOD`].
+    Unauthorized,
 }
+
+/// How long the API server must have replied only with 401 until the credentials count as invalid.
+/// The token of a Pod stays invalid if its `ServiceAccount` was deleted, also if that is created
+/// again.
+pub const REFUSED_FOR_GOOD: Duration = Duration::from_secs(30);
 
 /// Result of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,15 +161,21 @@ impl Election {
         (Self { api, settings, metrics, validity, seen: Seen::default() }, Leadership(receiver))
     }
 
-    /// Takes part in the election until `stop`, or until the lease is lost.
+    /// Takes part in the election until `stop`, until the lease is lost, or until the credentials
+    /// are refused for good.
     ///
     /// Cancel `stop` only after everything that acts has ended: the lease is then released, and the
     /// next holder starts at its next attempt.
     pub async fn run(mut self, stop: CancellationToken) -> Ended {
-        let mut logged_holder = None;
+        let (mut logged_holder, mut refused_since) = (None, None);
         loop {
             let began = Instant::now();
             let attempt = timeout(self.settings.retry * 2, self.attempt()).await;
+            let is_refused = matches!(&attempt, Ok(Err(kube::Error::Api(status))) if status.code == 401);
+            refused_since = is_refused.then(|| refused_since.unwrap_or(began));
+            if refused_since.is_some_and(|since| began - since >= REFUSED_FOR_GOOD) {
+                return Ended::Unauthorized;
+            }
             match attempt {
                 Ok(Ok(Attempt::Held)) => self.held(began),
                 Ok(Ok(Attempt::HeldBy(holder))) => {

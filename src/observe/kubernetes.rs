@@ -5,34 +5,22 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{
     Container, ContainerStateTerminated, ContainerStatus, Node, NodeCondition, Pod as KubePod, PodSpec,
-    PodStatus, ResourceRequirements, Taint, Toleration,
+    PodStatus, ResourceRequirements,
 };
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{container_exit, pod_identity, worker_fit};
+use super::{container_exit, pod_identity};
 use crate::model::{
-    Fingerprint, Moment, Phase, Pod, PodName, PodPlacement, PodProblem, PodUid, Revision, Template, Worker,
-    WorkerName, Zone,
+    Fingerprint, Moment, Phase, Pod, PodName, PodPlacement, PodProblem, PodUid, Revision, WorkerName, Zone,
 };
 use crate::resources::pod::CERTIFICATES;
 use crate::resources::pod::plan::SERVER;
 use crate::resources::pod::scheduling::ZONE;
 use crate::resources::pod::sidecars::EXPORTER;
+use crate::resources::worker::readiness;
+pub use crate::resources::worker::worker;
 use crate::resources::{labels, quantity};
-
-/// Taints of workers that are being removed: a cordon, the cluster autoscaler, Karpenter, and the
-/// statement of a user that the machine is off. A mere candidate
-/// (`DeletionCandidateOfClusterAutoscaler`) is not included.
-const DRAINING: &[&str] = &[
-    "node.kubernetes.io/unschedulable",
-    "ToBeDeletedByClusterAutoscaler",
-    "karpenter.sh/disrupted",
-    "node.kubernetes.io/out-of-service",
-];
-
-/// Taints that only make a worker less suitable.
-const AVOIDED: &[&str] = &["DeletionCandidateOfClusterAutoscaler"];
 
 /// Waiting reasons that are part of every start.
 const STARTING: &[&str] = &["ContainerCreating", "PodInitializing"];
@@ -200,17 +188,9 @@ fn termination_message(log: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(300).collect()
 }
 
-/// Taint that a user or a controller sets on a worker that is off permanently. Kubernetes then
-/// moves its Pods and their volumes.
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
-
 /// Message that a kubelet reports as soon as its worker shuts down. On the Pods it is reported
 /// (`DisruptionTarget`) only when their servers have ended.
 const SHUTS_DOWN: &str = "node is shutting down";
-
-fn readiness(n: &Node) -> Option<&NodeCondition> {
-    n.status.iter().flat_map(|s| s.conditions.iter().flatten()).find(|c| c.type_ == "Ready")
-}
 
 /// Whether the kubelet of this worker terminates all its Pods, within the time of the shutdown.
 fn shuts_down(n: &Node) -> bool {
@@ -231,57 +211,14 @@ pub fn mark_pods_on_stopping_workers<'a>(
     }
 }
 
-/// Converts a worker, as far as Pods of this template may use it.
-pub fn worker(n: &Node, template: &Template) -> Worker {
-    let scheduling = &template.scheduling;
-    let labels: &BTreeMap<String, String> = n.labels();
-    let spec = n.spec.clone().unwrap_or_default();
-    let state = readiness(n);
-    let ready = state.is_some_and(|c| c.status == "True");
-    // The node controller writes Unknown when the kubelet has not reported for its grace period.
-    let lost = state.filter(|c| c.status == "Unknown");
-    let lost_since =
-        lost.map(|c| c.last_transition_time.as_ref().map_or_else(Moment::default, |t| moment(t.0)));
-    let cordoned = spec.unschedulable.unwrap_or(false);
-    let tolerated = |t: &Taint| scheduling.tolerations.iter().any(|toleration| tolerates(toleration, t));
-    let repels = |t: &&Taint| matches!(t.effect.as_str(), "NoSchedule" | "NoExecute") && !tolerated(t);
-    let repels_softly = |t: &Taint| t.effect == "PreferNoSchedule" && !tolerated(t);
-    let repelling: Vec<&Taint> = spec.taints.iter().flatten().filter(repels).collect();
-    let barred = worker_fit::barred(n, scheduling, &repelling);
-    Worker {
-        name: WorkerName::new(n.name_any()),
-        hostname: labels.get("kubernetes.io/hostname").cloned().unwrap_or_else(|| n.name_any()),
-        zone: labels.get(ZONE).map(Zone::new),
-        schedulable: ready && repelling.is_empty() && !cordoned && barred.is_none(),
-        draining: cordoned || spec.taints.iter().flatten().any(|t| DRAINING.contains(&t.key.as_str())),
-        unreachable_since: lost_since,
-        avoid: spec.taints.iter().flatten().any(|t| AVOIDED.contains(&t.key.as_str()) || repels_softly(t)),
-        capacity: worker_fit::room(n, &template.resources),
-        out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),
-        barred,
-    }
-}
-
-/// Matches like the scheduler: no key tolerates all keys, no effect all effects, and `Exists` every
-/// value.
-fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let same = |given: &Option<String>, has: &str| given.as_deref().is_none_or(|g| g.is_empty() || g == has);
-    let exists = toleration.operator.as_deref() == Some("Exists");
-    let value = toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
-    let keyed = toleration.key.as_deref().is_some_and(|k| !k.is_empty());
-    (keyed || exists)
-        && same(&toleration.key, &taint.key)
-        && same(&toleration.effect, &taint.effect)
-        && (exists || value)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::Scheduling;
     use crate::model::pod::serving;
+    use crate::model::{Scheduling, Template, Worker};
+    use crate::resources::worker::OUT_OF_SERVICE;
 
     #[allow(clippy::needless_pass_by_value)] // `json!` returns values
     fn read(status: serde_json::Value) -> Pod {

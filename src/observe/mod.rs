@@ -13,7 +13,6 @@ pub mod pod_identity;
 pub mod sampled;
 pub mod secrets;
 pub mod valkey;
-mod worker_fit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -217,7 +216,7 @@ fn low_timeout_budget(ctx: &Ctx, desired: &Desired, formation_complete: bool) ->
 
 fn workers(ctx: &Ctx, desired: &Desired) -> BTreeMap<WorkerName, Worker> {
     let all = ctx.workers();
-    let linux = all.iter().filter(|n| worker_fit::runs_linux(n));
+    let linux = all.iter().filter(|n| resources::worker::runs_linux(n));
     let seen = linux.map(|n| kubernetes::worker(n, &desired.template));
     seen.map(|w| (w.name.clone(), w)).collect()
 }

@@ -1,104 +1,110 @@
 //! Compares the objects of a cluster with those that its spec asks for.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::sync::Arc;
 
-use ::kube::{Api, ResourceExt};
+use ::kube::{Api, Resource, ResourceExt};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{ConfigMap, Service};
-use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::error::Result;
-use crate::model::{Desired, Evictions, Object, Snapshot};
+use crate::model::{Desired, Object, Snapshot};
 use crate::plan::analysis::evictions;
-use crate::resources::{self, labels};
+use crate::resources::{self, labels, ownership};
 use crate::state::context::Ctx;
 use crate::view::ClusterView;
 
-/// Returns the objects that are missing or differ from the desired state, and another manager that
-/// uses their names.
+/// How a live object compares with the desired one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Comparison {
+    Same,
+    /// It is missing or differs.
+    Outdated,
+    /// It is not the operator's, as the sentence says.
+    Foreign(String),
+}
+
+/// Returns the operator's objects that are missing or differ from the desired state, and why an
+/// object with one of their names must be left alone.
 pub(super) async fn drifted(ctx: &Ctx, s: &Snapshot) -> Result<(BTreeSet<Object>, Option<String>)> {
     let desired = &s.desired;
     let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
-    let (mut out, mut foreign) = (BTreeSet::new(), None);
+    let mut services = Comparison::Same;
     for wanted in resources::services(desired, s.is_deserted()) {
-        let name = wanted.name_any();
-        match ctx.service(namespace, &name) {
-            Some(live) if !resources::drifted(&wanted, live.as_ref()) => {}
-            Some(_) => drop(out.insert(Object::Service)),
-            None => {
-                foreign = foreign.or(conflicting_manager::<Service>(ctx, desired, &name).await?);
-                out.insert(Object::Service);
-            }
+        let cached = ctx.service(namespace, &wanted.name_any());
+        services = services.max(compare(ctx, desired, &wanted, cached).await?);
+    }
+    let file =
+        compare(ctx, desired, &resources::config_map(desired), ctx.config_map(namespace, &name)).await?;
+    let policy = compare(ctx, desired, &resources::policy(desired), ctx.policy(namespace, &name)).await?;
+    let all = [
+        (Object::Service, services),
+        (Object::ConfigMap, file),
+        (Object::Policy, policy),
+        (Object::Secret, system_secret(ctx, s)),
+        (Object::Budget, budget(ctx, s).await?),
+    ];
+    let certificates = || foreign_secret(ctx, desired, &labels::certificates_name(&desired.key.name));
+    let (mut outdated, mut foreign) = (BTreeSet::new(), s.certificates.as_ref().and_then(|_| certificates()));
+    for (object, comparison) in all {
+        match comparison {
+            Comparison::Same => {}
+            Comparison::Outdated => drop(outdated.insert(object)),
+            Comparison::Foreign(why) => foreign = foreign.or(Some(why)),
         }
     }
-    match ctx.config_map(namespace, &name) {
-        Some(live) if !resources::drifted(&resources::config_map(desired), live.as_ref()) => {}
-        Some(_) => drop(out.insert(Object::ConfigMap)),
-        None => {
-            foreign = foreign.or(conflicting_manager::<ConfigMap>(ctx, desired, &name).await?);
-            out.insert(Object::ConfigMap);
-        }
-    }
-    match ctx.policy(namespace, &name) {
-        Some(live) if !resources::drifted(&resources::policy(desired), live.as_ref()) => {}
-        Some(_) => drop(out.insert(Object::Policy)),
-        None => {
-            foreign = foreign.or(conflicting_manager::<NetworkPolicy>(ctx, desired, &name).await?);
-            out.insert(Object::Policy);
-        }
-    }
-    let secret = ctx.secret_meta(namespace, &labels::secret_name(&desired.key.name));
-    let ours = secret.is_some_and(|s| s.annotations().get(labels::CLUSTER_UID) == Some(&desired.key.uid));
-    if !ours || !s.credentials_known {
-        out.insert(Object::Secret);
-    }
-    if budget_differs(ctx, desired, evictions::allowed(&ClusterView::new(s)), &mut foreign).await? {
-        out.insert(Object::Budget);
-    }
-    Ok((out, foreign))
+    Ok((outdated, foreign))
 }
 
-/// Whether the `PodDisruptionBudget` differs from the desired state. One that is not wanted should
-/// not exist.
-async fn budget_differs(
-    ctx: &Ctx,
-    desired: &Desired,
-    evictions: Evictions,
-    foreign: &mut Option<String>,
-) -> Result<bool> {
-    let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
-    match (desired.budget, ctx.budget(namespace, &name)) {
-        (true, Some(live)) => Ok(resources::drifted(&resources::budget(desired, evictions), live.as_ref())),
-        (true, None) => {
-            if foreign.is_none() {
-                *foreign = conflicting_manager::<PodDisruptionBudget>(ctx, desired, &name).await?;
-            }
-            Ok(true)
-        }
-        (false, live) => Ok(live.is_some_and(|l| l.metadata.deletion_timestamp.is_none())),
-    }
-}
-
-/// Returns another manager that has an object with this name. The caches contain only objects with
-/// the operator's label, so a missing one is read once from the API server.
-pub(super) async fn conflicting_manager<K>(ctx: &Ctx, desired: &Desired, name: &str) -> Result<Option<String>>
+/// Compares one object. The caches contain only objects with the operator's label, so a missing one
+/// is read from the API server.
+async fn compare<K>(ctx: &Ctx, desired: &Desired, wanted: &K, cached: Option<Arc<K>>) -> Result<Comparison>
 where
-    K: ::kube::Resource<Scope = NamespaceResourceScope>
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
         + Clone
-        + std::fmt::Debug
-        + serde::de::DeserializeOwned,
-    K::DynamicType: Default,
+        + Debug
+        + Serialize
+        + DeserializeOwned,
 {
+    if let Some(live) = cached {
+        return Ok(if resources::drifted(wanted, live.as_ref()) {
+            Comparison::Outdated
+        } else {
+            Comparison::Same
+        });
+    }
     let api: Api<K> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
-    let Some(live) = api.get_metadata_opt(name).await? else { return Ok(None) };
-    let kind = K::kind(&K::DynamicType::default()).into_owned();
-    let managed_by = live.labels().get(labels::MANAGED_BY);
-    let other_manager = managed_by.filter(|m| *m != labels::OPERATOR).map(|m| format!("is managed by {m}"));
-    let owners = live.owner_references();
-    let owner = owners.iter().find(|o| o.controller == Some(true) && o.uid != desired.key.uid);
-    let other_owner = owner.map(|o| format!("belongs to {} {}", o.kind, o.name));
-    Ok(other_manager.or(other_owner).map(|who| {
-        format!("{kind} {name} {who}, so it is not changed; remove the objects of the other manager, or choose another name")
-    }))
+    let live = api.get_metadata_opt(&wanted.name_any()).await?;
+    let conflict = live.and_then(|live| ownership::conflict(&K::kind(&()), &live.metadata, &desired.key.uid));
+    Ok(conflict.map_or(Comparison::Outdated, Comparison::Foreign))
+}
+
+/// Compares the `PodDisruptionBudget`. One that is not wanted should not exist.
+async fn budget(ctx: &Ctx, s: &Snapshot) -> Result<Comparison> {
+    let desired = &s.desired;
+    let cached = ctx.budget(&desired.key.namespace, &labels::common_name(&desired.key.name));
+    if desired.budget {
+        let wanted = resources::budget(desired, evictions::allowed(&ClusterView::new(s)));
+        return compare(ctx, desired, &wanted, cached).await;
+    }
+    let exists = cached.is_some_and(|live| live.metadata.deletion_timestamp.is_none());
+    Ok(if exists { Comparison::Outdated } else { Comparison::Same })
+}
+
+fn system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {
+    let (key, name) = (&s.desired.key, labels::secret_name(&s.desired.key.name));
+    let secret = ctx.secret_meta(&key.namespace, &name);
+    if s.credentials_known
+        && secret.is_some_and(|s| s.annotations().get(labels::CLUSTER_UID) == Some(&key.uid))
+    {
+        return Comparison::Same;
+    }
+    foreign_secret(ctx, &s.desired, &name).map_or(Comparison::Outdated, Comparison::Foreign)
+}
+
+fn foreign_secret(ctx: &Ctx, desired: &Desired, name: &str) -> Option<String> {
+    let secret = ctx.secret_meta(&desired.key.namespace, name)?;
+    ownership::conflict("Secret", &secret.metadata, &desired.key.uid)
 }

@@ -17,6 +17,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::api::ValkeyClusterStatus;
+use crate::api::status::DataLoss;
 use crate::model::functions::Held;
 use crate::model::{FailureBackoff, Moment, NodeId, ObservationHistory, PodName, PodProblem, PodUid, acl};
 use crate::resources::Credentials;
@@ -95,9 +96,18 @@ pub struct LastPublished {
     pub repeats: u32,
     /// Generation and resource version of the `ValkeyCluster` after the last write.
     version: Option<(i64, String)>,
+    /// The newest loss of data. The write of the status that had it may have failed.
+    loss: Option<DataLoss>,
 }
 
 impl LastPublished {
+    /// Gives the status the newest loss of data that it or an earlier one has had.
+    pub fn keep_last_loss(&mut self, status: &mut ValkeyClusterStatus) {
+        self.loss =
+            self.loss.take().into_iter().chain(status.last_loss.take()).max_by_key(|loss| loss.time.0);
+        status.last_loss.clone_from(&self.loss);
+    }
+
     /// Records the metadata that the API server has returned for a write of the status.
     pub fn record_write(&mut self, written: &ObjectMeta) {
         self.written_at = Some(tokio::time::Instant::now());

@@ -81,6 +81,23 @@ async fn a_lost_race_is_no_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_token_that_is_refused_for_good_ends_the_process() {
+    let server = ApiServer::default();
+    let candidate = candidate(&server, "a");
+    let refuse = || server.fault(|_| Some(Fault::Refuse(401, "Unauthorized")));
+    for _ in 0..3 {
+        refuse();
+        sleep(Duration::from_secs(20)).await;
+        server.heal();
+        sleep(Duration::from_secs(7)).await;
+    }
+    assert!(!candidate.task.is_finished(), "an API server that starts refuses tokens for a moment");
+    refuse();
+    let ended = timeout(Duration::from_secs(40), candidate.task).await.unwrap().unwrap();
+    assert_eq!(ended, Ended::Unauthorized);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unreachable_server_ends_the_right_to_act_but_not_the_process() {
     for fault in [Fault::Silence, Fault::Break, Fault::Refuse(500, "InternalError")] {
         let server = ApiServer::default();

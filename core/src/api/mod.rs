@@ -11,6 +11,7 @@ mod disruption_budget;
 pub mod lenient;
 pub mod networking;
 pub mod pod_template;
+pub mod reasons;
 mod salvage;
 pub mod scheduling;
 mod schema;
@@ -27,6 +28,7 @@ pub mod valkey_io;
 pub use self::{config_keys as keys, pod_template as extras, validation as rules};
 pub use crd::crd;
 pub use desired::desired;
+pub use reasons::{Severity, StatusReason};
 pub use salvage::Salvage;
 pub use spec::{ValkeyCluster, ValkeyClusterSpec};
 pub use status::{
@@ -37,11 +39,11 @@ pub use status::{
 /// API group of the custom resource, and prefix of every label and annotation of the operator.
 pub const GROUP: &str = "valkey.io";
 
-/// Default Valkey image: the newest release that the tests run on.
+/// Default Valkey image: the newest patch release of the newest line that the tests run on.
 ///
 /// The API server writes it into the stored object at creation (a schema default), so a later
 /// operator with another default replaces no Pod of an existing cluster.
-pub const DEFAULT_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
+pub const DEFAULT_IMAGE: &str = "docker.io/valkey/valkey:9.1.4";
 
 /// Default image of the metrics exporter where the operator's own cannot be used.
 pub const DEFAULT_EXPORTER_IMAGE: &str = "docker.io/oliver006/redis_exporter:v1.80.0";

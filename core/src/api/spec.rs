@@ -66,7 +66,7 @@ pub struct ValkeyClusterSpec {
     pub replicas_per_shard: Option<i32>,
 
     /// Valkey image, 8.0 or newer, with `valkey-server`, `sh` and `sleep` on its path. Default
-    /// docker.io/valkey/valkey:9.1.2. Pulled only if the worker does not have it yet
+    /// docker.io/valkey/valkey:9.1.4. Pulled only if the worker does not have it yet
     /// (IfNotPresent).
     #[serde(default = "default_image")]
     #[schemars(length(min = 1, max = 512))]

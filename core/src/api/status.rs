@@ -64,9 +64,8 @@ pub struct ValkeyClusterStatus {
     pub shape: Option<String>,
 
     /// Conditions: Ready, Progressing, ClusterFormed and SlotsAssigned; UsersReady if spec.users is
-    /// set. Present only while true: Degraded, Paused, KnownFault (a Valkey fault affects the
-    /// change to spec.image) and FunctionsDiffer (a function library was changed differently on
-    /// several primaries).
+    /// set. Present only while true: Degraded, Paused, and notices such as KnownFault (a
+    /// fault of Valkey affects the running version or the change to spec.image).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
@@ -87,6 +86,10 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub refused: Vec<DelayedStep>,
+
+    /// The last loss of data, which stays until the next one. Absent if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_loss: Option<DataLoss>,
 
     /// Result of the hand-over that the annotation valkey.io/hand-over requests. Absent without
     /// that annotation.
@@ -135,6 +138,25 @@ pub struct DelayedStep {
     pub reason: String,
 
     /// What is waited for, or what would make the step possible.
+    pub message: String,
+}
+
+/// Loss of data. Losses of the same kind within a minute count as one.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+pub struct DataLoss {
+    /// Time at which the slots were served again without that data.
+    pub time: Time,
+
+    /// Kind of loss: ShardLost (all keys of the slots), WritesLost (their last writes) or
+    /// KeysPurged (as spec.purgeKeysOnRebalance requests).
+    pub reason: String,
+
+    /// Hash slots concerned, as ranges that include both ends, such as 0-5460.
+    pub slots: String,
+
+    /// What has happened.
     pub message: String,
 }
 

@@ -98,7 +98,7 @@ fn image() -> Placed {
         "image",
         IMAGE,
         r"self.matches('^[^\\s]+$')",
-        "image must be one image reference without spaces, such as docker.io/valkey/valkey:9.1.2",
+        "image must be one image reference without spaces, such as docker.io/valkey/valkey:9.1",
     )
 }
 

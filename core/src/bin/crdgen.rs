@@ -94,6 +94,7 @@ fn write_all(folder: &Path, image: &str) -> Result<()> {
     for (path, command) in FILES {
         write(&folder.join(path), &text(command, None, image)?)?;
     }
+    write(&folder.join("docs/reasons.md"), &install::reasons_page::reasons_page())?;
     write_monitoring(folder)?;
     write_charts(&folder.join("manifests/charts"), image)
 }

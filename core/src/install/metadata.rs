@@ -36,3 +36,6 @@ pub(crate) fn selects(labels: BTreeMap<String, String>) -> LabelSelector {
 pub(crate) fn kind(object: &Value) -> &str {
     object.get("kind").and_then(Value::as_str).unwrap_or_default()
 }
+
+/// Exit code of the operator if the API server refuses the token of its Pod.
+pub const TOKEN_REFUSED: u8 = 4;

@@ -10,6 +10,7 @@ pub mod monitoring;
 mod namespaces;
 pub(crate) mod network_policy;
 pub mod rbac;
+pub mod reasons_page;
 pub mod sbom;
 mod variants;
 

@@ -140,6 +140,13 @@ pub fn is_on(shown: &str) -> bool {
     shown.split_whitespace().next() == Some("on")
 }
 
+/// Returns the rules that give a user the same line on another node.
+pub fn rules_of(shown: &str) -> AclRules {
+    let line: Vec<&str> = comparable_words(shown).collect();
+    let words = ["reset"].iter().chain(&line).map(|word| (*word).to_owned()).collect();
+    AclRules { words, line: Some(line.join(" ")) }
+}
+
 /// Returns the words of a user's line without `sanitize-payload`. Valkey 8.0 and 8.1 show it for
 /// every user, 9.1 does not.
 fn comparable_words(shown: &str) -> impl Iterator<Item = &str> {

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::plan::Outcome;
+use super::progress::Progress;
 use super::step::Step;
 
 /// How long a forced failover may run without being visible, in milliseconds. A second attempt
@@ -55,6 +56,10 @@ pub struct ObservationHistory {
     pub full: BTreeSet<PodUid>,
     /// Since when slots are listed for a node that does not reply.
     pub primary_missing_since: Option<Moment>,
+    /// Since when slots have no owner although all nodes reply.
+    pub slots_unowned_since: Option<Moment>,
+    /// Whether the plans get anywhere.
+    pub progress: Progress,
     /// Workers that the scheduler did not give to a member that was to move there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
     /// Pod name → when a Pod last had it. Clients may still have its address in a DNS cache.

@@ -1,7 +1,8 @@
-//! Known bugs of Valkey that lose data or crash nodes when a cluster changes its version.
+//! Known bugs of Valkey: those of a running version, and those that lose data or crash nodes when a
+//! cluster changes its version.
 //!
-//! Whether a cluster is affected depends on the content of its keys, which the operator cannot know
-//! without reading all of them. Therefore each bug causes a warning and blocks no change.
+//! Whether a cluster is affected depends on its keys and its clients, which the operator does not
+//! know. Therefore each bug causes a warning and blocks no change.
 
 use super::ids::Version;
 
@@ -23,21 +24,77 @@ const FIRST: Version = Version::new(0, 0, 0);
 const LAST: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
 /// First version that stores the lengths 16383, 2097151 and 268435455 in one byte less.
 const SHORTER_LENGTHS: Version = Version::new(9, 1, 0);
+/// First version in which that is mended, by its release notes.
+const LENGTHS_MENDED: Version = Version::new(9, 1, 3);
 
-/// All known bugs.
+/// A bug of a running version.
+struct RunningFault {
+    /// The first mended release of each affected line.
+    mended: &'static [Version],
+    /// A setting without which the bug does not occur, and the value that switches it off.
+    needs: Option<(&'static str, &'static str)>,
+    /// What happens, after the words "Valkey 1.2.3".
+    effect: &'static str,
+}
+
+/// The bugs of running versions, by the release notes of the mended versions.
+const RUNNING_FAULTS: [RunningFault; 3] = [
+    RunningFault {
+        mended: &[
+            Version::new(8, 0, 12),
+            Version::new(8, 1, 11),
+            Version::new(9, 0, 7),
+            Version::new(9, 1, 3),
+        ],
+        needs: None,
+        effect: "has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9)",
+    },
+    RunningFault {
+        mended: &[
+            Version::new(8, 0, 13),
+            Version::new(8, 1, 12),
+            Version::new(9, 0, 8),
+            Version::new(9, 1, 4),
+        ],
+        needs: Some(("maxmemory-clients", "0")),
+        effect: "has a vulnerability with maxmemory-clients, which is set under a memory limit (CVE-2026-130822)",
+    },
+    // Measured with Valkey 8.0.1.
+    RunningFault {
+        mended: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
+        needs: Some(("cluster-slot-stats-enabled", "no")),
+        effect: "crashes at the first write after a failover while cluster-slot-stats-enabled is yes",
+    },
+];
+
+/// Returns a warning about the bugs of a running version, with the release that mends all known
+/// ones. `setting` returns the value of a setting on the node, if it is known.
+pub fn of_running<'a>(version: Version, setting: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
+    let mended = |fault: &RunningFault| {
+        fault.mended.iter().copied().find(|mended| mended.line() == version.line() && version < *mended)
+    };
+    let is_on =
+        |fault: &&RunningFault| fault.needs.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off));
+    let found = RUNNING_FAULTS.iter().filter(is_on).filter(|fault| mended(fault).is_some());
+    let effects: Vec<&str> = found.map(|fault| fault.effect).collect();
+    let newest = RUNNING_FAULTS.iter().filter_map(mended).max().filter(|_| !effects.is_empty())?;
+    Some(format!("Valkey {version} {}: set spec.image to {newest} or newer", effects.join(", and ")))
+}
+
+/// The bugs of a change of the version.
 const FAULTS: [Fault; 3] = [
     // https://github.com/valkey-io/valkey/pull/3601, measured with Valkey 8.1.1 and 9.1.2.
     Fault {
         from: (FIRST, SHORTER_LENGTHS),
-        to: (SHORTER_LENGTHS, LAST),
-        warning: "Valkey 9.1 or newer crashes when it copies a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes from \
-               an earlier version: the upgrade then stops at the first new Pod and nothing is lost; remove such entries first, or stay below 9.1",
+        to: (SHORTER_LENGTHS, LENGTHS_MENDED),
+        warning: "Valkey 9.1.0 to 9.1.2 crashes when it copies a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes from \
+               an earlier version: the upgrade then stops at the first new Pod and nothing is lost; use 9.1.3 or newer",
     },
     Fault {
-        from: (SHORTER_LENGTHS, LAST),
+        from: (SHORTER_LENGTHS, LENGTHS_MENDED),
         to: (FIRST, SHORTER_LENGTHS),
-        warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes that 9.1 \
-               or newer has written, and its data is lost: remove such entries first, or stay at 9.1 or newer",
+        warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes that 9.1.0 \
+               to 9.1.2 has written, and its data is lost: remove such entries first, or stay at 9.1 or newer",
     },
     // https://github.com/valkey-io/valkey/issues/4103, fixed in 9.1.1.
     Fault {
@@ -92,5 +149,24 @@ mod tests {
         assert_eq!((count("9.0.7", "9.1.2"), count("9.1.2", "9.0.7")), (1, 1));
         assert_eq!((count("8.0.1", "9.0.7"), count("9.1.2", "9.1.3"), count("9.1.0", "9.1.0")), (0, 0, 0));
         assert_eq!((count("8.1.1", "9.1.0"), count("9.1.2", "9.1.0")), (2, 1));
+        assert_eq!((count("8.1.1", "9.1.3"), count("9.0.7", "9.2.1"), count("9.1.4", "9.0.8")), (0, 0, 0));
+    }
+
+    #[test]
+    fn a_running_version_has_each_fault_until_its_fix() {
+        let warning = |version: &str, on: &str| {
+            of_running(version.parse().unwrap(), |key| (key == on).then_some("1")).unwrap_or_default()
+        };
+        for (faulty, mended) in
+            [("8.0.11", "8.0.12"), ("8.1.10", "8.1.11"), ("9.0.6", "9.0.7"), ("9.1.2", "9.1.3")]
+        {
+            assert!(warning(faulty, "").contains("GHSA-f4q9-j22m-xqq9"), "{faulty}");
+            assert_eq!(warning(mended, ""), "");
+            assert!(warning(mended, "maxmemory-clients").contains("CVE-2026-130822"), "{mended}");
+        }
+        assert!(warning("9.1.2", "").ends_with("set spec.image to 9.1.4 or newer"));
+        assert_eq!([warning("9.1.4", "maxmemory-clients"), warning("9.2.1", "maxmemory-clients")], ["", ""]);
+        assert!(warning("8.0.1", "cluster-slot-stats-enabled").contains("after a failover"));
+        assert!(!warning("8.0.3", "cluster-slot-stats-enabled").contains("after a failover"));
     }
 }

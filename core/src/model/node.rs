@@ -10,6 +10,7 @@ use crate::model::ids::{NodeId, PodName, PodUid, Version};
 use crate::model::peers::Peers;
 use crate::model::slot_migration::{JobState, Memory, OpenSlots, SlotMigration};
 use crate::model::slots::Slots;
+use crate::model::writes::{WriteRefusal, WriteState};
 
 /// A value that may be missing in this pass.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,6 +57,8 @@ pub enum ProbeFailure {
     Auth,
     /// The node replies, but cannot serve yet (LOADING, BUSY).
     Busy,
+    /// The node runs, and has no room for another connection (`maxclients`).
+    TooManyClients,
     /// The reply could not be parsed.
     Garbled,
 }
@@ -68,6 +71,7 @@ impl fmt::Display for ProbeFailure {
             Self::Reset => "connection reset",
             Self::Auth => "authentication failed",
             Self::Busy => "busy",
+            Self::TooManyClients => "too many clients",
             Self::Garbled => "unexpected response",
         })
     }
@@ -100,6 +104,8 @@ pub struct NodeReport {
     pub online_replicas: BTreeSet<IpAddr>,
     /// The full syncs that it serves.
     pub syncs: FullSyncs,
+    /// What decides whether it accepts writes.
+    pub writes: WriteState,
     /// Number of keys.
     pub keys: u64,
     /// Whether the node loads its data and cannot serve.
@@ -197,6 +203,11 @@ impl NodeReport {
     /// nodes that an earlier release has started; later ones have a read-only directory.
     pub fn can_write_files(&self) -> bool {
         self.config.get(DIRECTORY).is_some_and(|dir| dir == "/dev/shm")
+    }
+
+    /// Returns why the node, as a primary, does not accept writes, unless its memory is the cause.
+    pub fn write_refusal(&self) -> Option<WriteRefusal> {
+        self.writes.refusal(&self.config)
     }
 
     /// Whether the node is retired: it is never a candidate in an election.

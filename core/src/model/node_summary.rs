@@ -117,6 +117,7 @@ pub fn is_settled(n: &NodeReport) -> bool {
         && !n.loading
         && !n.is_moving_slots()
         && !n.is_retiring()
+        && (n.slots().is_empty() || n.write_refusal().is_none())
         && !n.syncs.is_forked
         && n.syncs.waiting.is_empty()
 }

@@ -130,13 +130,22 @@ impl Blocked {
 pub struct StepFailure {
     /// The short name of the step, as returned by [`Step::kind`].
     pub kind: &'static str,
+    /// What the step does, as returned by [`Step::activity`].
+    pub activity: String,
     /// The error.
     pub error: String,
 }
 
+impl StepFailure {
+    /// Creates the failure of this step.
+    pub fn new(step: &Step, error: &str) -> Self {
+        Self { kind: step.kind(), activity: step.activity(), error: error.to_owned() }
+    }
+}
+
 impl fmt::Display for StepFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} failed: {}", self.kind, self.error)
+        write!(f, "{} failed: {}", self.activity, self.error)
     }
 }
 

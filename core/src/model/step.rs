@@ -329,6 +329,13 @@ pub enum Step {
         /// The slots.
         slots: Slots,
     },
+    /// Gives a primary the slots back that it has given up, and that others still list for it.
+    RestoreSlots {
+        /// The node.
+        on: Target,
+        /// The slots.
+        slots: Slots,
+    },
     /// Removes a dead node from the lists of all nodes.
     Forget {
         /// Id of the dead node.
@@ -397,6 +404,7 @@ impl Step {
             | Step::EnableReplication { on }
             | Step::AssignSlots { on, .. }
             | Step::ReassignLostSlots { on, .. }
+            | Step::RestoreSlots { on, .. }
             | Step::SetEpoch { on, .. }
             | Step::Meet { on, .. }
             | Step::Replicate { on, .. }

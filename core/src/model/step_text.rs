@@ -1,9 +1,9 @@
-//! Texts of steps for metrics, logs, records of failures and test cases.
+//! Texts of steps for users, metrics, logs, records of failures and test cases.
 
 use std::fmt;
 
 use super::ids::{Fingerprint, PodRef};
-use super::step::{Step, Target};
+use super::step::{Object, Step, Target};
 
 impl Step {
     /// Returns the key under which failures of the step are recorded. It contains the kind of the
@@ -27,7 +27,9 @@ impl Step {
             Step::ClaimImportedSlots { on, from, .. } => format!("claim on {} from {from}", on.uid),
             Step::ForceFailover { dead, .. } => format!("promote for {dead}"),
             Step::ForgetLostPrimary { id, .. } => format!("forget lost {id}"),
-            Step::ReassignLostSlots { on, .. } => format!("restore {}", on.uid),
+            Step::ReassignLostSlots { on, .. } | Step::RestoreSlots { on, .. } => {
+                format!("restore {}", on.uid)
+            }
             Step::PublishCertificates(_) => "publish certificates".to_owned(),
             Step::PurgeKeys { shape, .. } => format!("purge for {shape}"),
             Step::SwitchTlsMode { on, to } => {
@@ -104,7 +106,57 @@ impl Step {
             Step::ForceFailover { .. } => "Promote",
             Step::ForgetLostPrimary { .. } => "Abandon",
             Step::ReassignLostSlots { .. } => "Restore",
+            Step::RestoreSlots { .. } => "RestoreSlots",
         }
+    }
+
+    /// Returns what the step does, as the subject of a sentence for users. It has no values that
+    /// change from pass to pass.
+    pub fn activity(&self) -> String {
+        let what = match self {
+            Step::MarkFormed => "Recording the start of the formation",
+            Step::Apply(Object::Secret) | Step::RotatePasswords | Step::DropPreviousPassword => {
+                "Writing the Secret of the system users"
+            }
+            Step::Apply(Object::ConfigMap) => "Writing the ConfigMap",
+            Step::Apply(Object::Service) => "Writing the Services",
+            Step::Apply(Object::Policy) => "Writing the NetworkPolicy",
+            Step::Apply(Object::Budget) => "Writing the PodDisruptionBudget",
+            Step::PublishCertificates(_) => "Writing the Secret with the certificates of the nodes",
+            Step::CreatePod { .. } => "Creating Pod",
+            Step::DeletePod { .. } => "Deleting Pod",
+            Step::SetGate { .. } => "Setting the readiness gate of",
+            Step::SaveOriginalSetting { .. }
+            | Step::NotifyKubelet { .. }
+            | Step::SetRole { .. }
+            | Step::SetAntiAffinityLabel { .. }
+            | Step::SetMetadata { .. } => "Changing the labels or annotations of",
+            Step::MigrateSlots { .. } | Step::MigrateSlotsByKey { .. } => "Migrating slots from",
+            Step::ClearMigrationState { .. } | Step::ClaimImportedSlots { .. } => {
+                "Ending a slot migration on"
+            }
+            Step::PurgeKeys { .. } => "Deleting all keys",
+            Step::SwitchTlsMode { .. } => "Switching between plain text and TLS",
+            Step::Configure { .. } => "Changing settings of",
+            Step::SetUser { .. } | Step::RemoveUser { .. } | Step::UpdateReplicationPassword { .. } => {
+                "Changing users of"
+            }
+            Step::Library { .. } => "Changing a function library of",
+            Step::EnableReplication { .. } | Step::Replicate { .. } => "Starting replication on",
+            Step::AssignSlots { .. } | Step::ReassignLostSlots { .. } | Step::RestoreSlots { .. } => {
+                "Assigning slots to"
+            }
+            Step::SetEpoch { .. } => "Setting the config epoch of",
+            Step::Meet { .. } => "Introducing other nodes to",
+            Step::GuardFork { .. } => "Preparing a copy of",
+            Step::MarkStale { .. } | Step::Retire { .. } => "Retiring",
+            Step::AcceptStale { .. } | Step::CancelRetirement { .. } => "Ending the retirement of",
+            Step::Shutdown { .. } => "Shutting down a node without a Pod",
+            Step::HandOver { .. } | Step::ForceFailover { .. } => "Failing over to",
+            Step::AllowTermination { .. } => "Allowing the termination of",
+            Step::Forget { .. } | Step::ForgetLostPrimary { .. } => "Forgetting a removed node",
+        };
+        self.member().map_or_else(|| what.to_owned(), |(pod, _)| format!("{what} {pod}"))
     }
 }
 
@@ -136,13 +188,10 @@ impl fmt::Display for Step {
                 let kept = if given.before.is_some() { ", former files stay" } else { "" };
                 write!(f, "publish certificate {} by {}{kept}", given.now.leaf, list.join(" "))
             }
-            Step::CreatePod { name, worker, demands, .. } => {
-                write!(f, "create {name}")?;
-                if let Some(w) = worker {
-                    write!(f, " on {w}")?;
-                }
-                write!(f, "{demands}")
+            Step::CreatePod { name, worker: Some(worker), demands, .. } => {
+                write!(f, "create {name} on {worker}{demands}")
             }
+            Step::CreatePod { name, demands, .. } => write!(f, "create {name}{demands}"),
             Step::DeletePod { pod: PodRef { name, .. }, only_if } => write!(f, "delete {name} ({only_if:?})"),
             Step::SetGate { pod: PodRef { name, .. }, ready } => write!(f, "gate {name} {ready}"),
             Step::SaveOriginalSetting { pod: PodRef { name, .. }, key, before } => match before {
@@ -208,6 +257,7 @@ impl fmt::Display for Step {
                 write!(f, "forget lost primary {id} on {} nodes", on.len())
             }
             Step::ReassignLostSlots { on, slots } => write!(f, "assign lost slots to {} {slots}", on.pod),
+            Step::RestoreSlots { on, slots } => write!(f, "restore slots of {} {slots}", on.pod),
         }
     }
 }

@@ -12,6 +12,7 @@ use super::ids::Version;
 use super::node::{DIRECTORY, NODENAME, NodeReport, PRIMARY_USER};
 use super::pod::Pod;
 use super::setting_values;
+use super::writes::{MIN_REPLICAS, STOP_AFTER_FAILED_SNAPSHOT};
 
 /// Node timeout during formation, in milliseconds. `cluster_state` becomes ok once a majority has
 /// been connected for clamp(timeout, 500, 5000) ms (`clusterUpdateState` of Valkey 8.0 to 9.1).
@@ -169,6 +170,8 @@ pub fn asked<'a>(desired: &'a Desired, pods: impl IntoIterator<Item = &'a Pod>) 
         SYNC_DELAY,
         DIRECTORY,
         PRIMARY_USER,
+        MIN_REPLICAS,
+        STOP_AFTER_FAILED_SNAPSHOT,
     ];
     let of_memory = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
     let managed: Vec<&str> = managed.into_iter().chain(of_memory).collect();

@@ -42,6 +42,7 @@ const RULES: &[(&str, Rule)] = &[
     ("forced failover", failover::forced_failover::rule),
     ("hand over from podless primaries", failover::podless_primary::rule),
     ("restart lost shards", failover::lost_shard::rule),
+    ("restore slots that were given up", slots::restore::rule),
     ("delete finished Pods", members::finished_pods::rule),
     ("replace unreachable members", members::unreachable::rule),
     ("shut down podless nodes", members::podless::rule),

@@ -101,6 +101,9 @@ impl ValkeyError {
             Self::Reset => ProbeFailure::Reset,
             Self::Auth(_) | Self::Denied(_) => ProbeFailure::Auth,
             Self::Loading | Self::Busy => ProbeFailure::Busy,
+            Self::Server(text) if text.starts_with("ERR max number of clients") => {
+                ProbeFailure::TooManyClients
+            }
             Self::Server(_) | Self::Protocol(_) => ProbeFailure::Garbled,
         }
     }
@@ -128,6 +131,8 @@ mod tests {
         for (text, code) in cases {
             assert_eq!(ValkeyError::from_answer(text).code(), code, "{text}");
         }
+        let full = ValkeyError::from_answer("ERR max number of clients + cluster connections reached");
+        assert_eq!(full.silence(), ProbeFailure::TooManyClients);
         let long = ValkeyError::from_answer(&format!("ERR one\r\ntwo{}", "!".repeat(100_000))).to_string();
         assert!(long.starts_with("the node returned an error: ERR one  two!"), "{long}");
         assert!(long.len() < 2 * SHOWN, "{long}");

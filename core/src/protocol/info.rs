@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use super::error::ValkeyError;
 use crate::model::pacing::{Child, ForkSample};
-use crate::model::{FullSyncs, Memory, ReplicationLink, Version};
+use crate::model::{FullSyncs, Memory, ReplicationLink, Version, WriteState};
 
 /// Far more lines than `INFO` and `CLUSTER INFO` have (Valkey 9.1.2: about 250 with `everything`).
 const MAX_LINES: usize = 20_000;
@@ -236,6 +236,18 @@ impl Info {
             forks: self.count("total_forks"),
             requested: self.count("sync_full"),
             overflows: self.count("client_output_buffer_limit_disconnections"),
+        }
+    }
+
+    /// Returns what decides whether the node accepts writes (sections `clients`, `persistence` and
+    /// `replication`). Pauses of a failover and of a slot migration have other reasons.
+    pub fn write_state(&self) -> WriteState {
+        let is_paused = self.get("paused_reason") == Some("client_pause");
+        WriteState {
+            paused_ms: if is_paused { self.count("paused_timeout_milliseconds") } else { 0 },
+            good_replicas: self.number("min_slaves_good_slaves").ok(),
+            is_log_failing: self.flag("aof_enabled") && self.get("aof_last_write_status") == Some("err"),
+            has_failed_snapshot: self.get("rdb_last_bgsave_status") == Some("err"),
         }
     }
 

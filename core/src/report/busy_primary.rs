@@ -1,9 +1,9 @@
-//! Busy primaries. A primary that does not reply for a moment is busy, not lost: it runs a script
-//! or a slow command, or its worker is busy with something else.
+//! Busy primaries. A primary that does not reply for a moment, or that evidently runs, is busy and
+//! not lost: it runs a script, refuses connections, or is out of reach for the operator alone.
 
 use super::health::Health;
 use super::types::listed;
-use crate::model::{Observed, Peer, Phase, ProbeFailure, Shard};
+use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, Shard};
 use crate::view::{ClusterView, Member};
 
 /// How long a primary may be unreachable before it is reported as missing, in milliseconds, unless
@@ -17,24 +17,23 @@ pub(super) fn busy(health: &Health<'_, '_>) -> Option<String> {
     (!names.is_empty()).then(|| format!("Waiting for a response from the primary of shard {}", listed(names)))
 }
 
-/// Whether a member of the shard may be its primary, and has been unreachable only as long as a
-/// busy node is.
+/// Whether a member of the shard may be its primary, and either runs or has been unreachable only
+/// as long as a busy node is.
 pub(super) fn is_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let is_silent_for_a_moment = |m: &Member<'_>| {
+        let is_lost = |p: Option<&Peer>| p.is_some_and(|p| p.suspected || p.failed);
+        *m.seen == Observed::Unreachable(ProbeFailure::Timeout)
+            && v.snapshot.history.silent_for(&m.pod.uid, v.snapshot.now) < MOMENT_MS
+            && missing_owner_at(v, m)
+                .is_none_or(|id| v.lists().owners(id, is_lost) < v.lists().voters() / 2 + 1)
+    };
+    let may_lead = |m: &Member<'_>| missing_owner_at(v, m).is_some() || v.missing_slot_owners().is_empty();
+    let mut running = v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running && m.node().is_none());
     v.snapshot.formation_complete
-        && v.members(shard).iter().any(|m| {
-            let silent = matches!(m.seen, Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Busy));
-            let lately = v.snapshot.history.silent_for(&m.pod.uid, v.snapshot.now) < MOMENT_MS;
-            silent && lately && m.pod.phase == Phase::Running && may_lead(v, m)
-        })
+        && running.any(|m| may_lead(m) && (v.is_alive(m) || is_silent_for_a_moment(m)))
 }
 
-/// Whether the member may be the primary: a missing slot owner is listed at its address and most
-/// slot owners still reach it, or no missing slot owner is listed.
-fn may_lead(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    let mut missing = v.missing_slot_owners().iter().map(|(id, _)| *id);
-    let lost = |p: Option<&Peer>| p.is_some_and(|p| p.suspected || p.failed);
-    match missing.find(|id| v.lists().address(id) == m.pod.ip) {
-        Some(id) => v.lists().owners(id, lost) < v.lists().voters() / 2 + 1,
-        None => v.missing_slot_owners().is_empty(),
-    }
+/// Returns the missing slot owner that is listed at the address of this member.
+fn missing_owner_at<'a>(v: &ClusterView<'a>, m: &Member<'_>) -> Option<&'a NodeId> {
+    v.missing_slot_owners().iter().map(|(id, _)| *id).find(|id| v.lists().address(id) == m.pod.ip)
 }

@@ -6,27 +6,27 @@ use super::busy_primary;
 use super::health::Health;
 use super::notices::notices;
 use super::types::time;
-use crate::api::{State, ValkeyClusterStatus};
-use crate::model::{BlockReason, Moment, SLOTS, Stage, Waiting};
+use crate::api::{State, StatusReason, ValkeyClusterStatus};
+use crate::model::{BlockReason, Moment, SLOTS, Stage};
 use crate::plan::analysis::users;
-use crate::report::problems::{USERS_REFUSED, is_healthy};
+use crate::report::problems::is_healthy;
 
 /// Condition without its times.
 struct ConditionDraft {
-    type_: &'static str,
+    type_: String,
     status: &'static str,
     reason: String,
     message: String,
 }
 
 fn verdict(
-    type_: &'static str,
+    type_: &str,
     status: bool,
     reason: impl Into<String>,
     message: impl Into<String>,
 ) -> ConditionDraft {
     let status = if status { "True" } else { "False" };
-    ConditionDraft { type_, status, reason: reason.into(), message: message.into() }
+    ConditionDraft { type_: type_.to_owned(), status, reason: reason.into(), message: message.into() }
 }
 
 /// Condition of kstatus, which Flux, Argo CD and other tools read: the spec is being carried out.
@@ -41,7 +41,7 @@ pub(super) fn conditions(health: &Health<'_, '_>, previous: Option<&ValkeyCluste
     let all = [Some(ready(health)), Some(progressing(health)), degraded(health), Some(formed(health))];
     let all = all.into_iter().chain([Some(slots(health)), users(health)]).flatten();
     let all = all.chain(paused(health)).chain(updating(health));
-    let notices = notices(health.view).map(|(type_, message)| verdict(type_, true, type_, message));
+    let notices = notices(health).map(|n| verdict(n.reason.as_str(), true, n.reason.as_str(), n.message));
     let all = all.chain(notices);
     all.map(|v| dated(v, s.desired.generation, s.now, previous)).collect()
 }
@@ -55,7 +55,7 @@ pub(super) fn refused(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Condition> {
     let renewed = [("Ready", false), ("Progressing", false), (STALLED, true)]
-        .map(|(type_, status)| verdict(type_, status, "InvalidSpec", sentence));
+        .map(|(type_, status)| verdict(type_, status, StatusReason::InvalidSpec.as_str(), sentence));
     let is_kept = |c: &&Condition| c.type_ != RECONCILING && renewed.iter().all(|v| v.type_ != c.type_);
     let kept = previous.iter().flat_map(|p| &p.conditions).filter(is_kept);
     let mut all: Vec<Condition> = kept.cloned().collect();
@@ -101,13 +101,13 @@ fn ready(health: &Health<'_, '_>) -> ConditionDraft {
         return verdict("Ready", true, "ClusterHealthy", healthy_message(health.outdated));
     }
     if let Some(trouble) = health.troubles.first() {
-        return not_ready(&trouble.reason, trouble.message.clone());
+        return not_ready(trouble.reason.as_str(), trouble.message.clone());
     }
     if health.view.snapshot.desired.deleting {
         return not_ready("Deleting", DELETING.to_owned());
     }
     if let Some(message) = busy_primary::busy(health) {
-        return not_ready("PrimaryBusy", message);
+        return not_ready(StatusReason::PrimaryBusy.as_str(), message);
     }
     let wanted = health.view.snapshot.desired.shards;
     if !health.leaderless.is_empty() || !health.new.is_empty() {
@@ -149,9 +149,9 @@ fn progressing(health: &Health<'_, '_>) -> ConditionDraft {
     if health.plan.quiet()
         && let Some(trouble) = health.troubles.first()
     {
-        return draft(false, &trouble.reason, trouble.message.clone());
+        return draft(false, trouble.reason.as_str(), trouble.message.clone());
     }
-    let reason = match first_stage(health).map(|w| w.stage) {
+    let reason = match health.first_wait().map(|w| w.stage) {
         _ if !health.whole() => "Initializing",
         Some(Stage::AddingPods | Stage::JoiningNodes | Stage::Syncing) => "AddingNodes",
         Some(Stage::MovingSlots) => "RebalancingSlots",
@@ -162,13 +162,8 @@ fn progressing(health: &Health<'_, '_>) -> ConditionDraft {
     draft(true, reason, message.unwrap_or_else(|| "Applying the spec".to_owned()))
 }
 
-/// Returns what the plan waits for first. A shard without a primary comes before everything else.
-pub(super) fn first_stage<'v>(health: &'v Health<'_, '_>) -> Option<&'v Waiting> {
-    health.plan.waiting.iter().min_by_key(|w| (w.stage != Stage::Electing, w.stage))
-}
-
 fn current_activity(health: &Health<'_, '_>) -> Option<String> {
-    let waiting = first_stage(health).map(|w| w.message.clone());
+    let waiting = health.first_wait().map(|w| w.message.clone());
     waiting.or_else(|| health.plan.steps.first().map(|p| capital(&p.note)))
 }
 
@@ -181,7 +176,7 @@ fn degraded(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let worst = health.troubles.first()?;
     let more: Vec<&str> = health.troubles.iter().skip(1).take(2).map(|t| t.message.as_str()).collect();
     let message = [&[worst.message.as_str()][..], &more].concat().join("; ");
-    Some(verdict("Degraded", true, &worst.reason, message))
+    Some(verdict("Degraded", true, worst.reason.as_str(), message))
 }
 
 fn formed(health: &Health<'_, '_>) -> ConditionDraft {
@@ -205,7 +200,7 @@ fn slots(health: &Health<'_, '_>) -> ConditionDraft {
     }
     if health.view.snapshot.formation_complete && health.view.responding().next().is_none() {
         let (reason, message) = ("NoAnswer".to_owned(), "No node is responding".to_owned());
-        return ConditionDraft { type_, status: "Unknown", reason, message };
+        return ConditionDraft { type_: type_.to_owned(), status: "Unknown", reason, message };
     }
     verdict(type_, false, "SlotsUnassigned", format!("{} of {SLOTS} slots are assigned", health.known_slots))
 }
@@ -220,7 +215,7 @@ fn users(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     };
     if !state.refused.is_empty() {
         let message = state.refused.into_iter().collect::<Vec<_>>().join("; ");
-        return draft(false, USERS_REFUSED, message);
+        return draft(false, StatusReason::UsersACLError.as_str(), message);
     }
     match (state.lacking, wanted) {
         (0, 1) => draft(true, "UsersApplied", "1 user is configured on every node".to_owned()),
@@ -262,7 +257,7 @@ fn dated(
     let before = previous.and_then(|p| p.conditions.iter().find(|c| c.type_ == v.type_));
     let since = before.filter(|c| c.status == v.status).map(|c| c.last_transition_time.clone());
     Condition {
-        type_: v.type_.to_owned(),
+        type_: v.type_,
         status: v.status.to_owned(),
         reason: v.reason,
         message: v.message,

@@ -3,10 +3,12 @@
 //! The texts contain no seconds and no number of slots. These change from pass to pass, and the
 //! status would be written each time.
 
+use super::failed_steps::just_failed;
 use super::health::Health;
 use super::problems::persistent;
+use crate::api::StatusReason;
 use crate::api::status::DelayedStep;
-use crate::model::{BlockReason, Blocked, Outcome, Plan, Shard, Stage, StepFailure, StepResult, Waiting};
+use crate::model::{BlockReason, Blocked, Plan, Shard, Stage, StepFailure, Waiting};
 
 /// Maximum number of entries in each of the two lists.
 const SHOWN: usize = 8;
@@ -32,15 +34,15 @@ pub(super) fn waiting(plan: &Plan) -> Vec<DelayedStep> {
 
 /// Returns the refused steps, those first that need a user. A step that has just failed is one of
 /// them: the next pass delays it, and the list stays the same.
-pub(super) fn refused(health: &Health<'_, '_>, done: &[StepResult]) -> Vec<DelayedStep> {
+pub(super) fn refused(health: &Health<'_, '_>) -> Vec<DelayedStep> {
     let scheduling = &health.view.snapshot.desired.template.scheduling;
-    let failed = done.iter().filter_map(delayed_by_failure);
+    let failed = just_failed(health.done).map(delayed);
     let all = health.plan.blocked.iter().cloned().chain(failed).map(|b| {
         if let Some(problem) = persistent(scheduling, &b) {
-            return (false, entry(b.shard, problem.reason, problem.message));
+            return (false, entry(b.shard, problem.reason.to_string(), problem.message));
         }
         let message = b.failure.as_ref().map_or_else(|| b.message.clone(), ToString::to_string);
-        (true, entry(b.shard, format!("{:?}", b.code), message))
+        (true, entry(b.shard, StatusReason::from(b.code).to_string(), message))
     });
     let mut all: Vec<(bool, DelayedStep)> = all.collect();
     all.sort();
@@ -48,11 +50,8 @@ pub(super) fn refused(health: &Health<'_, '_>, done: &[StepResult]) -> Vec<Delay
     all.into_iter().take(SHOWN).map(|(_, entry)| entry).collect()
 }
 
-fn delayed_by_failure(result: &StepResult) -> Option<Blocked> {
-    let Outcome::Failed(error) = &result.outcome else { return None };
-    let failure = StepFailure { kind: result.proposal.step.kind(), error: error.clone() };
-    let (code, message) = (BlockReason::BackingOff, String::new());
-    Some(Blocked { code, shard: None, message, failure: Some(failure) })
+fn delayed(failure: StepFailure) -> Blocked {
+    Blocked { code: BlockReason::BackingOff, shard: None, message: String::new(), failure: Some(failure) }
 }
 
 fn entry(shard: Option<Shard>, reason: String, message: String) -> DelayedStep {

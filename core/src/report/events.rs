@@ -4,21 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use super::notices::TYPES;
-use super::problems::{PRIMARY_LOST, USERS_REFUSED, step_reason};
-use crate::api::ValkeyClusterStatus;
+use super::by_hand;
+use super::failed_steps::reason_of;
+use super::losses::Loss;
 use crate::api::status::{GoneState, HandOverState};
+use crate::api::{Severity, StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
-use crate::model::step::{DeletionPrecondition, FailoverBasis};
+use crate::model::step::DeletionPrecondition;
 use crate::model::{
-    Object, Outcome, PodName, PodRef, Proposal, Reason, Snapshot, Step, StepResult, Target, TlsMode,
+    Object, Outcome, PodName, PodRef, Proposal, Reason, Snapshot, Step, StepFailure, StepResult, Target,
+    TlsMode,
 };
-
-/// Reason for users that cannot be set. The problem has the same name.
-const USER_REFUSED: &str = "UserRefused";
-
-/// Reason for passwords of the spec that work but are probably not intended.
-const ODD_PASSWORD: &str = "PasswordEndsWithNewline";
 
 /// Maximum length of a list in a note, in bytes, so that the whole note fits into an event.
 const LISTED: usize = 900;
@@ -28,33 +24,28 @@ pub(super) fn events(
     s: &Snapshot,
     status: &ValkeyClusterStatus,
     done: &[StepResult],
+    losses: &[Loss],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<EventNote> {
-    let mut all = all_notes(status, done, previous);
+    let mut all = steps(done, previous);
+    all.extend(batches(done, previous));
+    all.extend(losses.iter().map(|loss| (warning(&loss.reason, loss.message.clone()).0, loss.pod.clone())));
+    all.extend(done.iter().filter_map(failed));
+    all.extend(by_hand::undone(s, status, done, previous).into_iter().map(|p| warning(&p.reason, p.message)));
+    all.extend(hand_overs(status, previous));
+    all.extend(transitions(status, previous));
+    all.extend(requested(status, previous));
+    all.extend(declared_dead_nodes(status, previous));
     all.extend(odd_passwords(s, previous));
+    // The first failure of a step is also a change of the status, with the same words.
+    let mut said = BTreeSet::new();
+    all.retain(|(event, _)| said.insert((event.reason.clone(), event.note.clone())));
     let known = |name: PodName| s.pods.get(&name).map(|pod| (name, pod.uid.clone()));
     all.into_iter().map(|(note, pod)| EventNote { pod: pod.and_then(known), ..note }).collect()
 }
 
 /// Event, and the Pod that it is about, if there is one.
 type Note = (EventNote, Option<PodName>);
-
-fn all_notes(
-    status: &ValkeyClusterStatus,
-    done: &[StepResult],
-    previous: Option<&ValkeyClusterStatus>,
-) -> Vec<Note> {
-    let mut all = steps(done, previous);
-    all.extend(batches(done, previous));
-    all.extend(done.iter().filter_map(purged));
-    all.extend(done.iter().filter_map(lost));
-    all.extend(done.iter().filter_map(failed));
-    all.extend(hand_overs(status, previous));
-    all.extend(transitions(status, previous));
-    all.extend(requested(status, previous));
-    all.extend(declared_dead_nodes(status, previous));
-    all
-}
 
 fn event(warning: bool, reason: &str, note: String) -> EventNote {
     EventNote { warning, reason: reason.to_owned(), note, pod: None }
@@ -64,8 +55,8 @@ fn normal(reason: &str, note: String) -> Note {
     (event(false, reason, note), None)
 }
 
-fn warning(reason: &str, note: String) -> Note {
-    (event(true, reason, note), None)
+fn warning(reason: &StatusReason, note: String) -> Note {
+    (event(true, reason.as_str(), note), None)
 }
 
 /// Steps of one kind: the start of the sentence, the changed objects, and the Pod if it is the only
@@ -187,6 +178,7 @@ fn event_for_step(p: &Proposal, new: bool) -> Option<(usize, &'static str, &'sta
         Step::MarkFormed
         | Step::PurgeKeys { .. }
         | Step::ReassignLostSlots { .. }
+        | Step::RestoreSlots { .. }
         | Step::ClearMigrationState { .. }
         | Step::ClaimImportedSlots { .. }
         | Step::SetGate { .. }
@@ -257,38 +249,6 @@ fn names(settings: &BTreeMap<String, String>) -> String {
     settings.keys().map(String::as_str).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the warning that all keys were dropped on purpose.
-fn purged(d: &StepResult) -> Option<Note> {
-    let Step::PurgeKeys { .. } = &d.proposal.step else { return None };
-    let note = format!("Deleted all keys (spec.purgeKeysOnRebalance): {}", d.proposal.note);
-    (d.outcome == Outcome::Done).then(|| warning("KeysPurged", note))
-}
-
-/// Returns the warning that the data of a shard, or its last writes, are lost.
-fn lost(d: &StepResult) -> Option<Note> {
-    if d.outcome != Outcome::Done {
-        return None;
-    }
-    let (reason, note) = match &d.proposal.step {
-        Step::ReassignLostSlots { on, slots } => {
-            ("ShardLost", format!("Data of slots {slots} was lost; {} now serves them without data", on.pod))
-        }
-        Step::ForceFailover { on, by: FailoverBasis::WithoutData(_), .. } => (
-            "ShardLost",
-            format!("Data of shard {} was lost; {} now serves its slots without data", on.shard, on.pod),
-        ),
-        Step::AcceptStale { on } => (
-            "WritesLost",
-            format!(
-                "The last writes of shard {} were lost; its new primary {} is a stale copy",
-                on.shard, on.pod
-            ),
-        ),
-        _ => return None,
-    };
-    Some((event(true, reason, note), pod_of(&d.proposal.step).cloned()))
-}
-
 /// Returns a warning for steps that Kubernetes refuses, and for settings and users that a node
 /// refuses. Other failures are normal during changes and are only logged.
 fn failed(d: &StepResult) -> Option<Note> {
@@ -296,9 +256,9 @@ fn failed(d: &StepResult) -> Option<Note> {
     let step = &d.proposal.step;
     let setting = matches!(step, Step::Configure { .. }) && d.proposal.why == Reason::Settings;
     let user = matches!(step, Step::SetUser { .. });
-    let refused = setting.then_some("SettingFailed").or(user.then_some("UserFailed"));
-    let reason = step_reason(step.kind()).or(refused)?;
-    Some((event(true, reason, format!("{step}: {error}")), pod_of(step).cloned()))
+    let refused = setting.then_some(StatusReason::SettingFailed).or(user.then_some(StatusReason::UserFailed));
+    let reason = reason_of(step.kind()).or(refused)?;
+    Some((warning(&reason, StepFailure::new(step, error).to_string()).0, pod_of(step).cloned()))
 }
 
 /// Returns an event for each shard that has another primary than before.
@@ -325,7 +285,7 @@ fn requested(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus
     match now.state {
         HandOverState::Pending => None,
         HandOverState::Done => Some(normal("HandOverCompleted", now.message.clone())),
-        HandOverState::Refused => Some(warning("HandOverRefused", now.message.clone())),
+        HandOverState::Refused => Some(warning(&StatusReason::HandOverRefused, now.message.clone())),
     }
 }
 
@@ -340,7 +300,9 @@ fn declared_dead_nodes(
         GoneState::Believed => {
             Some(normal("NodeVouchedFor", format!("Node {} was confirmed dead by annotation", now.node)))
         }
-        GoneState::Refused => Some(warning("VouchRefused", format!("valkey.io/gone: {}", now.message))),
+        GoneState::Refused => {
+            Some(warning(&StatusReason::VouchRefused, format!("valkey.io/gone: {}", now.message)))
+        }
         GoneState::Unknown => None,
     })
 }
@@ -360,19 +322,20 @@ fn transitions(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStat
     // One more shard without a primary changes only the message.
     let worse = |now: &Condition| {
         let sentence = |c: &Condition| c.message.split(';').next().map(str::to_owned);
-        now.reason == PRIMARY_LOST && find(before, &now.type_).map(sentence) != Some(sentence(now))
+        now.reason == StatusReason::PrimaryLost.as_str()
+            && find(before, &now.type_).map(sentence) != Some(sentence(now))
     };
     let mut all = Vec::new();
     if let Some(degraded) = find(&status.conditions, "Degraded").filter(|c| turned(c) || worse(c)) {
-        all.push(warning(&degraded.reason, degraded.message.clone()));
+        all.push(warning(&degraded.reason.as_str().into(), degraded.message.clone()));
     }
     if let Some(note) = refused_users(status, before) {
         // Do not repeat what the event of the worst problem already contains.
-        let is_repeated = all.iter().any(|(e, _)| e.reason == USER_REFUSED && e.note.contains(&note));
-        all.extend((!is_repeated).then(|| warning(USER_REFUSED, note)));
+        let is_repeated =
+            all.iter().any(|(e, _)| e.reason == StatusReason::UserRefused.as_str() && e.note.contains(&note));
+        all.extend((!is_repeated).then(|| warning(&StatusReason::UserRefused, note)));
     }
-    let noticed = TYPES.iter().filter_map(|type_| find(&status.conditions, type_)).filter(|c| turned(c));
-    all.extend(noticed.map(|c| warning(&c.reason, c.message.clone())));
+    all.extend(notices(status, before));
     if let Some(ready) = find(&status.conditions, "Ready").filter(|c| turned(c)) {
         match (ready.status.as_str(), ready.reason.as_str()) {
             ("True", _) => all.push(normal("ClusterReady", ready.message.clone())),
@@ -384,10 +347,22 @@ fn transitions(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStat
     all
 }
 
+/// Returns a warning for each new notice, and for each further known fault.
+fn notices(status: &ValkeyClusterStatus, before: &[Condition]) -> impl Iterator<Item = Note> {
+    let reasons = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
+    reasons.filter_map(|reason| {
+        let now = find(&status.conditions, reason.as_str())?;
+        let has_more = |last: &Condition| now.message.split("; ").any(|part| !last.message.contains(part));
+        let is_new = find(before, reason.as_str())
+            .is_none_or(|last| *reason == StatusReason::KnownFault && has_more(last));
+        is_new.then(|| warning(reason, now.message.clone()))
+    })
+}
+
 /// Returns the message about users of the spec that cannot be set, if it is new. It does not depend
 /// on worse problems of the cluster.
 fn refused_users(status: &ValkeyClusterStatus, before: &[Condition]) -> Option<String> {
-    let refused = |all| find(all, "UsersReady").filter(|c| c.reason == USERS_REFUSED);
+    let refused = |all| find(all, "UsersReady").filter(|c| c.reason == StatusReason::UsersACLError.as_str());
     let now = refused(&status.conditions)?;
     let known = refused(before).is_some_and(|last| last.message == now.message);
     (!known).then(|| now.message.clone())
@@ -398,7 +373,7 @@ fn refused_users(status: &ValkeyClusterStatus, before: &[Condition]) -> Option<S
 fn odd_passwords(s: &Snapshot, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let before = previous.and_then(|p| find(&p.conditions, "UsersReady"));
     let new = s.odd_passwords.iter().filter(|odd| before.is_none_or(|c| !c.message.contains(odd.as_str())));
-    new.map(|odd| warning(ODD_PASSWORD, odd.clone())).collect()
+    new.map(|odd| warning(&StatusReason::PasswordEndsWithNewline, odd.clone())).collect()
 }
 
 fn find<'c>(conditions: &'c [Condition], type_: &str) -> Option<&'c Condition> {

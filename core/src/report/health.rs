@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::types::{Gauges, Problem};
-use crate::model::{Observed, Phase, Plan, SLOTS, Shard, Slots};
+use crate::model::{Observed, Phase, Plan, SLOTS, Shard, Slots, Stage, StepResult, Waiting};
 use crate::plan::analysis::users::UserRules;
 use crate::plan::analysis::{formation, members, shards};
 use crate::view::{ClusterView, Member};
@@ -12,6 +12,8 @@ use crate::view::{ClusterView, Member};
 pub(super) struct Health<'v, 'a> {
     pub(super) view: &'v ClusterView<'a>,
     pub(super) plan: &'v Plan,
+    /// The steps of this pass with their outcomes.
+    pub(super) done: &'v [StepResult],
     /// Wanted shards with a primary and every wanted replica in sync.
     pub(super) ready: Vec<Shard>,
     /// Wanted shards whose primary replies, but with too few replicas in sync.
@@ -35,7 +37,7 @@ pub(super) struct Health<'v, 'a> {
 }
 
 impl<'v, 'a> Health<'v, 'a> {
-    pub(super) fn new(view: &'v ClusterView<'a>, plan: &'v Plan) -> Self {
+    pub(super) fn new(view: &'v ClusterView<'a>, plan: &'v Plan, done: &'v [StepResult]) -> Self {
         let wanted = usize::from(view.snapshot.desired.replicas);
         let (led, leaderless): (Vec<_>, Vec<_>) =
             view.snapshot.desired.shards().partition(|shard| view.primary(*shard).is_some());
@@ -57,12 +59,18 @@ impl<'v, 'a> Health<'v, 'a> {
             troubles: Vec::new(),
             view,
             plan,
+            done,
         }
     }
 
     /// Whether the formation was once complete, so that what is missing now was lost.
     pub(super) fn whole(&self) -> bool {
         self.view.snapshot.formation_complete || self.complete
+    }
+
+    /// Returns what the plan waits for first. A shard without a primary comes before all else.
+    pub(super) fn first_wait(&self) -> Option<&'v Waiting> {
+        self.plan.waiting.iter().min_by_key(|w| (w.stage != Stage::Electing, w.stage))
     }
 
     pub(super) fn gauges(&self) -> Gauges {

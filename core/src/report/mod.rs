@@ -5,19 +5,24 @@
 //! change only when facts do, so that a settled cluster causes no writes.
 
 mod busy_primary;
+mod by_hand;
 mod conditions;
 mod delayed_steps;
 mod events;
+mod failed_steps;
 mod health;
+mod losses;
 mod notices;
 mod operation;
 mod problems;
+mod refused_writes;
 mod scheduler_messages;
+mod standstill;
 mod topology;
 pub mod types;
 
 use crate::api::status::{GoneNode, GoneState, HandOver, HandOverState};
-use crate::api::{State, ValkeyCluster, ValkeyClusterStatus};
+use crate::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus};
 use crate::model::{DataLayout, Moment, Outcome, Plan, Snapshot, Step, StepResult};
 use crate::plan::analysis::requested_hand_over::{HandOverProgress, verdict};
 use crate::plan::analysis::{declared_dead, slot_ownership};
@@ -36,10 +41,11 @@ pub fn report(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Report {
     let view = crate::plan::view(snapshot);
-    let mut health = Health::new(&view, plan);
+    let mut health = Health::new(&view, plan, done);
     health.troubles = problems::troubles(&health);
     let conditions = conditions::conditions(&health, previous);
     let (state, reason, message) = conditions::summary(&health, &conditions);
+    let losses = losses::losses(&view, done);
     let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
     let status = ValkeyClusterStatus {
         observed_generation: Some(snapshot.desired.generation),
@@ -54,14 +60,15 @@ pub fn report(
         shape: purged(done).or_else(|| slot_ownership::shape(&view)).map(|s| s.to_string()),
         operation: operation::operation(&health, previous),
         waiting: delayed_steps::waiting(plan),
-        refused: delayed_steps::refused(&health, done),
+        refused: delayed_steps::refused(&health),
+        last_loss: losses::last_loss(previous.and_then(|p| p.last_loss.as_ref()), &losses, snapshot.now),
         hand_over: hand_over(&view),
         gone: declared_dead_nodes(&view),
         functions: snapshot.functions.agreement(),
         topology: topology::topology(&health, previous),
         conditions,
     };
-    let events = events::events(snapshot, &status, done, previous);
+    let events = events::events(snapshot, &status, done, &losses, previous);
     Report { gauges: health.gauges(), status, events }
 }
 
@@ -105,7 +112,7 @@ pub fn refusal(cr: &ValkeyCluster, sentence: &str, now: Moment) -> ValkeyCluster
     ValkeyClusterStatus {
         observed_generation: Some(generation),
         state: Some(State::Failed),
-        reason: "InvalidSpec".to_owned(),
+        reason: StatusReason::InvalidSpec.to_string(),
         message: sentence.to_owned(),
         conditions: conditions::refused(sentence, generation, now, previous),
         operation: None,

@@ -3,33 +3,27 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::ValkeyClusterStatus;
+use super::health::Health;
+use super::types::Problem;
+use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::functions::Newest;
 use crate::model::{Snapshot, Version, known_faults};
 use crate::plan::analysis::forks;
 use crate::view::ClusterView;
 
-/// Type of the condition, which is also its reason, and the message.
-pub(super) type Notice = (&'static str, String);
-
-const FAULT: &str = "KnownFault";
-const FUNCTIONS: &str = "FunctionsDiffer";
-const OVERCOMMITTED: &str = "MemoryOvercommitted";
-const GRACE: &str = "GracePeriodTooShort";
-const SLOWED: &str = "WritesSlowed";
-/// Types of these conditions.
-pub(super) const TYPES: [&str; 5] = [FAULT, FUNCTIONS, OVERCOMMITTED, GRACE, SLOWED];
-
-/// Returns all current notices.
-pub(super) fn notices(v: &ClusterView<'_>) -> impl Iterator<Item = Notice> {
+/// Returns all current notices. The reason of each is also the type of its condition.
+pub(super) fn notices(health: &Health<'_, '_>) -> impl Iterator<Item = Problem> {
+    let v = health.view;
+    let running = health.whole().then(|| running_faults(v));
+    let faults: Vec<String> = upgrade_faults(v).into_iter().chain(running.into_iter().flatten()).collect();
     let all = [
-        (FAULT, known_faults(v)),
-        (FUNCTIONS, functions_differ(v)),
-        (OVERCOMMITTED, memory_overcommitted(v)),
-        (GRACE, grace_period_too_short(v)),
-        (SLOWED, writes_slowed(v)),
+        (StatusReason::KnownFault, (!faults.is_empty()).then(|| faults.join("; "))),
+        (StatusReason::FunctionsDiffer, functions_differ(v)),
+        (StatusReason::MemoryOvercommitted, memory_overcommitted(v)),
+        (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
+        (StatusReason::WritesSlowed, writes_slowed(v)),
     ];
-    all.into_iter().filter_map(|(type_, message)| Some((type_, message?)))
+    all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?)))
 }
 
 /// Returns whether the status contains the known faults of the requested upgrade. This is also true
@@ -37,13 +31,24 @@ pub(super) fn notices(v: &ClusterView<'_>) -> impl Iterator<Item = Notice> {
 pub fn reports_faults(s: &Snapshot, status: Option<&ValkeyClusterStatus>) -> bool {
     let contains = |message: &str| {
         let conditions = status.map(|s| s.conditions.as_slice()).unwrap_or_default();
-        conditions.iter().any(|c| c.type_ == FAULT && c.message == message)
+        conditions
+            .iter()
+            .any(|c| c.type_ == StatusReason::KnownFault.as_str() && c.message.starts_with(message))
     };
-    known_faults(&ClusterView::new(s)).is_none_or(|message| contains(&message))
+    upgrade_faults(&ClusterView::new(s)).is_none_or(|message| contains(&message))
+}
+
+/// Returns the known faults of each version that runs. A setting counts if any node has it, so that
+/// the message stays the same while new nodes get theirs.
+fn running_faults(v: &ClusterView<'_>) -> Vec<String> {
+    let versions: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).collect();
+    let setting =
+        |key: &str| v.responding().filter_map(|(_, node)| node.config.get(key)).max().map(String::as_str);
+    versions.into_iter().filter_map(|version| known_faults::of_running(version, setting)).collect()
 }
 
 /// Returns the known faults between the versions that hold data and the version that takes it over.
-fn known_faults(v: &ClusterView<'_>) -> Option<String> {
+fn upgrade_faults(v: &ClusterView<'_>) -> Option<String> {
     let now: BTreeSet<Version> = v.responding().filter(|(_, n)| n.keys > 0).map(|(_, n)| n.version).collect();
     // For a tag without a version, the first Pod of this revision shows it.
     let made = |(m, _): &(&crate::view::Member<'_>, _)| m.pod.revision == v.snapshot.revision;

@@ -2,7 +2,6 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::conditions::first_stage;
 use super::health::Health;
 use super::types::time;
 use crate::api::{Operation, OperationBytes, OperationKind, ValkeyClusterStatus};
@@ -20,7 +19,7 @@ pub(super) fn operation(
     if health.view.snapshot.desired.paused {
         return on_hold(health, previous);
     }
-    let stage = first_stage(health)?.stage;
+    let stage = health.first_wait()?.stage;
     let before = previous.and_then(|p| p.operation.as_ref());
     let kind = kind(health, stage, previous);
     let name = format!("{stage:?}");

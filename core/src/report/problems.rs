@@ -1,11 +1,15 @@
 //! Problems that users should know about: lost primaries, refusals that do not end by themselves,
 //! Pods that do not start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::busy_primary::is_busy;
+use super::failed_steps::{failures, reason_of};
 use super::health::Health;
+use super::refused_writes::refused_writes;
 use super::scheduler_messages::explained;
+use super::standstill::{failing_step, no_progress};
+use crate::api::{Severity, StatusReason};
 use crate::model::{
     BlockReason, Blocked, Moment, Observed, Phase, Pod, ProbeFailure, Scheduling, StepFailure,
 };
@@ -16,25 +20,17 @@ use crate::view::ClusterView;
 /// milliseconds.
 const PATIENCE_MS: i64 = 10_000;
 
-/// Reason for slow nodes. They serve clients, so the cluster may still be Ready.
-const SLOW: &str = "NodeSlow";
-
 /// How long a replica of an older version may take to get in sync before it is reported, in
 /// milliseconds.
 const SYNC_PATIENCE_MS: i64 = 20_000;
-
-/// Reason for shards without a primary.
-pub(super) const PRIMARY_LOST: &str = "PrimaryLost";
-
-/// Reasons of problems that do not affect clients. The cluster may still be Ready.
-const MILD: &[&str] = &[SLOW, "UserRefused", "SettingRefused", "PodUpdateFailed"];
 
 impl Problem {
     /// Whether all clients are served. A refused certificate has no effect while the nodes have an
     /// earlier one.
     pub(crate) fn is_mild(&self, view: &ClusterView<'_>) -> bool {
         let certified = || view.snapshot.certificates.as_ref().is_some_and(|c| c.given.is_some());
-        MILD.contains(&self.reason.as_str()) || (self.reason == "CertificateRefused" && certified())
+        self.reason.severity() == Severity::Mistake
+            || (self.reason == StatusReason::CertificateRefused && certified())
     }
 }
 
@@ -58,35 +54,23 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
 pub(super) fn troubles(health: &Health<'_, '_>) -> Vec<Problem> {
     let mut all: Vec<Problem> = primary_lost(health).into_iter().collect();
     let scheduling = &health.view.snapshot.desired.template.scheduling;
-    all.extend(health.plan.blocked.iter().filter_map(|b| persistent(scheduling, b)));
+    let refusals = health.plan.blocked.iter().filter(|blocked| blocked.failure.is_none());
+    all.extend(refusals.filter_map(|blocked| persistent(scheduling, blocked)));
+    let failed: BTreeSet<StepFailure> = failures(health).collect();
+    all.extend(failed.iter().filter_map(|failure| persistent_failure(scheduling, failure)));
     all.extend(stuck_pods(health.view));
     all.extend(silent_nodes(health.view));
     all.extend(replicas_blocked_by_downgrade(health.view));
     all.extend(cluster_down(health));
-    all.extend(memory_full(health.view));
+    all.extend(refused_writes(health.view));
+    all.extend(failing_step(health));
+    // Any other failure explains why nothing goes on.
+    if all.iter().all(|problem| problem.is_mild(health.view)) {
+        all.extend(no_progress(health));
+    }
     all.extend(slow_nodes(health.view));
     all.sort_by_key(|trouble| trouble.is_mild(health.view));
     all
-}
-
-/// Returns a problem for primaries that refuse writes because their data has reached the memory
-/// limit. The message contains the limit, because the used memory changes all the time.
-fn memory_full(view: &ClusterView<'_>) -> Option<Problem> {
-    let full = |shard| {
-        let (member, node) = view.primary(shard)?;
-        let before = view.snapshot.history.full.contains(&member.pod.uid);
-        let memory = node.memory.filter(|memory| memory.is_full(before))?;
-        Some(format!("shard {shard} ({} bytes)", memory.limit))
-    };
-    let shards: Vec<String> = view.shards().filter_map(|(shard, _)| full(shard)).collect();
-    (!shards.is_empty()).then(|| Problem {
-        reason: "MemoryFull".to_owned(),
-        message: format!(
-            "Writes fail because maxmemory is reached: {}; raise spec.resources.limits.memory, add shards, delete keys, or \
-             set maxmemory-policy in spec.config to one that evicts keys",
-            listed(shards)
-        ),
-    })
 }
 
 /// Returns a problem for nodes that refuse clients with `CLUSTERDOWN` although no primary is
@@ -99,7 +83,7 @@ fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
         health.view.responding().filter(|(m, _)| long(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
     let names: Vec<String> = down.collect();
     (s.formation_complete && health.leaderless.is_empty() && !names.is_empty()).then(|| Problem {
-        reason: "NodeClusterDown".to_owned(),
+        reason: StatusReason::NodeClusterDown,
         message: format!(
             "{}: returns CLUSTERDOWN, because it has no connection to a majority of the primaries. Check the cluster bus port",
             listed(names)
@@ -112,7 +96,7 @@ fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
     let slow = view.responding().filter(|(m, _)| view.snapshot.history.slow.contains(&m.pod.uid));
     let names: Vec<String> = slow.map(|(m, _)| m.pod.name.to_string()).collect();
     (!names.is_empty()).then(|| Problem {
-        reason: SLOW.to_owned(),
+        reason: StatusReason::NodeSlow,
         message: format!(
             "{}: slow responses (250 ms or more), unlike the other nodes. Check the load of its worker, and long-running commands and \
              scripts",
@@ -140,7 +124,7 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
         .map(|(m, n)| format!("{} ({})", m.pod.name, n.version));
     let names: Vec<String> = replicas.collect();
     (!names.is_empty()).then(|| Problem {
-        reason: "NoWayBack".to_owned(),
+        reason: StatusReason::NoWayBack,
         message: format!(
             "{}: cannot replicate from a primary with a newer version, because of data that only the newer version supports (such as \
              HEXPIRE). Set spec.image to the newer version, or delete those keys",
@@ -158,6 +142,8 @@ fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     for m in view.all().filter(|m| m.pod.phase == Phase::Running && !m.pod.terminating) {
         let kind = match m.seen {
             _ if past.loading.get(&m.pod.uid).is_some_and(long) => ProbeFailure::Busy,
+            // It is no passing state of a start, so it is reported at once.
+            Observed::Unreachable(ProbeFailure::TooManyClients) => ProbeFailure::TooManyClients,
             Observed::Unreachable(kind) if past.unreachable_since.get(&m.pod.uid).is_some_and(long) => *kind,
             _ => continue,
         };
@@ -165,19 +151,23 @@ fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     }
     let problems = found.into_iter().map(|(kind, names)| {
         let (reason, what) = match kind {
-            ProbeFailure::Refused => ("NodeRefuses", "connection refused"),
+            ProbeFailure::Refused => (StatusReason::NodeRefuses, "connection refused"),
             ProbeFailure::Timeout => {
-                ("NodeSilent", "request timed out. Check the process, its worker and the network")
+                (StatusReason::NodeSilent, "request timed out. Check the process, its worker and the network")
             }
-            ProbeFailure::Reset => ("NodeResets", "connection reset"),
-            ProbeFailure::Auth => (
-                "NodeRejectsOperator",
+            ProbeFailure::Reset => (StatusReason::NodeResets, "connection reset"),
+            ProbeFailure::Auth => (StatusReason::NodeRejectsOperator,
                 "authentication of the operator failed. Check whether the ACL was changed manually",
             ),
-            ProbeFailure::Busy => ("NodeBusy", "loading data, or busy with a script or command"),
-            ProbeFailure::Garbled => ("NodeUnclear", "unexpected response"),
+            ProbeFailure::Busy => (StatusReason::NodeBusy, "loading data, or busy with a script or command"),
+            ProbeFailure::TooManyClients => (
+                StatusReason::TooManyClients,
+                "new connections fail with \"ERR max number of clients reached\". Raise maxclients in spec.config, and close \
+                 some clients so that the operator can connect and apply it",
+            ),
+            ProbeFailure::Garbled => (StatusReason::NodeUnclear, "unexpected response"),
         };
-        Problem { reason: reason.to_owned(), message: format!("{}: {what}", listed(names)) }
+        Problem { reason, message: format!("{}: {what}", listed(names)) }
     });
     problems.collect()
 }
@@ -190,7 +180,7 @@ fn primary_lost(health: &Health<'_, '_>) -> Option<Problem> {
     let names =
         (health.view.snapshot.formation_complete && !deleting && !lost.is_empty()).then(|| listed(lost))?;
     Some(Problem {
-        reason: PRIMARY_LOST.to_owned(),
+        reason: StatusReason::PrimaryLost,
         message: format!("No primary available for {shards} {names}: reads and writes fail there"),
     })
 }
@@ -200,55 +190,45 @@ pub(crate) fn is_user_requested(code: BlockReason) -> bool {
     matches!(code, BlockReason::Paused | BlockReason::Deleting)
 }
 
+/// Returns the problem of a refusal that does not end by itself.
 pub(crate) fn persistent(scheduling: &Scheduling, blocked: &Blocked) -> Option<Problem> {
-    match blocked.code {
-        BlockReason::Paused
-        | BlockReason::Deleting
-        | BlockReason::WouldLoseCopy
-        | BlockReason::DisruptionBudget
-        | BlockReason::MigrationFailed => None,
-        BlockReason::BackingOff => persistent_failure(scheduling, blocked.failure.as_ref()?),
-        code @ (BlockReason::AddressInUse
-        | BlockReason::NotEmpty
-        | BlockReason::Unseen
-        | BlockReason::WouldNotFit
-        | BlockReason::SlotsStuck
-        | BlockReason::SyncFails
-        | BlockReason::CrashLoop
-        | BlockReason::NoWorker
-        | BlockReason::PrimariesUneven
-        | BlockReason::SettingRefused
-        | BlockReason::UserRefused
-        | BlockReason::CredentialsLost
-        | BlockReason::ForeignOperator
-        | BlockReason::CertificateRefused
-        | BlockReason::Unproven) => {
-            Some(Problem { reason: format!("{code:?}"), message: blocked.message.clone() })
-        }
+    if let Some(failure) = &blocked.failure {
+        return persistent_failure(scheduling, failure);
     }
+    let reason = StatusReason::from(blocked.code);
+    (reason.severity() != Severity::Delay).then(|| Problem::new(reason, blocked.message.clone()))
 }
 
-/// Returns a problem if a quota, a policy or a webhook refuses a step, or if a key is too large to
-/// move: this needs a user. A node that is not ready for a command recovers by itself.
+/// Returns the problem of a failed step that needs a user.
 fn persistent_failure(scheduling: &Scheduling, failure: &StepFailure) -> Option<Problem> {
-    let reason = step_reason(failure.kind)?;
-    Some(Problem { reason: reason.to_owned(), message: explained(&failure.to_string(), scheduling) })
+    Some(Problem::new(reason_of(failure.kind)?, explained(&failure.to_string(), scheduling)))
 }
 
-/// Returns the reason for a failed step of this kind; `None` for steps on a Valkey node that
-/// recover by themselves.
-pub(super) fn step_reason(kind: &str) -> Option<&'static str> {
-    match kind {
-        "CreatePod" => Some("PodCreateFailed"),
-        "DeletePod" => Some("PodDeleteFailed"),
-        "SetMetadata" => Some("PodUpdateFailed"),
-        "Apply" | "Certify" => Some("ApplyFailed"),
-        "Latch" => Some("StatusFailed"),
-        "Renew" | "Settle" => Some("PasswordsFailed"),
-        "Carry" => Some("SlotsStuck"),
-        "GuardFork" => Some("WouldNotFit"),
-        "Switch" => Some("SwitchFailed"),
-        _ => None,
+impl From<BlockReason> for StatusReason {
+    fn from(code: BlockReason) -> Self {
+        match code {
+            BlockReason::Paused => Self::Paused,
+            BlockReason::Deleting => Self::Deleting,
+            BlockReason::BackingOff => Self::BackingOff,
+            BlockReason::AddressInUse => Self::AddressInUse,
+            BlockReason::NotEmpty => Self::NotEmpty,
+            BlockReason::Unseen => Self::Unseen,
+            BlockReason::WouldNotFit => Self::WouldNotFit,
+            BlockReason::MigrationFailed => Self::MigrationFailed,
+            BlockReason::SlotsStuck => Self::SlotsStuck,
+            BlockReason::SyncFails => Self::SyncFails,
+            BlockReason::WouldLoseCopy => Self::WouldLoseCopy,
+            BlockReason::DisruptionBudget => Self::DisruptionBudget,
+            BlockReason::NoWorker => Self::NoWorker,
+            BlockReason::PrimariesUneven => Self::PrimariesUneven,
+            BlockReason::CrashLoop => Self::CrashLoop,
+            BlockReason::SettingRefused => Self::SettingRefused,
+            BlockReason::UserRefused => Self::UserRefused,
+            BlockReason::CredentialsLost => Self::CredentialsLost,
+            BlockReason::ForeignOperator => Self::ForeignOperator,
+            BlockReason::CertificateRefused => Self::CertificateRefused,
+            BlockReason::Unproven => Self::Unproven,
+        }
     }
 }
 
@@ -279,33 +259,31 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
 fn stuck(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let Some(trouble) = &pod.problem else {
         return (view.snapshot.now.since(pod.created) > PATIENCE_MS).then(|| Problem {
-            reason: "PodNotStarted".to_owned(),
+            reason: StatusReason::PodNotStarted,
             message: format!(
-                "Pod {} did not start within {} s; see kubectl describe pod",
-                pod.name,
-                PATIENCE_MS / 1000
+                "Pod {name} did not start within {} s; to see why, run: kubectl describe pod {name} -n {}",
+                PATIENCE_MS / 1000,
+                view.snapshot.desired.key.namespace,
+                name = pod.name
             ),
         });
     };
     let reason = match trouble.reason.as_str() {
-        "" => "PodNotStarted",
-        "Unschedulable" => "PodUnschedulable",
+        "" => StatusReason::PodNotStarted,
+        "Unschedulable" => StatusReason::PodUnschedulable,
         // The kubelet alternates between both reasons. One name keeps the reason the same.
-        "ErrImagePull" => "ImagePullBackOff",
-        other => other,
+        "ErrImagePull" => StatusReason::ImagePullBackOff,
+        other => StatusReason::from(other),
     };
-    let what = match (pod.phase, reason) {
+    let what = match (pod.phase, &reason) {
         (Phase::Running, _) => "is not complete",
-        (_, "PodUnschedulable") => "is unschedulable",
+        (_, StatusReason::PodUnschedulable) => "is unschedulable",
         _ => "cannot start",
     };
     let words = if trouble.message.is_empty() { trouble.reason.as_str() } else { trouble.message.as_str() };
     let words = explained(words, &view.snapshot.desired.template.scheduling);
-    Some(Problem { reason: reason.to_owned(), message: format!("Pod {} {what}: {words}", pod.name) })
+    Some(Problem { reason, message: format!("Pod {} {what}: {words}", pod.name) })
 }
-
-/// Reason of the condition `UsersReady` while a user of the spec cannot be set.
-pub(crate) const USERS_REFUSED: &str = "UsersACLError";
 
 #[cfg(test)]
 mod tests {
@@ -314,10 +292,13 @@ mod tests {
     #[test]
     fn a_key_that_is_too_large_is_reported_and_a_short_failure_is_not() {
         let problem = |kind, error: &str| {
-            persistent_failure(&Scheduling::default(), &StepFailure { kind, error: error.to_owned() })
+            persistent_failure(
+                &Scheduling::default(),
+                &StepFailure { kind, activity: "Migrating".to_owned(), error: error.to_owned() },
+            )
         };
-        let message = "Carry failed: c-0-0: the key \"a\" is too large".to_owned();
-        let expected = Problem { reason: "SlotsStuck".to_owned(), message };
+        let message = "Migrating failed: c-0-0: the key \"a\" is too large".to_owned();
+        let expected = Problem { reason: StatusReason::SlotsStuck, message };
         assert_eq!(problem("Carry", "c-0-0: the key \"a\" is too large"), Some(expected));
         assert_eq!(problem("Meet", "no answer in time"), None);
     }

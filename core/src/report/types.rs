@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
-use crate::api::ValkeyClusterStatus;
+use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::Moment;
 use crate::model::event::EventNote;
 
@@ -41,8 +41,14 @@ pub(crate) fn time(moment: Moment) -> Time {
 /// Problem with its reason and message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
-    pub(crate) reason: String,
+    pub(crate) reason: StatusReason,
     pub(crate) message: String,
+}
+
+impl Problem {
+    pub(crate) fn new(reason: StatusReason, message: String) -> Self {
+        Self { reason, message }
+    }
 }
 
 /// Lists the first items, and the number of the others.

@@ -1,10 +1,18 @@
 //! Compares a live object with the desired one. Pure.
+//!
+//! What counts as a difference is what a server-side apply mends. It replaces selectors and rules
+//! as a whole, and keeps what other tools have added to maps and to lists with keys.
 
 use serde::Serialize;
 use serde_json::Value;
 
+/// Fields in which any addition changes the meaning.
+const EXACT: [&str; 3] = ["selector", "podSelector", "ingress"];
+/// Lists to which others may add entries.
+const SHARED: [&str; 2] = ["ports", "ownerReferences"];
+
 /// Whether a field of the desired object differs in the live one. Ignores what the API server fills
-/// in, and labels, annotations and fields that others add. Compares lists entry by entry.
+/// in, and what others add without harm: labels, annotations, owners, ports and further fields.
 pub fn drifted<K: Serialize>(wanted: &K, live: &K) -> bool {
     match (serde_json::to_value(wanted), serde_json::to_value(live)) {
         (Ok(wanted), Ok(live)) => !is_subset(&wanted, &live),
@@ -16,7 +24,7 @@ pub fn drifted<K: Serialize>(wanted: &K, live: &K) -> bool {
 fn is_subset(wanted: &Value, live: &Value) -> bool {
     match (wanted, live) {
         (Value::Object(wanted), Value::Object(live)) => {
-            wanted.iter().all(|(key, value)| is_subset(value, live.get(key).unwrap_or(&Value::Null)))
+            wanted.iter().all(|(key, value)| field_holds(key, value, live.get(key).unwrap_or(&Value::Null)))
         }
         (Value::Array(wanted), Value::Array(live)) => {
             wanted.len() == live.len() && wanted.iter().zip(live).all(|(w, l)| is_subset(w, l))
@@ -26,6 +34,36 @@ fn is_subset(wanted: &Value, live: &Value) -> bool {
         (Value::Object(map), Value::Null) => map.is_empty(),
         (Value::Array(items), Value::Null) => items.is_empty(),
         _ => wanted == live,
+    }
+}
+
+fn field_holds(key: &str, wanted: &Value, live: &Value) -> bool {
+    match (wanted, live) {
+        (Value::Object(_) | Value::Array(_), _) if EXACT.contains(&key) => {
+            as_stored(wanted) == as_stored(live)
+        }
+        (Value::Array(wanted), Value::Array(live)) if SHARED.contains(&key) => {
+            wanted.iter().all(|entry| live.iter().any(|other| is_subset(entry, other)))
+        }
+        _ => is_subset(wanted, live),
+    }
+}
+
+/// Returns a selector or rule without what the API server omits. An empty selector stays: it
+/// selects everything.
+fn as_stored(value: &Value) -> Value {
+    let is_omitted = |key: &str, value: &Value| match value {
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => key == "matchLabels" && fields.is_empty(),
+        other => other.is_null(),
+    };
+    match value {
+        Value::Object(fields) => {
+            let kept = fields.iter().filter(|(key, value)| !is_omitted(key, value));
+            kept.map(|(key, value)| (key.clone(), as_stored(value))).collect()
+        }
+        Value::Array(items) => items.iter().map(as_stored).collect(),
+        other => other.clone(),
     }
 }
 
@@ -50,5 +88,27 @@ mod tests {
             live(json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}, {"name": "q"}]})),
             "an entry more"
         );
+    }
+
+    #[test]
+    fn selectors_and_rules_are_exact() {
+        assert!(drifted(&json!({"selector": {"a": "1"}}), &json!({"selector": {"a": "1", "role": "x"}})));
+        let narrowed =
+            json!({"podSelector": {"matchLabels": {"a": "1"}, "matchExpressions": [{"key": "b"}]}});
+        assert!(drifted(&json!({"podSelector": {"matchLabels": {"a": "1"}}}), &narrowed));
+        let rule = |from: Value| json!({"ingress": [{"ports": [{"port": 1}], "from": from}]});
+        assert!(drifted(&rule(json!(null)), &rule(json!([{"podSelector": {}}]))), "an open port was closed");
+        let everywhere = rule(json!([{"namespaceSelector": {"matchLabels": {}}, "podSelector": {}}]));
+        assert!(!drifted(&everywhere, &rule(json!([{"namespaceSelector": {}, "podSelector": {}}]))));
+        assert!(drifted(&everywhere, &rule(json!([{"podSelector": {}}]))));
+    }
+
+    #[test]
+    fn others_may_add_ports_and_owners() {
+        for list in SHARED {
+            let wanted = json!({ list: [{"name": "a", "port": 1}] });
+            assert!(!drifted(&wanted, &json!({ list: [{"name": "b"}, {"name": "a", "port": 1}] })));
+            assert!(drifted(&wanted, &json!({ list: [{"name": "b"}, {"name": "a", "port": 2}] })));
+        }
     }
 }

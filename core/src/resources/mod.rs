@@ -6,6 +6,7 @@ pub mod labels;
 pub mod metadata;
 pub mod network_policy;
 pub mod objects;
+pub mod ownership;
 pub mod pod;
 pub mod quantity;
 pub mod revision;
@@ -13,6 +14,7 @@ pub mod start_settings;
 pub mod system_users;
 pub mod tls;
 pub mod valkey_conf;
+pub mod worker;
 
 pub use diff::drifted;
 pub use network_policy::policy;

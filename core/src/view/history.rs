@@ -9,6 +9,7 @@ use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, Observatio
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, distinct};
 use crate::model::pod::Pod;
+use crate::model::slots::SLOTS;
 use crate::model::snapshot::Snapshot;
 use crate::model::worker::Worker;
 
@@ -32,6 +33,7 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     record_loading(past, s);
     record_full_memory(past, s);
     record_missing_primary(past, s, &reports);
+    record_unowned_slots(past, s, &reports);
     record_refused_workers(past, s);
     record_pod_names(past, s);
     let longest = HAND_OVER_MS.max(vote_cooldown_ms(s));
@@ -157,6 +159,13 @@ fn record_missing_primary(past: &mut ObservationHistory, s: &Snapshot, reports: 
     past.primary_missing_since = distinct(reports.iter().copied())
         .any(lists_missing)
         .then(|| past.primary_missing_since.unwrap_or(s.now));
+}
+
+/// Records since when slots have no owner although all nodes reply.
+fn record_unowned_slots(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let owned: usize = reports.iter().map(|node| usize::from(node.slots().len())).sum();
+    let is_unowned = owned < usize::from(SLOTS) && s.nodes.values().all(|seen| seen.now().is_some());
+    past.slots_unowned_since = is_unowned.then(|| past.slots_unowned_since.unwrap_or(s.now));
 }
 
 /// Records the workers that the scheduler did not give to a member that was to move there.

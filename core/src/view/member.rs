@@ -23,9 +23,20 @@ impl<'a> Member<'a> {
         self.seen.now()
     }
 
+    /// Whether the node gave no report, but an error reply: a process runs at its address.
+    pub fn replies_with_error(&self) -> bool {
+        use ProbeFailure::{Auth, Busy, Garbled, TooManyClients};
+        matches!(self.seen, Observed::Unreachable(Auth | Busy | Garbled | TooManyClients))
+    }
+
     /// Whether the Pod is not stopping and its node has not ended.
     pub fn is_staying(&self) -> bool {
         !self.is_stopping() && !matches!(self.pod.phase, Phase::Finished { .. })
+    }
+
+    /// Whether its readiness gate is open, so that the Service lists it.
+    pub fn is_in_service(&self) -> bool {
+        self.pod.gate == Some(true)
     }
 
     /// Whether the node is a replica that cannot become equal to its primary.

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::model::ids::{NodeId, Shard, WorkerName};
-use crate::model::node::{NodeReport, Observed, Role};
+use crate::model::node::{NodeReport, Observed, ProbeFailure, Role};
 use crate::model::peers::Peer;
 use crate::model::plan::Reason;
 use crate::model::pod::Pod;
@@ -184,6 +184,18 @@ impl<'a> ClusterView<'a> {
     /// Returns the slots that the nodes report as their own.
     pub fn owned(&self) -> &Slots {
         &self.owned
+    }
+
+    /// Whether a member without a report evidently runs: it replies with an error, or all nodes
+    /// that list it get its answers. On a worker that is given up, another server may have its
+    /// address.
+    pub fn is_alive(&self, member: &Member<'_>) -> bool {
+        let mut lines =
+            self.lists.lines().filter(|(_, peer)| peer.ip.is_some() && peer.ip == member.pod.ip).peekable();
+        let is_silent = *member.seen == Observed::Unreachable(ProbeFailure::Timeout);
+        let is_reached = is_silent && lines.peek().is_some() && lines.all(|(_, peer)| peer.is_reached());
+        let has_worker = self.snapshot.worker_of(member.pod).is_some_and(|worker| !worker.is_given_up());
+        has_worker && (member.replies_with_error() || is_reached)
     }
 
     /// Returns the slots that other nodes list for this node.

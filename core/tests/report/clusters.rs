@@ -10,7 +10,7 @@ use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::{
     ClusterKey, Desired, FullSyncs, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots,
     Outcome, Peer, Phase, Plan, Pod, PodName, PodUid, ReplicationLink, Revision, Role, Shard, Slots,
-    Snapshot, StepResult, Version, WorkerName,
+    Snapshot, StepResult, Version, WorkerName, WriteState,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
@@ -124,7 +124,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     let link = ReplicationLink { up: true, syncing: false, offset: 100, idle_seconds: 0 };
     NodeReport {
         id: id(shard, index),
-        version: Version::new(9, 1, 2),
+        version: Version::new(9, 1, 4),
         uptime_ms: 60_000,
         role: if index == 0 {
             Role::Primary { slots: slots_of(shard) }
@@ -138,6 +138,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
         epoch: u64::from(shard * 10 + index + 1),
         peers: peers.collect(),
         syncs: FullSyncs::default(),
+        writes: WriteState::default(),
         online_replicas: if index == 0 {
             (1..=replicas).map(|i| ip(shard, i)).collect()
         } else {

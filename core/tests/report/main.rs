@@ -17,6 +17,9 @@
 mod clusters;
 mod copies;
 mod gauges;
+mod losses;
 mod notices;
+mod refusals;
 mod slot_moves;
+mod standstills;
 mod status;

@@ -27,7 +27,18 @@ fn a_primary_that_is_busy_for_a_moment_is_not_lost() {
         let condition = moment.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
         assert_eq!((condition.reason.as_str(), moment.events), ("PrimaryBusy", vec![]), "{why:?}");
         assert!(moment.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{why:?}");
-        assert_eq!(report(&silent(why, 5_000)).status.reason, "PrimaryLost", "{why:?}");
+    }
+    let mut unheard = silent(ProbeFailure::Timeout, 5_000);
+    change(&mut unheard, 0, 0, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().answers = false);
+    assert_eq!(report(&unheard).status.reason, "PrimaryLost");
+    for (why, reason) in [
+        (ProbeFailure::Timeout, "NodeSilent"),
+        (ProbeFailure::Busy, "NodeBusy"),
+        (ProbeFailure::TooManyClients, "TooManyClients"),
+    ] {
+        let status = report(&silent(why, 60_000)).status;
+        assert_eq!(status.reason, reason, "a node that answers is not lost");
+        assert!(!format!("{status:?}").contains("taint"), "{status:?}");
     }
     assert_eq!(
         report(&silent(ProbeFailure::Refused, 0)).status.reason,
@@ -106,7 +117,7 @@ fn known_faults_are_reported_before_an_upgrade_and_while_it_lasts() {
     assert!(!reports_faults(&s, Some(&healthy())));
     let first = said(&s, Some(&healthy()));
     let found = fault(&first).unwrap();
-    assert!(found.message.starts_with("valkey:9.1.2: Valkey 9.1 or newer crashes"), "{}", found.message);
+    assert!(found.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"), "{}", found.message);
     assert!(first.events.iter().any(|e| e.warning && e.reason == "KnownFault"));
     assert!(reports_faults(&s, Some(&first.status)));
     assert!(
@@ -117,14 +128,17 @@ fn known_faults_are_reported_before_an_upgrade_and_while_it_lasts() {
     for (shard, index) in places(1) {
         change(&mut s, shard, index, |n| n.version = Version::new(9, 1, 2));
     }
-    assert_eq!(fault(&said(&s, Some(&first.status))), None, "it is over");
+    let running = fault(&said(&s, Some(&first.status))).unwrap().message;
+    assert!(
+        running.starts_with("Valkey 9.1.2 has a heap overflow") && !running.contains("crashes"),
+        "{running}"
+    );
     // For a tag that is not a version, the first Pod with this image provides it.
     s.desired.template.image = "valkey:latest".into();
-    s.pods.get_mut(&pod_name(0, 1)).unwrap().revision = s.revision.clone();
-    assert_eq!(fault(&said(&s, None)), None);
     change(&mut s, 0, 0, |n| n.version = Version::new(8, 1, 1));
     s.pods.get_mut(&pod_name(0, 0)).unwrap().revision = Revision::new("before");
-    assert!(fault(&said(&s, None)).is_some());
+    assert!(fault(&said(&s, None)).unwrap().message.contains("crashes"));
+    assert_eq!(fault(&said(&formed(1), Some(&first.status))), None, "9.1.4 has none");
 }
 
 #[test]

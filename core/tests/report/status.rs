@@ -461,7 +461,7 @@ fn a_user_that_cannot_be_set_is_an_event_whatever_else_is_wrong() {
     let reported = |lines: &[&str], previous: Option<&ValkeyClusterStatus>| {
         let world = [&["cluster 3x1 healthy", "all nodes has=app"], lines].concat();
         let report = said(&plan_world::world(&world).unwrap(), previous);
-        let warnings = report.events.iter().filter(|e| e.warning);
+        let warnings = report.events.iter().filter(|e| e.warning && e.reason != "KnownFault");
         let notes: Vec<String> = warnings.map(|e| format!("{}: {}", e.reason, e.note)).collect();
         (notes, report.status)
     };

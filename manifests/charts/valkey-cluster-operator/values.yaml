@@ -15,6 +15,9 @@ replicas: 2
 # Namespaces whose clusters the operator manages; empty for all. They must exist. The operator gets
 # a Role in each of them instead of rights in the whole Kubernetes cluster.
 namespaces: []
+# Valkey image of new clusters without spec.image, for example from a mirror; empty for that of this
+# release. It is part of the CustomResourceDefinition, and existing clusters keep their image.
+defaultImage: ""
 crds:
   # Install and upgrade the CustomResourceDefinition. Of several operators in a Kubernetes cluster,
   # only one installs it.

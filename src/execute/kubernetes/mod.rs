@@ -1,19 +1,15 @@
 //! Executes steps on the API server. Each deletion carries the UID and the `resourceVersion` that
 //! the guard has just read.
 
+mod objects;
 pub(crate) mod purge_keys;
 pub(crate) mod system_secret;
 
-use std::fmt::Debug;
-
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::PartialObjectMeta;
 use kube::{Api, Resource, ResourceExt};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::Executor;
@@ -24,11 +20,9 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates, Step, WorkerName};
 use crate::observe::kubernetes as read;
 use crate::observe::pod_identity::altered;
-use crate::plan::analysis::evictions;
 use crate::resources::pod::sidecars;
 use crate::resources::{self, PodPlan, labels, metadata};
 use crate::util::mutex::lock;
-use crate::view::ClusterView;
 
 impl Executor<'_> {
     pub(super) async fn kubernetes(&self, step: &Step) -> Outcome {
@@ -87,38 +81,6 @@ impl Executor<'_> {
         K::DynamicType: Default,
     {
         Api::namespaced(self.ctx.clients.api.clone(), &self.s.desired.key.namespace)
-    }
-
-    /// Writes an object by server-side apply. Its owner was checked when the objects were read.
-    async fn apply<K>(&self, wanted: &K) -> kube::Result<Outcome>
-    where
-        K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
-        K::DynamicType: Default,
-    {
-        let params = PatchParams::apply(labels::OPERATOR).force();
-        self.api::<K>().patch_metadata(&wanted.name_any(), &params, &Patch::Apply(wanted)).await?;
-        Ok(Outcome::Done)
-    }
-
-    async fn services(&self) -> kube::Result<Outcome> {
-        for service in resources::services(&self.s.desired, self.s.is_deserted()) {
-            self.apply(&service).await?;
-        }
-        Ok(Outcome::Done)
-    }
-
-    /// Applies the `PodDisruptionBudget`, or deletes it if none is wanted.
-    async fn budget(&self) -> kube::Result<Outcome> {
-        if self.s.desired.budget {
-            let evictions = evictions::allowed(&ClusterView::new(self.s));
-            return self.apply(&resources::budget(&self.s.desired, evictions)).await;
-        }
-        let name = labels::common_name(&self.s.desired.key.name);
-        match self.api::<PodDisruptionBudget>().delete(&name, &DeleteParams::default()).await {
-            Ok(_) => Ok(Outcome::Done),
-            Err(kube::Error::Api(s)) if s.is_not_found() => Ok(Outcome::Done),
-            Err(error) => Err(error),
-        }
     }
 
     /// Executes a step that can end the trust between nodes. Lists the Pods first: a node that the
@@ -443,7 +405,10 @@ pub(crate) fn short_grace(own: Option<i64>) -> Option<u32> {
 fn error_message(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status.message.clone(),
-        other => other.to_string(),
+        other => {
+            let causes = std::iter::successors(Some(other as &dyn std::error::Error), |error| error.source());
+            format!("the API server cannot be reached: {}", causes.last().unwrap_or(other))
+        }
     }
 }
 

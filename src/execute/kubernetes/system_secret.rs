@@ -27,6 +27,11 @@ impl Executor<'_> {
                 if live.annotations().get(labels::CLUSTER_UID) == Some(&self.s.desired.key.uid) {
                     return Ok(Outcome::Stale("the Secret exists".to_owned()));
                 }
+                if let Some(why) =
+                    resources::ownership::conflict("Secret", &live.metadata, &self.s.desired.key.uid)
+                {
+                    return Ok(Outcome::Stale(why));
+                }
                 // Pods of the earlier cluster may still wait for the operator to let them
                 // terminate.
                 if let Ok(former) = Credentials::from_secret(&live) {

@@ -146,7 +146,9 @@ impl ValkeyExecutor {
                 self.promote(on, witnesses, *at, FailoverRequest { dead, by: *by, offset: *offset }).await
             }
             Step::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on).await,
-            Step::ReassignLostSlots { on, slots } => self.reassign_lost_slots(on, slots).await,
+            Step::ReassignLostSlots { on, slots } | Step::RestoreSlots { on, slots } => {
+                self.reassign_lost_slots(on, slots).await
+            }
             _ => Err(StepError::Stale("not a step of a Valkey node".to_owned())),
         };
         done.map_or_else(Outcome::from, |()| Outcome::Done)

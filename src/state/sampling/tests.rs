@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::*;
 use crate::model::node_summary::NodeSummary;
 use crate::model::step::Target;
-use crate::model::{FullSyncs, OpenSlots, PodName, ReplicationLink, Role, Slots, Stage, Version};
+use crate::model::{FullSyncs, OpenSlots, PodName, ReplicationLink, Role, Slots, Stage, Version, WriteState};
 
 const SHARDS: u16 = 30;
 const COPIES: u16 = 2;
@@ -88,6 +88,7 @@ impl Cluster {
             peers: Peers::shared(Arc::new(self.lines.clone()), id(n)),
             online_replicas: BTreeSet::new(),
             syncs: FullSyncs::default(),
+            writes: WriteState::default(),
             keys: 0,
             loading: false,
             replication_enabled: true,

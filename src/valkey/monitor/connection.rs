@@ -1,6 +1,6 @@
 //! Monitors one node over a connection that sends `PING` and a short `INFO`. It detects the end of
 //! a process within milliseconds (the socket closes), that of a worker within seconds (no reply),
-//! and within a second that a node forks or waits for a sync.
+//! and within a second that a node forks, waits for a sync, refuses writes, or was changed by hand.
 //!
 //! It decides nothing: a report is a reason to observe the cluster, never a fact about it.
 
@@ -77,7 +77,8 @@ pub enum Change {
     Lost(ValkeyError),
     /// Whether the node has become slow, or is no longer so.
     Slow(bool),
-    /// The node shows one of the [`UNSETTLED`] signs, and did not before.
+    /// The node shows one of the [`UNSETTLED`] signs and did not before, or a [`WATCHED`] value has
+    /// changed.
     Unsettled,
 }
 
@@ -90,6 +91,28 @@ pub const UNSETTLED: [&str; 5] = [
     "aof_rewrite_in_progress:1",
     "aof_enabled:1",
 ];
+
+/// Beginnings of the lines of `INFO` whose change needs a pass: they show whether the node accepts
+/// writes and clients, and count the commands with which an administrator changes it.
+pub const WATCHED: [&str; 13] = [
+    "paused_actions:",
+    "min_slaves_good_slaves:",
+    "aof_last_write_status:",
+    "rejected_connections:",
+    "cmdstat_config|set:",
+    "cmdstat_acl|setuser:",
+    "cmdstat_acl|deluser:",
+    "cmdstat_cluster|delslots",
+    "cmdstat_cluster|flushslots:",
+    "cmdstat_cluster|reset:",
+    "cmdstat_cluster|forget:",
+    "cmdstat_cluster|setslot:",
+    "cmdstat_cluster|replicate:",
+];
+
+fn watched_lines(info: &str) -> String {
+    info.lines().filter(|line| WATCHED.iter().any(|start| line.starts_with(start))).collect()
+}
 
 /// Which of the last replies of a node were slow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -168,7 +191,9 @@ impl HealthMonitor {
         let mut tick = interval(self.settings.interval);
         let mut pace = LatencyWindow::default();
         let mut signs = UNSETTLED.map(|_| false);
-        let burst = [vec!["PING"], vec!["INFO", "persistence", "replication"]];
+        let burst =
+            [vec!["PING"], vec!["INFO", "clients", "persistence", "stats", "replication", "commandstats"]];
+        let mut watched: Option<String> = None;
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -187,7 +212,8 @@ impl HealthMonitor {
             }
             let info = answers.last().and_then(|info| info.as_ref().ok()?.lossy().ok()).unwrap_or_default();
             let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| info.contains(sign)));
-            if signs.iter().zip(before).any(|(now, before)| *now && !before) {
+            let has_changed = watched.replace(watched_lines(&info)).is_some_and(|last| Some(last) != watched);
+            if has_changed || signs.iter().zip(before).any(|(now, before)| *now && !before) {
                 report(Change::Unsettled);
             }
             if let Some(slow) = pace.see(asked.elapsed() >= self.settings.slow) {

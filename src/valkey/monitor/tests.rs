@@ -157,3 +157,19 @@ async fn a_replica_that_waits_for_a_fork_is_reported_once() {
     let _three_replies = asked.acquire_many(3).await.unwrap();
     assert!(events.try_recv().is_err());
 }
+
+#[tokio::test]
+async fn a_command_by_hand_is_reported() {
+    let (links, mut events) = links();
+    let replies = std::sync::atomic::AtomicUsize::new(0);
+    let changes = move |argv: &[String]| {
+        argv.contains(&"commandstats".to_owned()).then(|| {
+            let calls = replies.fetch_add(1, std::sync::atomic::Ordering::Relaxed).min(1);
+            bulk(&format!("cmdstat_config|set:calls={calls}\r\n"))
+        })
+    };
+    let server = TinyServer::start(changes).await;
+    links.keep(&"a", &[(1, server.addr)], &access());
+    assert_eq!(next(&mut events).await.change, Change::Up);
+    assert_eq!(next(&mut events).await.change, Change::Unsettled);
+}

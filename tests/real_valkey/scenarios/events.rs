@@ -74,6 +74,7 @@ impl World {
             | Action::Drain(_)
             | Action::Script(..)
             | Action::Subscribers(..)
+            | Action::ByHand(..)
             | Action::Burst(_) => {
                 return Err(format!("{action}: cannot be done to real processes"));
             }

@@ -48,6 +48,9 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("retired_without_a_primary", "the same, and events that are tenths of a second apart"),
     ("scale_in_would_not_fit", "its maxmemory of 1,500 bytes is a size of the simulated world"),
     ("target_dies_half_way", "it kills only what the simulated world can answer for (gentle)"),
+    ("by_hand_delslots", BY_HAND),
+    ("by_hand_reset", BY_HAND),
+    ("by_hand_reshard", BY_HAND),
     ("full_cache_scale_in", UNDER_A_LIMIT),
     ("full_evictions", UNDER_A_LIMIT),
     ("full_first_replica", UNDER_A_LIMIT),
@@ -57,4 +60,5 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("long_script", UNDER_A_LIMIT),
 ];
 
+const BY_HAND: &str = "the sandbox runs the commands of an administrator as `by_hand`";
 const UNDER_A_LIMIT: &str = "it needs a memory limit and load; the sandbox runs it as `full_inputs`";

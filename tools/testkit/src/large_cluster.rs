@@ -9,7 +9,7 @@ use valkey_cluster_core::model::acl::SystemUserHashes;
 use valkey_cluster_core::model::{
     FullSyncs, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer, Peers, Phase, Pod,
     PodName, PodUid, ProbeFailure, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, SyncRecord,
-    Version, Worker, WorkerName, Zone, valkey_config,
+    Version, Worker, WorkerName, WriteState, Zone, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users::of_file;
 
@@ -242,6 +242,7 @@ pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
         peers: Peers::default(),
         online_replicas: BTreeSet::new(),
         syncs: FullSyncs::default(),
+        writes: WriteState::default(),
         keys: 10,
         loading: false,
         replication_enabled: true,

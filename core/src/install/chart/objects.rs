@@ -4,12 +4,14 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::template::{ChartTemplate, Document};
+use crate::api::DEFAULT_IMAGE;
 use crate::install::metadata::{NAMESPACE, kind};
 use crate::install::variants::{add_suffix, replace};
 use crate::install::{install, rbac};
 use crate::resources::labels::{OPERATOR, own_labels};
 
 const POD: &str = "/spec/template/spec";
+const IMAGE_FIELD: &str = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/image";
 
 /// Adds the variables of the operator that are values of the chart.
 const ENVIRONMENT: &str = "\
@@ -114,6 +116,7 @@ impl Writer {
         Ok(match kind {
             "CustomResourceDefinition" => {
                 self.template.add_lines(at(object, "/metadata")?, KEEP);
+                self.default_image(at(object, IMAGE_FIELD)?)?;
                 Some("if $.Values.crds.install")
             }
             "ClusterRole" if is_for_teams => Some("if $.Values.teamRoles"),
@@ -130,6 +133,16 @@ impl Writer {
             }
             _ => None,
         })
+    }
+
+    /// Puts the value `defaultImage` into the default and the description of `spec.image`.
+    fn default_image(&mut self, field: &mut Value) -> Result<()> {
+        let image = self.template.expression(&format!("$.Values.defaultImage | default \"{DEFAULT_IMAGE}\""));
+        for path in ["/default", "/description"] {
+            let text = at(field, path)?;
+            *text = text.as_str().unwrap_or_default().replace(DEFAULT_IMAGE, &image).into();
+        }
+        Ok(())
     }
 
     /// Leaves only the rights outside of namespaces if the operator has Roles in some.

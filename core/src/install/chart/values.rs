@@ -12,6 +12,10 @@ use crate::install::IMAGE;
 /// Columns of a comment.
 const WIDTH: usize = 100;
 
+/// What the value `defaultImage` is for.
+const DEFAULT_IMAGE: &str = "Valkey image of new clusters without spec.image, for example from a mirror; empty for \
+    that of this release. It is part of the CustomResourceDefinition, and existing clusters keep their image.";
+
 /// A value of the chart.
 pub(super) struct Setting {
     /// Its name; a value within a group has the form `group.name`.
@@ -66,6 +70,12 @@ fn of_installation(deployment: &Value) -> Vec<Setting> {
     vec![
         setting("replicas", json!(deployment.pointer("/spec/replicas")), count(), replicas),
         setting("namespaces", json!([]), json!({ "type": "array", "items": text() }), namespaces),
+        setting(
+            "defaultImage",
+            json!(""),
+            json!({ "type": "string", "pattern": "^[\\w./:@-]*$" }),
+            DEFAULT_IMAGE,
+        ),
         setting("crds.install", json!(true), flag(), install),
         setting("crds.keep", json!(true), flag(), keep),
         setting("teamRoles", json!(true), flag(), team_roles),

@@ -6,7 +6,7 @@
 //! when another process of the operator becomes the leader.
 
 use super::rules::Alert;
-use super::rules::Severity::{Critical, Warning};
+use super::rules::AlertSeverity::{Critical, Warning};
 
 /// Alerts by group. The names are those of the groups in Prometheus.
 pub const GROUPS: [(&str, &[Alert]); 4] = [

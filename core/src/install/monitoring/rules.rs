@@ -11,7 +11,7 @@ pub struct Alert {
     /// Its name, which is also the name of its runbook.
     pub name: &'static str,
     /// How urgent it is.
-    pub severity: Severity,
+    pub severity: AlertSeverity,
     /// Minutes during which the expression has to be true before the alert fires.
     pub minutes: u32,
     /// The expression in `PromQL`, with all times in minutes (`15m`).
@@ -24,7 +24,7 @@ pub struct Alert {
 
 /// The label `severity` of an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Severity {
+pub enum AlertSeverity {
     /// Clients are affected, or soon will be: act now.
     Critical,
     /// Something needs attention within a day.
@@ -36,8 +36,8 @@ impl Alert {
     /// as a user should.
     pub(super) fn rule(&self, speed: u32) -> Value {
         let severity = match self.severity {
-            Severity::Critical => "critical",
-            Severity::Warning => "warning",
+            AlertSeverity::Critical => "critical",
+            AlertSeverity::Warning => "warning",
         };
         let mut rule = json!({
             "alert": self.name,

@@ -1,7 +1,7 @@
 use std::net::Ipv4Addr;
 
 use super::*;
-use crate::model::{FullSyncs, OpenSlots, Version};
+use crate::model::{FullSyncs, OpenSlots, Version, WriteState};
 
 fn ip(n: u8) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, 0, n))
@@ -48,6 +48,7 @@ fn last(n: u8) -> NodeReport {
         peers: Peers::default(),
         online_replicas: BTreeSet::new(),
         syncs: FullSyncs::default(),
+        writes: WriteState::default(),
         keys: 0,
         loading: false,
         replication_enabled: true,

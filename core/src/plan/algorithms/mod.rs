@@ -2,5 +2,5 @@
 
 pub mod even_spread;
 pub mod room;
-pub(crate) mod setting_spelling;
+pub mod setting_spelling;
 pub mod slot_moves;

@@ -6,7 +6,7 @@ use crate::resources::quantity;
 ///
 /// `shown` is the value that the node reports, and `why` is its error message. A percentage is
 /// taken of `limit`, the memory limit in bytes.
-pub(crate) fn better(value: &str, shown: &str, why: &str, limit: Option<u64>) -> Option<String> {
+pub fn better(value: &str, shown: &str, why: &str, limit: Option<u64>) -> Option<String> {
     let value = value.trim();
     let better = if ["yes", "no"].contains(&shown) {
         yes_or_no(value)?.to_owned()

@@ -47,9 +47,16 @@ fn obstacle(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
     }
     let at = v.lists().address(id);
     if let Some(m) = at.and_then(|ip| pod_at(v, ip)) {
+        if v.is_alive(m) {
+            return Some(format!("node {node} still runs in Pod {}", m.pod.name));
+        }
         let instead = match &m.pod.worker {
             Some(worker) => {
-                format!("if worker {worker} is permanently down, run: {}", taint(worker.as_str()))
+                let price = "give up the data that only it has";
+                format!(
+                    "if worker {worker} is permanently down, declare it dead and {price}: {}",
+                    taint(worker.as_str())
+                )
             }
             None => "delete that Pod".to_owned(),
         };

@@ -18,10 +18,12 @@
 //! of the change only from the former primary and may stop replicating for ever (seen once on
 //! Valkey 9.1.2, with a replica that had been attached 0.2 s before).
 //!
-//! Nor is it a candidate while a node that refers clients to host names does not know its name.
+//! Nor is it a candidate while a node that refers clients to host names does not know its name,
+//! or while it lacks users that the other members have.
 
 use super::settings::host_names;
 use super::slot_ownership::is_migrating_slots;
+use super::users::admits_clients;
 use crate::model::{NodeReport, Peer, Proposal, Reason, Role, Shard, Step};
 use crate::view::{ClusterView, Member};
 
@@ -48,6 +50,7 @@ pub(crate) fn electable_replicas<'v, 'a>(
             && can_win_election(v, node, primary)
             && has_met_followers(v.members(m.pod.shard), node, primary)
             && host_names::is_known(v, node)
+            && admits_clients(v, m)
     };
     let mut found: Vec<_> = replicas.into_iter().filter(would_win).collect();
     found.sort_by_key(|m| {

@@ -110,7 +110,7 @@ pub(crate) fn verdict(
         return Err("replication is not enabled yet");
     }
     // A member that is already in service stays in service while a user changes.
-    if member.pod.gate != Some(true) && !user_rules.complete(node) {
+    if !member.is_in_service() && !user_rules.complete(node) {
         return Err("users of the spec are missing");
     }
     if member.is_stale() {

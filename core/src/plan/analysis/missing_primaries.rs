@@ -92,7 +92,9 @@ fn reachability(
         // At the address of a deleted Pod there may be another server, which refuses the passwords
         // of this cluster.
         ProbeFailure::Timeout | ProbeFailure::Auth => Reachability::TimedOut,
-        ProbeFailure::Reset | ProbeFailure::Busy | ProbeFailure::Garbled => Reachability::Unknown,
+        ProbeFailure::Reset | ProbeFailure::Busy | ProbeFailure::TooManyClients | ProbeFailure::Garbled => {
+            Reachability::Unknown
+        }
     }
 }
 

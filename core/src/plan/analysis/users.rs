@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::acl::{AclList, AclRules, Digest, Passwords, User, holds, refusal};
+use crate::model::acl::{AclList, AclRules, Digest, Passwords, User, holds, refusal, rules_of};
 use crate::model::{BlockReason, Blocked, NodeReport};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Member};
 
 /// The user of clients that log in without a name.
 pub(crate) const DEFAULT_USER: &str = "default";
@@ -65,17 +65,28 @@ impl<'v, 'a> UserRules<'v, 'a> {
         }
     }
 
-    /// Returns the rules that other nodes have for a user that cannot be set. Such a user stays as
-    /// it was, also on a new node.
+    /// Returns the rules that the established members have for a user that cannot be set. Such a
+    /// user stays as it was: a member that is in service keeps it, and a new one gets it.
     fn copied(&self, node: &NodeReport, line: Option<&String>, user: &str) -> UserChange {
-        let mut others = self.v.responding().filter(|(_, n)| n.id != node.id && n.replication_enabled);
-        match others.find_map(|(_, n)| n.users.as_ref()?.get(user)) {
-            Some(theirs) if line.is_none() => UserChange::Set(
-                ["reset"].into_iter().chain(theirs.split_whitespace()).map(str::to_owned).collect(),
-            ),
+        if line.is_some() && self.v.by_id(&node.id).is_some_and(Member::is_in_service) {
+            return UserChange::Holds;
+        }
+        let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
+        let established =
+            holders.min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
+        match established.map(|(.., theirs)| rules_of(theirs)) {
+            Some(rules) if !holds(&node.id, user, line, &rules, &self.v.snapshot.applied) => {
+                UserChange::Set(rules.words)
+            }
             Some(_) | None => UserChange::Holds,
         }
     }
+}
+
+/// Whether the member admits the same clients as the others, so that it may get slots or lead. One
+/// that is in service stays so while a user changes.
+pub(crate) fn admits_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    member.is_in_service() || member.node().is_some_and(|node| UserRules::new(v).complete(node))
 }
 
 /// Returns the rules of a user of the spec, or `None` while its passwords are missing.

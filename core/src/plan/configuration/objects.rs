@@ -7,6 +7,9 @@ use crate::view::ClusterView;
 
 pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
+    if let Some(sentence) = &v.snapshot.conflicting_manager {
+        plan.block(BlockReason::ForeignOperator, None, sentence.clone());
+    }
     for object in &v.snapshot.outdated_objects {
         let note = match object {
             Object::Secret if lost(v) => {

@@ -337,7 +337,7 @@ fn unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
 }
 
 /// Returns which of these nodes are not proven dead, and what a user may do about it. The result is
-/// `None` if all are.
+/// `None` if all are, or if one of them evidently runs.
 fn explain_unconfirmed_failures(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
@@ -348,7 +348,7 @@ fn explain_unconfirmed_failures(
         .filter(|_| primary.candidates.is_empty() || has_only_stale_copies(primary));
     let open: Vec<MissingPrimary<'_, '_>> =
         owner.into_iter().chain(copies).map(|id| about(v, id, Slots::none())).collect();
-    if open.is_empty() {
+    if open.is_empty() || open.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m)) {
         return None;
     }
     let names: Vec<&str> = open.iter().map(|a| short(a.id)).collect();
@@ -357,26 +357,40 @@ fn explain_unconfirmed_failures(
         "Slots {} are unavailable: {nodes} {} {do_not} respond but may still be running, and {why}; {}",
         primary.slots,
         names.join(", "),
-        manual_remedy(v, &open)
+        manual_remedy(v, &open, price_of_declaring(primary))
     ))
 }
 
+/// Returns the clause that says what a user gives up who declares the nodes dead.
+fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
+    if primary.candidates.iter().all(|m| has_no_data(m) && m.link().is_some_and(|(_, link)| link.offset <= 1))
+    {
+        " and give up the data of these slots"
+    } else if has_only_stale_copies(primary) {
+        " and give up the writes that the stale copy lacks"
+    } else {
+        ""
+    }
+}
+
 /// Returns the commands for a user who is sure that these nodes are dead.
-fn manual_remedy(v: &ClusterView<'_>, open: &[MissingPrimary<'_, '_>]) -> String {
+fn manual_remedy(v: &ClusterView<'_>, open: &[MissingPrimary<'_, '_>], price: &str) -> String {
     let worker = |a: &MissingPrimary<'_, '_>| {
         a.home(v).filter(|w| v.snapshot.workers.contains_key(*w)).map(ToString::to_string)
     };
     let workers: BTreeSet<String> = open.iter().filter_map(worker).collect();
     let mut ways: Vec<String> = workers
         .iter()
-        .map(|w| format!("if worker {w} is permanently down, run: {}", declared_dead::taint(w)))
+        .map(|w| {
+            format!("if worker {w} is permanently down, declare it dead{price}: {}", declared_dead::taint(w))
+        })
         .collect();
     let ids: Vec<&NodeId> = open.iter().filter(|a| worker(a).is_none()).map(|a| a.id).collect();
     if !ids.is_empty() {
         let names: Vec<&str> = ids.iter().map(|id| short(id)).collect();
         let (nodes, have) = if names.len() == 1 { ("node", "has") } else { ("nodes", "have") };
         ways.push(format!(
-            "if {nodes} {} {have} stopped, confirm it with: {}",
+            "if {nodes} {} {have} stopped, confirm it{price}: {}",
             names.join(", "),
             declared_dead::command(v, &ids)
         ));

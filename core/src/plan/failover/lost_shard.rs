@@ -182,8 +182,9 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 fn unconfirmed(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
     let long = v.snapshot.history.silent_for(&m.pod.uid, v.snapshot.now)
         > crate::plan::analysis::formation::PATIENCE_MS;
-    long.then(|| Blocked::new(BlockReason::Unproven, Some(m.pod.shard), format!(
-            "Slots {slots} have no owner, and {} does not respond but may still be running; if its worker is permanently down, run: {}",
+    (long && !v.is_alive(m)).then(|| Blocked::new(BlockReason::Unproven, Some(m.pod.shard), format!(
+            "Slots {slots} are unavailable: {} does not respond but may still be running; if its worker is permanently down, declare it \
+             dead and give up the data that only it has: {}",
             m.pod.name,
             declared_dead::taint(m.pod.worker.as_ref().map_or("<worker>", WorkerName::as_str))
         )))

@@ -29,7 +29,7 @@ pub(super) fn apply_limits(v: &ClusterView<'_>, proposed: Plan, attempts: &Failu
             Err(Rejection::Waiting(later)) => waiting.push(later),
         }
     }
-    if v.snapshot.desired.paused || v.snapshot.desired.deleting || v.snapshot.conflicting_manager.is_some() {
+    if v.snapshot.desired.paused || v.snapshot.desired.deleting || name_conflict(v).is_some() {
         waiting.clear();
     }
     blocked.sort();
@@ -212,9 +212,18 @@ fn settings_without_backup(
     notes.collect()
 }
 
+/// Returns the foreign object that keeps a new cluster from being created. A cluster that may have
+/// data is repaired all the same, and only that object is left alone.
+fn name_conflict<'a>(v: &ClusterView<'a>) -> Option<&'a String> {
+    v.snapshot.conflicting_manager.as_ref().filter(|_| !v.snapshot.formation_started)
+}
+
 fn refusal(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff) -> Option<Blocked> {
     let blocked = |code, message| Some(Blocked::new(code, None, message));
-    if let Some(sentence) = &v.snapshot.conflicting_manager {
+    let writes_secret = matches!(p.step, Step::PublishCertificates(_));
+    if let Some(sentence) =
+        name_conflict(v).or(v.snapshot.conflicting_manager.as_ref().filter(|_| writes_secret))
+    {
         return blocked(BlockReason::ForeignOperator, sentence.clone());
     }
     if v.snapshot.desired.deleting && !matches!(p.step, Step::AllowTermination { .. }) {
@@ -233,7 +242,7 @@ fn refusal(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff) -> Opti
         return blocked(BlockReason::CertificateRefused, why.clone());
     }
     let (until, error) = attempts.held_back(&p.step, v.snapshot.now)?;
-    let failure = StepFailure { kind: p.step.kind(), error: error.to_owned() };
+    let failure = StepFailure::new(&p.step, error);
     let seconds = (until.since(v.snapshot.now) + 999) / 1000;
     let message = format!("{failure} (tried again in {seconds} s)");
     Some(Blocked { code: BlockReason::BackingOff, shard: None, message, failure: Some(failure) })

@@ -17,6 +17,7 @@ use crate::plan::analysis::members;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::shards::primary_or_designated;
 use crate::plan::analysis::slot_ownership::{can_import_from, left};
+use crate::plan::analysis::users::admits_clients;
 use crate::view::member::in_sync_with;
 use crate::view::{ClusterView, Member};
 
@@ -174,6 +175,9 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     }
     if !member.is_staying() || !node.replication_enabled || node.loading {
         return Some(format!("{} is not ready", member.pod.name));
+    }
+    if let Some(m) = v.staying(shard).find(|m| m.node().is_some() && !admits_clients(v, m)) {
+        return Some(format!("{} lacks users that the other members have", m.pod.name));
     }
     let in_sync = v.staying(shard).filter(|m| in_sync_with(m, node)).count();
     if in_sync < usize::from(v.snapshot.desired.replicas) {

@@ -5,4 +5,5 @@ pub mod migrate;
 mod next_migration;
 pub mod purge_keys;
 pub(crate) mod rebalance;
+pub(crate) mod restore;
 pub(crate) mod scale_in;

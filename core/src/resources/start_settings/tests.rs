@@ -1,7 +1,9 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::model::{FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, acl};
+use crate::model::{
+    FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, WriteState, acl,
+};
 use crate::resources::revision;
 use crate::resources::valkey_conf::valkey_conf;
 
@@ -41,6 +43,7 @@ impl Cluster {
             peers: Peers::default(),
             online_replicas: BTreeSet::new(),
             syncs: FullSyncs::default(),
+            writes: WriteState::default(),
             keys: 0,
             loading: false,
             replication_enabled: true,

@@ -24,6 +24,7 @@ use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
+use x509_parser::x509::X509Version;
 
 use crate::model::certificates::AuthoritySource;
 use crate::model::{CertificateSet, Fingerprint, Moment};
@@ -210,12 +211,13 @@ fn check(store: &CertificateStore, trust: &CertificateSet, now: Moment) -> Resul
     let leaf = store.leaves.get(&trust.leaf).ok_or("tls.crt is missing")?;
     let first = leaf.chain.first().ok_or("tls.crt has no certificate")?;
     let provider = Arc::new(ring::default_provider());
+    check_kind(first)?;
     check_key(leaf, &provider)?;
     check_validity(first, now)?;
     let mut roots = RootCertStore::empty();
     for authority in trust.authorities.iter().filter_map(|id| store.authorities.get(id)) {
         if is_self_signed(&authority.der) && ends(&authority.der).is_some_and(|end| end > now) {
-            roots.add(authority.der.clone()).map_err(|e| format!("{CA}: {e}"))?;
+            roots.add(authority.der.clone()).map_err(|_| unsupported(CA))?;
         }
     }
     if roots.is_empty() {
@@ -228,13 +230,13 @@ fn check(store: &CertificateStore, trust: &CertificateSet, now: Moment) -> Resul
     let between = leaf.chain.iter().skip(1).chain(listed.filter(|der| !is_self_signed(der)));
     let between: Vec<CertificateDer<'static>> = between.cloned().collect();
     let at = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or_default()));
-    let parsed = ParsedCertificate::try_from(first).map_err(|e| format!("{CERTIFICATE}: {e}"))?;
+    let parsed = ParsedCertificate::try_from(first).map_err(|_| unsupported(CERTIFICATE))?;
     let known = provider.signature_verification_algorithms.all;
     verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &between, at, known)
         .map_err(|e| sentence(&e, "a server (server auth)"))?;
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
-        .map_err(|e| format!("{CA}: {e}"))?;
+        .map_err(|_| unsupported(CA))?;
     clients.verify_client_cert(first, &between, at).map_err(|e| sentence(&e, "a client (client auth)"))?;
     Ok(())
 }
@@ -255,6 +257,30 @@ pub fn check_names(store: &CertificateStore, leaf: &Fingerprint, host_domain: &s
     ))
 }
 
+/// Checks for the two kinds of certificate that `openssl` makes unless it is asked for extensions.
+/// Most TLS libraries besides OpenSSL refuse them for a server.
+fn check_kind(der: &CertificateDer<'_>) -> Result<(), String> {
+    let Some(certificate) = parsed(der) else { return Ok(()) };
+    if certificate.version() != X509Version::V3 {
+        return Err(format!(
+            "{CERTIFICATE} is a certificate of version 1, without extensions; {}",
+            issuing()
+        ));
+    }
+    if certificate.is_ca() {
+        return Err(format!("{CERTIFICATE} is that of a CA (CA:TRUE), not of a server; {}", issuing()));
+    }
+    Ok(())
+}
+
+/// Returns how to make a usable certificate, with OpenSSL 3.
+fn issuing() -> String {
+    format!(
+        "with the CA in {CA} and its key in ca.key, this makes a usable one: openssl req -x509 -newkey rsa:2048 -nodes \
+         -days 365 -subj /CN=valkey -addext basicConstraints=CA:FALSE -CA {CA} -CAkey ca.key -keyout {KEY} -out {CERTIFICATE}"
+    )
+}
+
 fn check_key(leaf: &Leaf, provider: &CryptoProvider) -> Result<(), String> {
     let key = provider.key_provider.load_private_key(leaf.key.clone_key());
     let key = key.map_err(|_| {
@@ -265,7 +291,7 @@ fn check_key(leaf: &Leaf, provider: &CryptoProvider) -> Result<(), String> {
         Err(Error::InconsistentKeys(_)) => {
             Err(format!("{KEY} does not belong to {CERTIFICATE}: use both from the same issuance"))
         }
-        Err(e) => Err(format!("{CERTIFICATE}: {e}")),
+        Err(_) => Err(unsupported(CERTIFICATE)),
     }
 }
 
@@ -294,9 +320,17 @@ fn sentence(error: &Error, end: &str) -> String {
         Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
             format!("an intermediate certificate between {CERTIFICATE} and its CA has expired: renew it")
         }
-        Error::InvalidCertificate(why) => format!("{CERTIFICATE} is not accepted ({why:?})"),
-        other => format!("{CERTIFICATE} is not accepted ({other})"),
+        Error::InvalidCertificate(CertificateError::BadSignature) => {
+            format!(
+                "{CERTIFICATE} was signed by another key than that of its CA in {CA}: use the CA that has issued it"
+            )
+        }
+        _ => unsupported(CERTIFICATE),
     }
+}
+
+fn unsupported(entry: &str) -> String {
+    format!("{entry} has an algorithm, an extension or a constraint that is not supported; {}", issuing())
 }
 
 /// Returns the certificates of a text, each with its PEM block.

@@ -1,8 +1,6 @@
 conditions:
 - lastTransitionTime: "2026-01-02T03:04:15Z"
-  message: >-
-    Pod valkey-c-0-0 did not start within 10 s; see kubectl describe pod (and 2
-    more pods)
+  message: "Pod valkey-c-0-0 did not start within 10 s; to see why, run: kubectl describe pod valkey-c-0-0 -n ns (and 2 more pods)"
   observedGeneration: 1
   reason: PodNotStarted
   status: "False"
@@ -14,9 +12,7 @@ conditions:
   status: "True"
   type: Progressing
 - lastTransitionTime: "2026-01-02T03:04:15Z"
-  message: >-
-    Pod valkey-c-0-0 did not start within 10 s; see kubectl describe pod (and 2
-    more pods)
+  message: "Pod valkey-c-0-0 did not start within 10 s; to see why, run: kubectl describe pod valkey-c-0-0 -n ns (and 2 more pods)"
   observedGeneration: 1
   reason: PodNotStarted
   status: "True"
@@ -34,9 +30,7 @@ conditions:
   status: "False"
   type: SlotsAssigned
 formed: false
-message: >-
-  Pod valkey-c-0-0 did not start within 10 s; see kubectl describe pod (and 2
-  more pods)
+message: "Pod valkey-c-0-0 did not start within 10 s; to see why, run: kubectl describe pod valkey-c-0-0 -n ns (and 2 more pods)"
 observedGeneration: 1
 operation:
   done: 0
@@ -56,5 +50,5 @@ state: Degraded
 waiting:
 - message: 0 of 3 nodes are responding
   reason: AddingPods
-# Warning PodNotStarted: Pod valkey-c-0-0 did not start within 10 s; see kubectl describe pod (and 2 more pods)
+# Warning PodNotStarted: Pod valkey-c-0-0 did not start within 10 s; to see why, run: kubectl describe pod valkey-c-0-0 -n ns (and 2 more pods)
 # shards {"lost": 0, "ready": 0, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 3, "ready": 0, "silent": 0} spread 0

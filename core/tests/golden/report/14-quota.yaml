@@ -1,6 +1,6 @@
 conditions:
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "CreatePod failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
+  message: "Creating Pod valkey-c-0-0 failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
   observedGeneration: 1
   reason: PodCreateFailed
   status: "False"
@@ -12,7 +12,7 @@ conditions:
   status: "True"
   type: Progressing
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "CreatePod failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
+  message: "Creating Pod valkey-c-0-0 failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
   observedGeneration: 1
   reason: PodCreateFailed
   status: "True"
@@ -30,7 +30,7 @@ conditions:
   status: "False"
   type: SlotsAssigned
 formed: false
-message: "CreatePod failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
+message: "Creating Pod valkey-c-0-0 failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
 observedGeneration: 1
 operation:
   done: 0
@@ -44,7 +44,7 @@ operation:
 readyShards: 0
 reason: PodCreateFailed
 refused:
-- message: "CreatePod failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
+- message: "Creating Pod valkey-c-0-0 failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
   reason: PodCreateFailed
 replicas: 0
 selector: valkey.io/cluster=c,valkey.io/cluster-uid=u,valkey.io/role=primary
@@ -55,6 +55,6 @@ waiting:
   reason: AddingPods
 - message: "Missing Pods: 3"
   reason: AddingPods
-# Warning PodCreateFailed: create valkey-c-0-0 on w0: pods "valkey-c-0-0" is forbidden: exceeded quota: pods, requested: pods=1
-# Warning PodCreateFailed: CreatePod failed: pods "valkey-c-0-0" is forbidden: exceeded quota: pods, requested: pods=1
+# Warning PodCreateFailed: Creating Pod valkey-c-0-0 failed: pods "valkey-c-0-0" is forbidden: exceeded quota: pods, requested: pods=1
+# Warning PodCreateFailed: Creating Pod valkey-c-0-0 failed: pods "valkey-c-0-0" is forbidden: exceeded quota: pods, requested: pods=1
 # shards {"lost": 0, "ready": 0, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 0, "silent": 0} spread 0

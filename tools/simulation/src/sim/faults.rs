@@ -25,6 +25,7 @@ impl World {
             | Action::Subscribers(who, _)
             | Action::Burst(who)
             | Action::Evict(who) => self.find(who).is_none(),
+            Action::ByHand(shard, _) => self.find(&Who::Primary(*shard)).is_none() || !self.is_at_rest(),
             Action::Cut(w) | Action::Power(w) => gentle && !self.survivable(&self.pods_on(*w)),
             Action::Shutdown(w) => !self.is_well(*w) || (gentle && !self.survivable(&self.pods_on(*w))),
             Action::KillShard(_) | Action::KillPrimaries(_) | Action::KillAll => gentle,
@@ -64,6 +65,11 @@ impl World {
             Action::Burst(who) => {
                 if let Some(id) = self.process_mut(who).map(|node| node.id.clone()) {
                     self.valkey.burst(&id, self.now);
+                }
+            }
+            Action::ByHand(shard, command) => {
+                if let Some(id) = self.process_mut(&Who::Primary(*shard)).map(|node| node.id.clone()) {
+                    self.command_by_hand(&id, command);
                 }
             }
             Action::Drain(w) => {

@@ -5,6 +5,7 @@
 //! cron. All random choices come from one seed, so that a life can be repeated. Where a decision
 //! can depend on it, the nodes follow the source code of Valkey 8.1 to 9.1.
 
+mod by_hand;
 mod checks;
 pub mod clients;
 mod evictions;

@@ -42,7 +42,7 @@ pub struct Resource {
     /// The content of `status.shape`.
     pub(crate) shape: Option<DataLayout>,
     /// The status that the operator wrote last.
-    pub(crate) status: Option<ValkeyClusterStatus>,
+    pub status: Option<ValkeyClusterStatus>,
     /// The nodes that a user has declared dead by annotation.
     pub(crate) declared_dead: BTreeSet<NodeId>,
 }

@@ -8,7 +8,7 @@ use valkey_cluster_core::model::announcement::HOST_NAME;
 use valkey_cluster_core::model::{
     FullSyncs, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer, Peers, Phase, Pod,
     PodName, PodUid, ReplicationLink, Revision, Role, Shard, Slots, Snapshot, Version, Worker, WorkerName,
-    valkey_config,
+    WriteState, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users;
 use valkey_cluster_core::view::history::record_snapshot;
@@ -196,6 +196,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
         epoch: if healthy { u64::from(shard.0) + 1 } else { 0 },
         peers: Peers::default(),
         syncs: FullSyncs::default(),
+        writes: WriteState::default(),
         online_replicas: if healthy && index == 0 {
             (1..=s.desired.replicas).map(|i| ip(shard, i)).collect()
         } else {

@@ -24,6 +24,7 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
             s.history.worker_of_node.insert(node_id(shard, index), WorkerName::new(*worker));
         }
         ["headless", text] => s.history.primary_missing_since = Some(ago(text)?),
+        ["unowned", text] => s.history.slots_unowned_since = Some(ago(text)?),
         ["flight", id, last, first @ ..] if first.len() < 2 => {
             let (at, since) = (ago(last)?, ago(first.first().unwrap_or(last))?);
             let (new_primary, dead) = (NodeId::new("new-primary"), Some(NodeId::new(*id)));

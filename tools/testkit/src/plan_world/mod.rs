@@ -37,6 +37,7 @@
 //! pod 0-0 nameless               # created by an earlier release
 //! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago
 //! past lost                      # the operator has just started: the cluster memory is empty
+//! past unowned 3000              # some slots have had no owner for so many ms
 //! past home 1-0 w2               # the last known worker of a node
 //! suspected 1-0                  # by all other nodes
 //! declared-dead n1-0                   # declared dead by annotation

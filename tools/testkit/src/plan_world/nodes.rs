@@ -17,6 +17,7 @@ pub(super) fn silence(text: &str) -> Result<ProbeFailure, String> {
         "Refused" => ProbeFailure::Refused,
         "Timeout" => ProbeFailure::Timeout,
         "Auth" => ProbeFailure::Auth,
+        "TooManyClients" => ProbeFailure::TooManyClients,
         "Busy" => ProbeFailure::Busy,
         _ => return Err(format!("unknown silence {text:?}")),
     })

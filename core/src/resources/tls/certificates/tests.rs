@@ -5,6 +5,17 @@ use super::*;
 /// 2026-06-01, within the validity of the certificates that are issued here.
 pub(crate) const NOW: Moment = Moment(1_780_272_000_000);
 
+/// A certificate of `openssl x509 -req` without extensions.
+const VERSION_1: &str = "-----BEGIN CERTIFICATE-----
+MIIBHDCBwwIUWAgVG48zutQ+nU5MjoEcXtERrk8wCgYIKoZIzj0EAwIwETEPMA0G
+A1UEAwwGdmFsa2V5MB4XDTI2MTIyNjA1MjIyM1oXDTI3MDEyNTA1MjIyM1owETEP
+MA0GA1UEAwwGdmFsa2V5MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE4ZqvsA0/
+F9j+rNLPCdfvfbBawWWuUHweW3tSOtULpyq/AZpxjuBJnPdZXGSjSTmkGn59SkEF
+0SDHyZzk+lFe9zAKBggqhkjOPQQDAgNIADBFAiEA4unHVSG02MlLf8Eo25vgEElC
+yE4gF8kYOHsTUUipRzgCIFekVY0rcirXHJAplczRekr4TcZNVBmhpjwUe2WVpHlN
+-----END CERTIFICATE-----
+";
+
 /// Returns a request for a certificate that is valid in 2026.
 fn params(name: &str) -> CertificateParams {
     let mut params = request(name, &[format!("{name}.ns.svc"), format!("*.{name}.ns.svc")]).unwrap();
@@ -87,6 +98,8 @@ fn unusable_certificates_are_refused_with_a_remedy() {
         (&other.pem, &good.pem, &good.key, "was not signed by a CA of ca.crt"),
         (&ca.pem, &server.pem, &server.key, "is not for a client (client auth)"),
         (&ca.pem, &client.pem, &client.key, "is not for a server (server auth)"),
+        (&ca.pem, &ca.pem, &good.key, "is that of a CA (CA:TRUE), not of a server; with the CA in ca.crt"),
+        (&ca.pem, VERSION_1, &good.key, "of version 1, without extensions; with the CA in ca.crt"),
         (&old.pem, &of_old.pem, &of_old.key, "no self-signed CA that is still valid"),
     ] {
         let why = wanted(&secret(ca_crt, crt, key), None, NOW).unwrap_err();

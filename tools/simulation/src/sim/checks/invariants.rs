@@ -109,7 +109,8 @@ impl World {
             self.watch.abandoned = missing.clone();
         }
         self.watch.abandoned = self.watch.abandoned.and(&missing);
-        let missing = missing.minus(&self.watch.abandoned);
+        self.watch.given_up = self.watch.given_up.and(&missing);
+        let missing = missing.minus(&self.watch.abandoned).minus(&self.watch.given_up);
         if !missing.is_empty() {
             let listed = self.ours().flat_map(|n| n.view.values()).map(|e| &e.slots);
             let nowhere = listed.fold(missing, |left, s| if s.is_empty() { left } else { left.minus(s) });

@@ -1,8 +1,9 @@
 //! Checks the status that each pass writes.
 //!
 //! A blocked step is either named by the status of the same pass, or no longer blocked after a
-//! limited time. When the status says Ready, the cluster matches the spec. That is checked at the
-//! moment of an observation, because changes between two observations are unknown.
+//! limited time, and so is each wait. When the status says Ready, the cluster matches the spec.
+//! That is checked at the moment of an observation, because changes between two observations are
+//! unknown.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Outcome, Shard, Snapshot, Step, StepResult};
@@ -12,6 +13,7 @@ use valkey_cluster_operator::report::types::Report;
 use crate::sim::life::tally;
 use crate::sim::operator::{ASKED_AGAIN, Pass};
 use crate::sim::state::checks::About;
+use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// Ticks for which a temporarily blocked step may be missing in the status.
@@ -23,6 +25,12 @@ const STALE: i64 = 30;
 
 /// That is checked every this many ticks.
 const LOOKED_AT: i64 = 5;
+
+/// Ticks within which each wait ends or is named, besides the time of a copy and a grace period.
+const NAMED: i64 = 2000;
+
+/// Slowest copy that is no problem yet, in bytes per second.
+const SLOWEST_COPY: u64 = 2_000_000;
 
 /// Maximum number of problems in the condition `Degraded`, the most severe first.
 const SHOWN: usize = 3;
@@ -47,7 +55,7 @@ impl World {
         if snapshot.desired.generation == self.resource.desired.generation && !done.iter().any(unknown) {
             self.write(status.clone());
         }
-        let missing = self.unreported(&status, pass);
+        let missing = self.unreported(&status, pass).or_else(|| self.waits_unnamed(&status, snapshot));
         // Checking the whole world is expensive: only for a change to Ready, and from time to time.
         let asked = !was || self.tally.of(tally::PASSES).is_multiple_of(ASKED_AGAIN);
         let honest = if asked && sees_now && says_ready(&status) { self.not_ready(pass) } else { None };
@@ -84,6 +92,30 @@ impl World {
         self.watch.unreported.refused = silent.iter().map(about).map(|a| (a.clone(), since(&a))).collect();
         let (about, _) = self.watch.unreported.refused.iter().find(|(_, since)| now - **since > CURED)?;
         Some(format!("{about:?} is refused for {} s, and the status says nothing of it", CURED / 10))
+    }
+
+    /// Returns an error if the status has said the same about the same Pods for longer than any
+    /// stage may take, and names no problem.
+    fn waits_unnamed(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
+        let unchanged = &mut self.watch.unreported.unchanged;
+        if says_ready(status) || degraded(status) || snapshot.desired.paused {
+            *unchanged = None;
+            return None;
+        }
+        let pods: Vec<_> = snapshot.pods.values().map(|pod| pod.uid.as_str()).collect();
+        let said = format!("{} {:?} {pods:?}", status.message, status.operation.as_ref().map(|o| o.done));
+        let since = unchanged.take().filter(|(last, _)| *last == said).map_or(self.now, |(_, since)| since);
+        *unchanged = Some((said, since));
+        let copy =
+            self.valkey.load.map_or(0, |load| ticks((load.limit() / SLOWEST_COPY).cast_signed() * 1000));
+        let is_ending = snapshot.pods.values().any(|pod| pod.terminating);
+        let grace = if is_ending {
+            ticks(snapshot.desired.template.termination_grace_period_seconds * 1000)
+        } else {
+            0
+        };
+        (self.now - since > NAMED + copy + grace)
+            .then(|| format!("the status names no problem, and has said for minutes: {}", status.message))
     }
 
     /// Returns an error if the status says Ready while the cluster serves only in part, for longer

@@ -8,7 +8,7 @@ use valkey_cluster_operator::model::valkey_config::JOBS_SINCE;
 
 use crate::sim::life::full_nodes::{self, FULL_AT};
 use crate::sim::life::live;
-use crate::sim::life::script::{Action, Script, When, Who};
+use crate::sim::life::script::{Action, Command, Script, When, Who};
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 
@@ -83,8 +83,12 @@ pub fn script(seed: u64) -> Script {
             events.iter().filter_map(|(_, a)| if let Action::Shards(n) = a { Some(*n) } else { None });
         peaceful.push(Action::Shards(asked.fold(shards, u16::max)));
     }
-    let peace = peaceful.len();
+    let mut peace = peaceful.len();
     events.extend(peaceful.into_iter().map(|a| (When::At(last + 100), a)));
+    if start.load.is_none() && seed.is_multiple_of(3) {
+        events.push((When::Quiet, by_hand(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
+        peace += 1;
+    }
     // A gentle life kills no primary whose only replica is stale.
     let gentle = gentle && (start.load.is_none() || full.random_bool(0.5));
     Script { start, events, gentle, peace }
@@ -108,6 +112,19 @@ fn on_full_nodes(
         events.extend(full_nodes::fault(rng, start, at));
     }
     events.into_iter().map(later).collect()
+}
+
+/// Returns a command of an administrator, for the cluster that the faults have left.
+fn by_hand(rng: &mut StdRng, start: &Start) -> Action {
+    let set = |key: &str, value: &str| Command::Set(key.to_owned(), value.to_owned());
+    let command = match rng.random_range(0..8) {
+        0 | 1 => Command::DeleteSlots,
+        2 | 3 => Command::Reset,
+        4 | 5 => Command::Reshard(rng.random_range(0..start.shards)),
+        6 => set("cluster-node-timeout", "15000"),
+        _ => set("cluster-replica-no-failover", "yes"),
+    };
+    Action::ByHand(rng.random_range(0..start.shards), command)
 }
 
 /// Returns the events that end all faults.

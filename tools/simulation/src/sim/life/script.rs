@@ -28,6 +28,40 @@ pub enum Who {
     Pod(u16, u16),
 }
 
+/// A command of an administrator.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Command {
+    /// `CLUSTER DELSLOTS` of some slots.
+    DeleteSlots,
+    /// `FLUSHALL` and `CLUSTER RESET`.
+    Reset,
+    /// `CONFIG SET`.
+    Set(String, String),
+    /// `valkey-cli --cluster reshard` of some slots to this shard, which is interrupted.
+    Reshard(u16),
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Command::DeleteSlots => write!(f, "delslots"),
+            Command::Reset => write!(f, "reset"),
+            Command::Set(key, value) => write!(f, "set {key} {value}"),
+            Command::Reshard(to) => write!(f, "reshard to {to}"),
+        }
+    }
+}
+
+fn command(words: &[&str]) -> Result<Command, String> {
+    match words {
+        ["delslots"] => Ok(Command::DeleteSlots),
+        ["reset"] => Ok(Command::Reset),
+        ["set", key, value] => Ok(Command::Set((*key).to_owned(), (*value).to_owned())),
+        ["reshard", "to", shard] => Ok(Command::Reshard(number(Some(shard), "shard")?)),
+        _ => Err(format!("delslots, reset, set <key> <value> or reshard to <shard>, not {words:?}")),
+    }
+}
+
 /// The events of a life.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
@@ -62,6 +96,8 @@ pub enum Action {
     Subscribers(Who, i64),
     /// Closes the replication links of a node, and writes more than its backlog holds.
     Burst(Who),
+    /// Sends a command by hand to the primary of a shard, if the cluster is at rest.
+    ByHand(u16, Command),
     /// `kubectl cordon`.
     Cordon(u16),
     /// `kubectl uncordon`.
@@ -210,6 +246,7 @@ impl fmt::Display for Action {
             Action::Script(who, seconds) => write!(f, "script on {who} for {seconds}"),
             Action::Subscribers(who, seconds) => write!(f, "subscribers on {who} for {seconds}"),
             Action::Burst(who) => write!(f, "burst on {who}"),
+            Action::ByHand(shard, command) => write!(f, "by hand in shard {shard} {command}"),
             Action::Cordon(w) => write!(f, "cordon w{w}"),
             Action::Uncordon(w) => write!(f, "uncordon w{w}"),
             Action::Capacity(w, n) => write!(f, "capacity w{w} {n}"),
@@ -383,6 +420,7 @@ fn action(text: &str) -> Result<Action, String> {
         ["script", "on", rest @ .., "for", _] => Action::Script(who(rest)?, short(5)?.into()),
         ["subscribers", "on", rest @ .., "for", _] => Action::Subscribers(who(rest)?, short(5)?.into()),
         ["burst", "on", rest @ ..] => Action::Burst(who(rest)?),
+        ["by", "hand", "in", "shard", _, rest @ ..] => Action::ByHand(short(4)?, command(rest)?),
         ["cordon", _] => Action::Cordon(short(1)?),
         ["uncordon", _] => Action::Uncordon(short(1)?),
         ["capacity", _, _] => Action::Capacity(short(1)?, n(2)?),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::sim::life::script::{Action, Who};
+use crate::sim::life::script::{Action, Command, Who};
 
 /// Counts by kind. A fault without a target, or one that a gentle life skipped, is not counted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -74,6 +74,10 @@ pub(crate) fn kind(action: &Action) -> Option<&'static str> {
         Action::Script(..) => "node blocked by a script",
         Action::Subscribers(..) => "subscribers that do not read",
         Action::Burst(_) => "replicas fallen out of the backlog",
+        Action::ByHand(_, Command::DeleteSlots) => "by hand: CLUSTER DELSLOTS",
+        Action::ByHand(_, Command::Reset) => "by hand: CLUSTER RESET",
+        Action::ByHand(_, Command::Set(..)) => "by hand: CONFIG SET",
+        Action::ByHand(_, Command::Reshard(_)) => "by hand: reshard",
         Action::Cordon(_) => "worker cordoned",
         Action::Capacity(_, 0..100) => "worker without room",
         Action::Cut(_) => "worker cut off",

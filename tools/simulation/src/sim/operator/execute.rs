@@ -212,7 +212,7 @@ impl World {
             Step::AllowTermination { on, only_if } => self.release(on, *only_if, desired)?,
             Step::ForceFailover { .. } => self.promote(step)?,
             Step::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
-            Step::ReassignLostSlots { on, slots } => {
+            Step::ReassignLostSlots { on, slots } | Step::RestoreSlots { on, slots } => {
                 let facts = self.identity(on).map_err(stale)?;
                 let said = failover_guard::reassign_lost_slots(&facts, slots);
                 let missing = self.unless("restore", said, || slots.clone())?;

@@ -82,6 +82,7 @@ impl World {
                 &plan.waiting,
                 &shards,
             );
+            operator.past_looks.progress.record(&plan, snapshot.desired.generation, snapshot.now);
             // All changes that were asked for are done.
             self.watch.purgeable &= !(plan.quiet() && fresh && !self.resource.desired.paused);
             operator.next_pass = self.now + World::period(plan.quiet());

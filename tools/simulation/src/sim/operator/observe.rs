@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::{
     NodeId, NodeReport, ObservationHistory, Observed, Peer, Peers, Phase, Pod, PodName, PodUid, ProbeFailure,
-    ReplicationLink, Role, Snapshot, valkey_config,
+    ReplicationLink, Role, Snapshot, WriteState, valkey_config,
 };
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use valkey_cluster_operator::view::ClusterView;
@@ -208,6 +208,7 @@ impl World {
             peers: peers(node),
             online_replicas: online_replicas(&self.valkey, node),
             syncs: self.valkey.full_syncs(node),
+            writes: WriteState::default(),
             keys: node.key_count(self.valkey.load),
             loading: node.repl.loading,
             replication_enabled: node.admitted,

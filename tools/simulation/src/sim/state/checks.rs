@@ -11,6 +11,8 @@ pub(crate) struct Watch {
     pub first_break: Option<(i64, String)>,
     /// Slots whose dead owner was given up: no node lists them until they are assigned again.
     pub abandoned: Slots,
+    /// Slots that an administrator has taken from their owner, until they have one again.
+    pub given_up: Slots,
     /// Whether the number of shards or the Pods in the spec have changed since the keys were last
     /// dropped.
     pub purgeable: bool,
@@ -117,4 +119,6 @@ pub(crate) struct Unreported {
     pub refused: BTreeMap<About, i64>,
     /// Since when it says Ready while the cluster is not.
     pub false_since: Option<i64>,
+    /// What it has said, and since when, while it is neither Ready nor Degraded.
+    pub unchanged: Option<(String, i64)>,
 }

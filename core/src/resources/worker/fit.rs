@@ -21,7 +21,7 @@ const OF_STATE: &[&str] = &[
 
 /// Whether members could run on the worker at all. Workers with another operating system do not
 /// count as workers. A kubelet sets the label when it registers its worker.
-pub(super) fn runs_linux(n: &Node) -> bool {
+pub fn runs_linux(n: &Node) -> bool {
     n.labels().get(OS).is_none_or(|os| os == LINUX)
 }
 

@@ -1,0 +1,245 @@
+//! The reasons that the status and the Warning events can have, each with its severity, its
+//! meaning and its remedy. Status, events, `kubectl valkey` and docs/reasons.md use this one list.
+
+use std::fmt;
+
+/// How much a reason matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Clients or copies are affected, or a change cannot go on. The cluster is not Ready.
+    Failure,
+    /// A mistake that harms no client. It is a reason of `Degraded`, and the cluster stays Ready.
+    Mistake,
+    /// A risk that blocks nothing. It has a condition of the same name while it lasts.
+    Notice,
+    /// Data is gone. It is an event, and stays in `status.lastLoss`.
+    Loss,
+    /// Something that has happened once. It is only an event.
+    Incident,
+    /// A step that is not done now, as listed in `status.refused`.
+    Delay,
+}
+
+/// Stands in a remedy for the name and the namespace of the cluster.
+const CLUSTER: &str = "NAME -n NAMESPACE";
+
+/// Defines [`StatusReason`] from a table. An empty remedy means that there is nothing to do.
+macro_rules! reasons {
+    ($($severity:ident { $($name:ident: $meaning:literal, $remedy:literal;)+ })+) => {
+        /// A reason in the status of a `ValkeyCluster`, or of one of its Warning events.
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum StatusReason {
+            $($(#[doc = $meaning] $name,)+)+
+            /// Why Kubernetes does not start a Pod, such as `FailedMount`, or a reason of a later
+            /// release.
+            Other(String),
+        }
+
+        impl StatusReason {
+            /// All reasons of this release, by severity.
+            pub const ALL: &[Self] = &[$($(Self::$name,)+)+];
+
+            /// Returns the name, one CamelCase word.
+            pub fn as_str(&self) -> &str {
+                match self {
+                    $($(Self::$name => stringify!($name),)+)+
+                    Self::Other(name) => name,
+                }
+            }
+
+            fn row(&self) -> (Severity, &'static str, &'static str) {
+                match self {
+                    $($(Self::$name => (Severity::$severity, $meaning, $remedy),)+)+
+                    Self::Other(_) => (
+                        Severity::Failure,
+                        "Kubernetes does not start a Pod.",
+                        "correct what the message names; the events have more: `kubectl get events -n NAMESPACE`",
+                    ),
+                }
+            }
+        }
+    };
+}
+
+reasons! {
+    Failure {
+        PrimaryLost: "No primary responds in a shard, so its keys cannot be read or written. A replica takes over.", "";
+        Unproven: "A slot owner is unreachable and not proven dead, and no replica can be elected.",
+            "repair its worker or the network; only if it has stopped for good, run the command of the message";
+        MemoryFull: "The data fills `maxmemory` and cannot be evicted. Writes fail, and reads work.",
+            "add memory or shards, delete keys, or set a `maxmemory-policy` that evicts keys";
+        TooFewReplicas: "A primary refuses writes, because fewer replicas follow it than `min-replicas-to-write` asks for.",
+            "raise `spec.replicas`, or lower `min-replicas-to-write` in `spec.config`";
+        PersistenceFailed: "A primary refuses writes, because it was asked to write files and cannot.",
+            "stop setting `save` or `appendonly`; the operator switches them off unless the cluster is paused";
+        WritesPaused: "A client has paused the writes of a primary.",
+            "wait for the end of the pause, or run the command of the message";
+        TooManyClients: "A node has reached `maxclients`, and refuses new connections, also those of the operator.",
+            "raise `maxclients` in `spec.config`, and close some clients so that the operator can connect and apply it";
+        WouldNotFit: "The data does not fit into a shard or under a new memory limit, or a primary has no room for a fork.",
+            "add memory, delete keys, or set the field back, as the message says";
+        SlotsStuck: "A key is too large to move key by key, or four slot migrations have failed in a row.",
+            "remove the cause that the message names; for a large key, split it or raise `cluster-node-timeout`";
+        SyncFails: "Full syncs of a shard fail again and again. The operator keeps trying.",
+            "remove the cause that the message names";
+        NotEmpty: "A node outside of the cluster holds keys or slots, so it is not joined.",
+            "delete the Pod if its data can be dropped";
+        AddressInUse: "The address of a new Pod is still listed for a removed node.", "";
+        NoWayBack: "A replica cannot copy from a primary of a newer version, for example after `HEXPIRE`.",
+            "set `spec.image` to the newer version again, or delete the keys that need it";
+        NodeSilent: "A node has not responded to the operator for 10 s.",
+            "check the process, its worker and the network (port 6379 from the operator); `CLIENT PAUSE ALL` looks the same";
+        NodeRefuses: "A node has refused connections for 10 s.",
+            "read the log of the Pod: `kubectl valkey logs NAME -n NAMESPACE`";
+        NodeResets: "Connections to a node have broken for 10 s.",
+            "check the network between the operator and the Pod; with TLS, a node at `maxclients` looks the same";
+        NodeBusy: "A node has loaded data, or run a script or command, for 10 s.",
+            "wait, or end the script or command that runs on the node";
+        NodeRejectsOperator: "The operator has not been able to log in to a node for 10 s.",
+            "undo manual changes of the user `_operator`, or delete the Pod if its shard has another copy";
+        NodeUnclear: "The responses of a node have not been those of Valkey for 10 s.", "check `spec.image`";
+        NodeClusterDown: "A node has returned `CLUSTERDOWN` for 10 s, because it has no link to most primaries.",
+            "open port 16379 between the Pods";
+        Unseen: "A running Pod does not respond while the cluster forms.",
+            "delete the Pod, or read its log: `kubectl valkey logs NAME -n NAMESPACE`";
+        CrashLoop: "New Pods fail again and again. The message has their last log line.",
+            "correct the spec, which is tried at once";
+        NoWorker: "No worker may take a member, or a member breaks a `Required` rule. The members keep serving.",
+            "add or uncordon a worker, or correct the field of the message";
+        PrimariesUneven: "`spread.primaries` is `Required`, and no hand-over can satisfy it.",
+            "add replicas, or set `spread.primaries` to `Preferred`";
+        PodUnschedulable: "The scheduler finds no worker for a Pod.", "add a worker, or correct the fields of the message";
+        ImagePullBackOff: "An image cannot be pulled, which may be that of an exporter.",
+            "correct the image or the pull secret";
+        PodNotStarted: "A Pod has not started after 10 s, and Kubernetes gives no reason.",
+            "read the events of the Pod: `kubectl get events -n NAMESPACE`";
+        SlowStart: "A Pod has not started after 10 s. The message has its last event.",
+            "wait, or read the events of the Pod: `kubectl get events -n NAMESPACE`";
+        PodCreateFailed: "The API server refuses a new Pod.",
+            "correct the quota, policy, webhook or priority class that refuses the Pod";
+        PodDeleteFailed: "The API server refuses to delete a Pod.", "correct the policy or webhook that refuses the deletion";
+        ApplyFailed: "The API server refuses the Service or another object of the cluster.",
+            "correct the quota, policy or webhook that refuses the object";
+        StatusFailed: "The API server refuses the status.", "correct the right, policy or webhook that the message names";
+        PasswordsFailed: "The API server refuses the passwords of the system users.",
+            "correct the right, policy or webhook that the message names";
+        SwitchFailed: "The nodes did not change between plain text and TLS. The operator tries again.", "";
+        CertificateRefused: "The TLS Secret is missing or unusable. The cluster stays Ready while its nodes have a former certificate.",
+            "correct the Secret with the certificate, as the message says";
+        CredentialsLost: "The Secret of the system users is gone, and the operator does not know its contents.",
+            "restore the Secret, or delete the Pods and with them the data";
+        ForeignOperator: "An object with a name that the cluster needs was not made by this operator. It is neither changed nor deleted.",
+            "delete the object of the message, or give the cluster another name";
+        StepFails: "A step has failed again and again for 15 s. The operator keeps trying.",
+            "remove the cause that the message names";
+        NoProgress: "The operator has waited for longer than that stage should take.",
+            "do what the message says; the logs have more: `kubectl valkey logs NAME -n NAMESPACE --operator`";
+        InvalidSpec: "The spec cannot be used. The Pods stay as they are, and the state is `Failed`.",
+            "correct the field that the message names";
+    }
+    Mistake {
+        NodeSlow: "Most responses of a node take 250 ms or more.", "check the load of the worker, and long-running commands";
+        PodUpdateFailed: "The API server refuses to change the labels or annotations of a Pod.",
+            "correct the policy or webhook that refuses the change";
+        SettingRefused: "Valkey does not accept a setting. The former value stays.", "correct `spec.config`";
+        UserRefused: "A user cannot be set. It stays as it was, also on new members.", "correct the user or its Secret";
+        UsersACLError: "The name of `UserRefused` in the condition `UsersReady`.", "correct the user or its Secret";
+    }
+    Notice {
+        KnownFault: "The running version of Valkey has a known fault, or the change to `spec.image` has.",
+            "do what the message says";
+        FunctionsDiffer: "Primaries have different states of a function library.",
+            "load the right function library on all primaries, or delete it on all";
+        MemoryOvercommitted: "With `spec.config`, a node may exceed its memory limit.",
+            "lower the settings of the message, or raise the memory limit";
+        GracePeriodTooShort: "A full sync takes longer than a terminating Pod serves.",
+            "raise `spec.terminationGracePeriodSeconds`";
+        WritesSlowed: "The operator delays the writers of a full or very busy node.",
+            "wait for the copy; if this lasts, add memory or shards";
+    }
+    Loss {
+        ShardLost: "Every copy of some slots was lost, and they continue empty.",
+            "load the data of these slots again, and consider more replicas";
+        WritesLost: "A stale copy has taken over, because no better one was left. The last writes of its shard are gone.",
+            "repeat the last writes to these slots if you can";
+        KeysPurged: "All keys were dropped, as `spec.purgeKeysOnRebalance` asks.", "";
+    }
+    Incident {
+        SlotsRestored: "A primary had given up slots without a new owner, as after `CLUSTER DELSLOTS` or `CLUSTER RESET`. It serves them again.",
+            "before you change slots by hand, run `kubectl valkey pause NAME -n NAMESPACE`";
+        SlotsMovedByHand: "Slots were moved by hand, and the operator spreads them evenly again.",
+            "to keep another layout, first run `kubectl valkey pause NAME -n NAMESPACE`, which also stops repairs";
+        PasswordUndone: "A user had a password that the spec does not have, as after `CONFIG SET requirepass`. The operator has removed it.",
+            "set passwords in `spec.users`";
+        PasswordEndsWithNewline: "A password ends with a newline. It works with and without it.",
+            "write the password without the newline";
+        SettingFailed: "A node has refused a setting.", "correct `spec.config`";
+        UserFailed: "A node has refused a rule of a user.", "correct the rule that the message names";
+        HandOverRefused: "The request in the annotation `valkey.io/hand-over` is impossible.", "correct the annotation";
+        VouchRefused: "A node in the annotation `valkey.io/gone` may still run.", "remove its id from the annotation";
+    }
+    Delay {
+        Paused: "The cluster is paused, so that nothing is changed or repaired.",
+            "when you are done, run `kubectl valkey resume NAME -n NAMESPACE`";
+        Deleting: "The cluster is being deleted.", "";
+        PrimaryBusy: "A primary runs, but has not responded to the operator for a moment. This is a reason of the condition `Ready`.", "";
+        BackingOff: "A step has failed. It is tried again after 0.5 s, and then after twice the time, up to 30 s.", "";
+        DisruptionBudget: "A shard waits for others (`spec.maxDisruptedShards`).", "";
+        WouldLoseCopy: "A member waits for another replica in sync before it leaves.", "";
+        MigrationFailed: "A slot migration has failed, and is tried again.", "";
+    }
+}
+
+impl StatusReason {
+    /// Returns how much it matters.
+    pub fn severity(&self) -> Severity {
+        self.row().0
+    }
+
+    /// Returns what it means, as sentences in Markdown.
+    pub fn meaning(&self) -> &'static str {
+        self.row().1
+    }
+
+    /// Returns what a user has to do, in Markdown; `None` if the operator continues by itself.
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some(self.row().2).filter(|remedy| !remedy.is_empty())
+    }
+
+    /// Returns the remedy as plain text, with commands for this cluster.
+    pub fn remedy_for(&self, name: &str, namespace: &str) -> Option<String> {
+        let remedy = self.remedy()?.replace('`', "").replace(CLUSTER, &format!("{name} -n NAMESPACE"));
+        Some(remedy.replace("-n NAMESPACE", &format!("-n {namespace}")))
+    }
+}
+
+impl From<&str> for StatusReason {
+    fn from(name: &str) -> Self {
+        let known = Self::ALL.iter().find(|reason| reason.as_str() == name);
+        known.cloned().unwrap_or_else(|| Self::Other(name.to_owned()))
+    }
+}
+
+impl fmt::Display for StatusReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_leads_back_to_its_reason_and_a_command_can_be_pasted() {
+        for reason in StatusReason::ALL {
+            assert_eq!(StatusReason::from(reason.as_str()), *reason);
+            let remedy = reason.remedy_for("demo", "shop").unwrap_or_default();
+            assert!(!remedy.contains("NAME") && !remedy.contains('`'), "{remedy}");
+            assert_eq!(remedy.contains("kubectl "), remedy.contains(" -n shop"), "{remedy}");
+        }
+        let other = StatusReason::from("FailedMount");
+        assert_eq!((other.as_str(), other.severity()), ("FailedMount", Severity::Failure));
+    }
+}

@@ -1,0 +1,87 @@
+//! Whether the passes of a cluster get anywhere. Kept in memory only: losing it reports a
+//! standstill later.
+//!
+//! Progress is anything new in a plan: a step or a wait that recent plans did not have. The texts
+//! of waits contain their counters, so a migration that moves slots is new in each pass.
+
+use std::collections::BTreeMap;
+
+use super::ids::Moment;
+use super::plan::{BlockReason, Plan};
+
+/// How long an item of a plan is remembered after its last pass, in milliseconds. It is above the
+/// longest delay of a failed step.
+const REMEMBERED_MS: i64 = 60_000;
+
+/// The open items of recent plans.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Progress {
+    /// Item → when a plan last had it.
+    items: BTreeMap<String, Moment>,
+    /// When a plan last had a new item, and the generation of its spec.
+    last: Option<(Moment, i64)>,
+}
+
+impl Progress {
+    /// Records the plan of a pass for this generation of the spec.
+    pub fn record(&mut self, plan: &Plan, generation: i64, now: Moment) {
+        let items: Vec<String> = open_items(plan).collect();
+        if items.is_empty() || self.last.is_some_and(|(_, known)| known != generation) {
+            *self = Self::default();
+        }
+        self.items.retain(|_, seen| now.since(*seen) < REMEMBERED_MS);
+        for item in items {
+            if self.items.insert(item, now).is_none() {
+                self.last = Some((now, generation));
+            }
+        }
+    }
+
+    /// Returns for how many milliseconds the recorded plans and this one have had nothing new, if
+    /// that is at least `least_ms`.
+    pub fn standstill_ms(&self, plan: &Plan, generation: i64, now: Moment, least_ms: i64) -> Option<i64> {
+        let (at, _) = self.last.filter(|(at, known)| *known == generation && now.since(*at) >= least_ms)?;
+        let is_known = |item| self.items.get(&item).is_some_and(|seen| now.since(*seen) < REMEMBERED_MS);
+        open_items(plan).all(is_known).then(|| now.since(at))
+    }
+}
+
+/// Returns what the plan does, waits for, or delays.
+fn open_items(plan: &Plan) -> impl Iterator<Item = String> {
+    let delayed = plan.blocked.iter().filter_map(|blocked| match (&blocked.failure, blocked.code) {
+        (Some(failure), _) => Some(failure.activity.clone()),
+        (None, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget) => Some(blocked.message.clone()),
+        (None, _) => None,
+    });
+    let steps = plan.steps.iter().map(|proposal| proposal.step.subject());
+    steps.chain(plan.waiting.iter().map(|waiting| waiting.message.clone())).chain(delayed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Stage;
+
+    /// Records a plan with each of these waits, one a second, and returns the last standstill.
+    fn standstill_s(waits: &[&str]) -> Option<i64> {
+        let mut progress = Progress::default();
+        let mut last = None;
+        for (second, wait) in (0..).zip(waits) {
+            let (mut plan, now) = (Plan::default(), Moment(second * 1000));
+            if !wait.is_empty() {
+                plan.wait(None, Stage::Syncing, (*wait).to_owned());
+            }
+            last = progress.standstill_ms(&plan, 1, now, 0);
+            progress.record(&plan, 1, now);
+        }
+        last.map(|ms| ms / 1000)
+    }
+
+    #[test]
+    fn only_something_new_is_progress() {
+        assert_eq!(standstill_s(&["a", "a", "a", "a"]), Some(3));
+        assert_eq!(standstill_s(&["a", "b", "a", "b", "a"]), Some(3), "a circle");
+        assert_eq!(standstill_s(&["3 left", "3 left", "2 left"]), None);
+        assert_eq!(standstill_s(&["a", "a", "", "a", "a"]), Some(1), "it had ended in between");
+    }
+}

@@ -1,0 +1,61 @@
+//! Why a primary that runs does not accept writes, besides full memory.
+
+use std::collections::BTreeMap;
+
+/// Setting with the number of replicas that must follow a primary for it to accept writes.
+pub const MIN_REPLICAS: &str = "min-replicas-to-write";
+/// Setting that defines whether a failed snapshot stops the writes.
+pub const STOP_AFTER_FAILED_SNAPSHOT: &str = "stop-writes-on-bgsave-error";
+
+/// The parts of `INFO` that decide whether a primary accepts writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct WriteState {
+    /// Remaining time of a `CLIENT PAUSE`, in milliseconds. Valkey 8.0 does not report it.
+    pub paused_ms: u64,
+    /// Replicas that follow closely enough to count for [`MIN_REPLICAS`]; `None` if that is off.
+    pub good_replicas: Option<u64>,
+    /// Whether the append-only file is on, and the last write to it has failed.
+    pub is_log_failing: bool,
+    /// Whether the last snapshot has failed.
+    pub has_failed_snapshot: bool,
+}
+
+/// Why a primary does not accept writes (`processCommand` of Valkey 8.0 to 9.1).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WriteRefusal {
+    /// `MISCONF`: it cannot write its append-only file.
+    FailingLog,
+    /// `MISCONF`: it cannot write its snapshots.
+    FailedSnapshot,
+    /// `NOREPLICAS`: too few replicas follow it.
+    TooFewReplicas {
+        /// The value of [`MIN_REPLICAS`].
+        wanted: u64,
+    },
+    /// Writes wait for the end of a `CLIENT PAUSE`.
+    Paused {
+        /// The remaining time, in milliseconds.
+        ms: u64,
+    },
+}
+
+impl WriteState {
+    /// Returns why a primary with these settings does not accept writes.
+    pub fn refusal(self, config: &BTreeMap<String, String>) -> Option<WriteRefusal> {
+        let setting = |key: &str| config.get(key).map(String::as_str);
+        let Self { paused_ms, good_replicas, is_log_failing, has_failed_snapshot } = self;
+        if is_log_failing {
+            return Some(WriteRefusal::FailingLog);
+        }
+        if has_failed_snapshot
+            && setting("save").is_some_and(|times| !times.is_empty())
+            && setting(STOP_AFTER_FAILED_SNAPSHOT) != Some("no")
+        {
+            return Some(WriteRefusal::FailedSnapshot);
+        }
+        let lacking =
+            good_replicas.and_then(|good| setting(MIN_REPLICAS)?.parse().ok().filter(|n| good < *n));
+        let paused = (paused_ms > 0).then_some(WriteRefusal::Paused { ms: paused_ms });
+        lacking.map(|wanted| WriteRefusal::TooFewReplicas { wanted }).or(paused)
+    }
+}

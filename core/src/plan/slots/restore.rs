@@ -1,0 +1,43 @@
+//! Gives a primary the slots back that it has given up without a new owner.
+//!
+//! After `CLUSTER DELSLOTS` or `CLUSTER RESET` the other nodes keep listing the slots for it, so
+//! they never become free, and it refuses their keys with `CLUSTERDOWN`. It still has the keys that
+//! were not deleted, and `CLUSTER ADDSLOTS` makes it serve them again (measured on Valkey 8.0.1 and
+//! 9.1.2).
+
+use crate::model::{NodeReport, Plan, Proposal, Reason, Stage, Step};
+use crate::plan::analysis::missing_primaries::answering_owners;
+use crate::view::ClusterView;
+
+/// How long slots must have had no owner although all nodes reply, in milliseconds. The reports of
+/// the two ends of a migration may not match for a moment.
+const PATIENCE_MS: i64 = 2_000;
+
+pub(crate) fn rule(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    if !v.snapshot.formation_complete || v.owned().is_all() || !v.missing_slot_owners().is_empty() {
+        return plan;
+    }
+    for (member, node) in v.responding().filter(|(member, _)| member.link().is_none()) {
+        let slots = v.listed_slots(&node.id).minus(v.owned());
+        if slots.is_empty() {
+            continue;
+        }
+        if let Some(on) = member.target().filter(|_| is_certain(v, node)) {
+            let note = "it has given them up, and no other node owns them";
+            plan.steps.push(Proposal::new(Step::RestoreSlots { on, slots }, Reason::Repair, note));
+        } else {
+            let message = format!("{} has given up slots that no other node owns", member.pod.name);
+            plan.wait(Some(member.pod.shard), Stage::AssigningSlots, message);
+        }
+    }
+    plan
+}
+
+/// Whether no other node can own the slots, and this one would know if one did.
+fn is_certain(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let s = v.snapshot;
+    s.history.slots_unowned_since.is_some_and(|since| s.now.since(since) >= PATIENCE_MS)
+        && !v.responding().any(|(_, other)| other.is_moving_slots())
+        && answering_owners(v).all(|owner| owner.id == node.id || ClusterView::know_each_other(owner, node))
+}

@@ -1,0 +1,37 @@
+//! Steps that have failed, and the reasons that users see for them.
+
+use super::health::Health;
+use crate::api::StatusReason;
+use crate::model::{Outcome, StepFailure, StepResult};
+
+/// Returns the steps that have failed in this pass.
+pub(super) fn just_failed(done: &[StepResult]) -> impl Iterator<Item = StepFailure> {
+    done.iter().filter_map(|result| match &result.outcome {
+        Outcome::Failed(error) => Some(StepFailure::new(&result.proposal.step, error)),
+        Outcome::Done | Outcome::Stale(_) => None,
+    })
+}
+
+/// Returns the steps whose last attempt has failed, whether this pass has repeated or delayed them.
+pub(super) fn failures(health: &Health<'_, '_>) -> impl Iterator<Item = StepFailure> {
+    let delayed = health.plan.blocked.iter().filter_map(|blocked| blocked.failure.clone());
+    delayed.chain(just_failed(health.done))
+}
+
+/// Returns the reason for a failed step of this kind if it needs a user at once: a quota, a policy
+/// or a webhook refuses it, or a key is too large to move. `None` for steps on a node, which
+/// usually recover by themselves.
+pub(super) fn reason_of(kind: &str) -> Option<StatusReason> {
+    Some(match kind {
+        "CreatePod" => StatusReason::PodCreateFailed,
+        "DeletePod" => StatusReason::PodDeleteFailed,
+        "SetMetadata" => StatusReason::PodUpdateFailed,
+        "Apply" | "Certify" => StatusReason::ApplyFailed,
+        "Latch" => StatusReason::StatusFailed,
+        "Renew" | "Settle" => StatusReason::PasswordsFailed,
+        "Carry" => StatusReason::SlotsStuck,
+        "GuardFork" => StatusReason::WouldNotFit,
+        "Switch" => StatusReason::SwitchFailed,
+        _ => return None,
+    })
+}

@@ -1,0 +1,110 @@
+//! Primaries that run and do not accept writes, with the words that clients get.
+
+use super::types::{Problem, listed};
+use crate::api::StatusReason;
+use crate::model::pacing::LONGEST_PAUSE_MS;
+use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
+use crate::model::{NodeReport, Shard};
+use crate::plan::analysis::forks;
+use crate::view::{ClusterView, Member};
+
+/// Longest pause of a hand-over, in milliseconds, with a margin.
+const HAND_OVER_PAUSE_MS: u64 = 1_000;
+
+/// Returns one problem for each cause of refused writes.
+pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
+    let mut found: Vec<(WriteRefusal, Vec<&Member<'_>>)> = Vec::new();
+    for (member, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
+        let Some(refusal) = node.write_refusal().filter(|r| !is_own_work(v, member, node, *r)) else {
+            continue;
+        };
+        match found
+            .iter_mut()
+            .find(|(known, _)| std::mem::discriminant(known) == std::mem::discriminant(&refusal))
+        {
+            Some((_, members)) => members.push(member),
+            None => found.push((refusal, vec![member])),
+        }
+    }
+    let problems = found.into_iter().map(|(refusal, members)| problem(v, refusal, &members));
+    problems.chain(memory_full(v)).collect()
+}
+
+/// Whether the refusal is a passing part of a formation, a change of roles or a guarded fork.
+fn is_own_work(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, refusal: WriteRefusal) -> bool {
+    let s = v.snapshot;
+    match refusal {
+        WriteRefusal::Paused { ms } => {
+            let is_guarded = node.syncs.is_forked || forks::running_guard(v, member).is_some();
+            ms <= if is_guarded { LONGEST_PAUSE_MS } else { HAND_OVER_PAUSE_MS }
+        }
+        WriteRefusal::TooFewReplicas { wanted } => {
+            let changes_roles = s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
+            wanted <= u64::from(s.desired.replicas) && (changes_roles || !s.formation_complete)
+        }
+        WriteRefusal::FailingLog | WriteRefusal::FailedSnapshot => false,
+    }
+}
+
+fn problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Member<'_>]) -> Problem {
+    let desired = &v.snapshot.desired;
+    let pods = listed(members.iter().map(|m| m.pod.name.to_string()).collect());
+    let without_disk = |words: &str, setting: &str| {
+        let message = format!(
+            "Writes fail on {pods}: \"MISCONF {words}\"; {setting} was set by hand, and Pods have no disk"
+        );
+        Problem::new(StatusReason::PersistenceFailed, message)
+    };
+    match refusal {
+        WriteRefusal::FailingLog => without_disk("Errors writing to the AOF file", "appendonly"),
+        WriteRefusal::FailedSnapshot => without_disk(
+            "Valkey is configured to save RDB snapshots, but it's currently unable to persist to disk",
+            "save",
+        ),
+        WriteRefusal::TooFewReplicas { wanted } => {
+            let advice = if wanted > u64::from(desired.replicas) {
+                format!(
+                    "and spec.replicas is {}; raise spec.replicas, or lower the setting",
+                    desired.replicas
+                )
+            } else {
+                "and fewer replicas are in sync; wait for them, or lower the setting".to_owned()
+            };
+            let words = "NOREPLICAS Not enough good replicas to write";
+            let message = format!(
+                "Writes fail on {pods}: \"{words}\"; {MIN_REPLICAS} is {wanted}, {advice} in spec.config"
+            );
+            Problem::new(StatusReason::TooFewReplicas, message)
+        }
+        WriteRefusal::Paused { .. } => {
+            let (key, first) =
+                (&desired.key, members.first().map(|m| m.pod.name.as_str()).unwrap_or_default());
+            let message = format!(
+                "Writes hang on {pods}: a client has sent CLIENT PAUSE; to end it, run: kubectl valkey cli {} -n {} --pod \
+                 {first} -- client unpause",
+                key.name, key.namespace
+            );
+            Problem::new(StatusReason::WritesPaused, message)
+        }
+    }
+}
+
+/// Returns a problem for primaries that refuse writes because their data has reached the memory
+/// limit. The message contains the limit, because the used memory changes all the time.
+fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
+    let full = |shard: Shard| {
+        let (member, node) = v.primary(shard)?;
+        let before = v.snapshot.history.full.contains(&member.pod.uid);
+        let memory = node.memory.filter(|memory| memory.is_full(before))?;
+        Some(format!("shard {shard} ({} bytes)", memory.limit))
+    };
+    let shards: Vec<String> = v.shards().filter_map(|(shard, _)| full(shard)).collect();
+    (!shards.is_empty()).then(|| {
+        let message = format!(
+            "Writes fail because maxmemory is reached: {}; raise spec.resources.limits.memory, add shards, delete keys, or \
+             set maxmemory-policy in spec.config to one that evicts keys",
+            listed(shards)
+        );
+        Problem::new(StatusReason::MemoryFull, message)
+    })
+}

@@ -1,0 +1,112 @@
+//! Steps that fail again and again, and waits that last longer than their stage should.
+
+use super::failed_steps::{failures, reason_of};
+use super::health::Health;
+use super::types::{Problem, listed};
+use crate::api::StatusReason;
+use crate::model::{BlockReason, Outcome, Shard, Stage};
+use crate::view::ClusterView;
+
+/// How long steps may fail without any progress, in milliseconds: five attempts.
+const FAILING_MS: i64 = 15_000;
+/// How long most stages may last without progress, in seconds.
+const USUAL_S: i64 = 60;
+/// The same for stages that wait for a kubelet or for DNS caches, which take up to two minutes.
+const SLOW_S: i64 = 180;
+/// Slowest copy of data that counts as normal, in bytes per second: a twentieth of what small
+/// values reach on two cores.
+const SLOWEST_COPY: u64 = 2_000_000;
+
+/// Returns the problem of a step without a reason of its own that keeps failing.
+pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
+    lasted_s(health)?;
+    let failure = failures(health).filter(|failure| reason_of(failure.kind).is_none()).min()?;
+    let message = format!("{} fails again and again: {}", failure.activity, failure.error);
+    Some(Problem::new(StatusReason::StepFails, message))
+}
+
+/// Returns the problem of a cluster whose plans have had nothing new for too long.
+pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
+    let (lasted_s, patience_s) = (lasted_s(health)?, patience_s(health));
+    let what = (lasted_s >= patience_s).then(|| cause(health)).flatten()?;
+    Some(Problem::new(
+        StatusReason::NoProgress,
+        format!("No progress for longer than it should take: {what}"),
+    ))
+}
+
+/// Returns for how many seconds there has been no progress, from [`FAILING_MS`] on.
+fn lasted_s(health: &Health<'_, '_>) -> Option<i64> {
+    let s = health.view.snapshot;
+    let ms = s.history.progress.standstill_ms(health.plan, s.desired.generation, s.now, FAILING_MS)?;
+    Some(ms / 1000)
+}
+
+/// Returns how many seconds the slowest of the present waits may take.
+fn patience_s(health: &Health<'_, '_>) -> i64 {
+    let v = health.view;
+    let largest = v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
+    let copy_s = i64::try_from(largest.unwrap_or(0) / SLOWEST_COPY).unwrap_or(i64::MAX);
+    let of_stage = |stage| match stage {
+        Stage::Syncing | Stage::MovingSlots => copy_s.saturating_add(2 * USUAL_S),
+        Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_S,
+        _ => USUAL_S,
+    };
+    let grace_s = v.snapshot.desired.template.termination_grace_period_seconds.saturating_add(USUAL_S);
+    let ending = v.all().any(|m| m.pod.terminating).then_some(grace_s);
+    health.plan.waiting.iter().map(|waiting| of_stage(waiting.stage)).chain(ending).max().unwrap_or(USUAL_S)
+}
+
+/// Returns what does not go on, with its Pods and a remedy.
+fn cause(health: &Health<'_, '_>) -> Option<String> {
+    let skipped = health.done.iter().find_map(|result| match &result.outcome {
+        Outcome::Stale(why) => Some(format!("{} is not possible: {why}", result.proposal.step.activity())),
+        Outcome::Done | Outcome::Failed(_) => None,
+    });
+    let waiting = || {
+        let first = health.first_wait()?;
+        Some(format!("{}{}; {}", first.message, pods(health.view, first.shard), advice(first.stage)))
+    };
+    let delayed = || {
+        let is_delay = |code| matches!(code, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget);
+        let first = health.plan.blocked.iter().find(|blocked| is_delay(blocked.code))?;
+        Some(format!("{}{}; {}", first.message, pods(health.view, None), advice(Stage::Syncing)))
+    };
+    let repeated = || {
+        let activity =
+            health.done.iter().find(|result| result.outcome == Outcome::Done)?.proposal.step.activity();
+        Some(format!("{activity} has no lasting effect; stop the tool or client that undoes it"))
+    };
+    skipped.or_else(waiting).or_else(delayed).or_else(repeated)
+}
+
+/// Names the Pods of a shard, or of the cluster, that are not in service; else those of the shard.
+fn pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
+    let concerned = || v.all().map(|m| m.pod).filter(|pod| shard.is_none_or(|shard| pod.shard == shard));
+    let unready = concerned().filter(|pod| pod.gate != Some(true) || pod.terminating);
+    let mut names: Vec<String> = unready.map(|pod| pod.name.to_string()).collect();
+    if names.is_empty() {
+        names = concerned().map(|pod| pod.name.to_string()).collect();
+    }
+    if names.is_empty() { String::new() } else { format!(" ({})", listed(names)) }
+}
+
+fn advice(stage: Stage) -> &'static str {
+    match stage {
+        Stage::AddingPods => "read the events of the namespace",
+        Stage::JoiningNodes | Stage::Agreeing | Stage::Electing | Stage::HandingOver => {
+            "check that the Pods reach each other on port 16379; delete the Pod of a replica that stays behind"
+        }
+        Stage::Syncing => {
+            "check that the Pods reach each other on port 6379; delete the Pod of a replica that stays behind"
+        }
+        Stage::AssigningSlots | Stage::MovingSlots | Stage::DroppingKeys => {
+            "undo changes of slots that were made by hand, and check that the Pods reach each other on port 6379"
+        }
+        Stage::LoadingCertificates | Stage::SwitchingTls => {
+            "check that the kubelets update the Secret in the Pods"
+        }
+        Stage::RemovingPods => "check the workers and the finalizers of the terminating Pods",
+        Stage::SwitchingEndpoints => "check that the host names of the Pods resolve",
+    }
+}

@@ -1,0 +1,44 @@
+//! Whether an object with a name that a cluster needs is the operator's own. Pure.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use super::labels::{CLUSTER_UID, MANAGED_BY, OPERATOR};
+
+/// Returns why this object must be left alone, and what a user can do; `None` if this operator has
+/// made it, for the cluster with this UID or for an earlier one of the same name.
+pub fn conflict(kind: &str, object: &ObjectMeta, cluster_uid: &str) -> Option<String> {
+    let manager = object.labels.as_ref().and_then(|labels| labels.get(MANAGED_BY));
+    let marked_for = object.annotations.as_ref().and_then(|annotations| annotations.get(CLUSTER_UID));
+    let controller = object.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
+    let is_own = manager.is_some_and(|manager| manager == OPERATOR)
+        || marked_for.is_some_and(|uid| uid == cluster_uid)
+        || controller.is_some_and(|owner| owner.uid == cluster_uid);
+    let whose = match (manager, controller) {
+        _ if is_own => return None,
+        (Some(manager), _) => format!("is managed by {manager}"),
+        (None, Some(owner)) => format!("belongs to {} {}", owner.kind, owner.name),
+        (None, None) => "was not made by this operator".to_owned(),
+    };
+    let name = object.name.as_deref().unwrap_or_default();
+    Some(format!("{kind} {name} {whose}, so it is not changed; delete it, or give the cluster another name"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_what_the_operator_has_made_is_its_own() {
+        let of = |metadata: Value| conflict("Service", &serde_json::from_value(metadata).unwrap(), "u");
+        let owner =
+            |uid| json!([{ "apiVersion": "v1", "kind": "App", "name": "a", "uid": uid, "controller": true }]);
+        assert!(of(json!({ "name": "s" })).unwrap().starts_with("Service s was not made by this operator"));
+        assert!(of(json!({ "labels": { MANAGED_BY: "Helm" } })).unwrap().contains("is managed by Helm"));
+        assert!(of(json!({ "ownerReferences": owner("other") })).unwrap().contains("belongs to App a"));
+        assert_eq!(of(json!({ "labels": { MANAGED_BY: OPERATOR } })), None);
+        assert_eq!(of(json!({ "labels": { MANAGED_BY: "Helm" }, "ownerReferences": owner("u") })), None);
+        assert_eq!(of(json!({ "annotations": { CLUSTER_UID: "u" } })), None);
+    }
+}

@@ -1,0 +1,80 @@
+//! Converts a worker into the model, as Pods of one template may use it. Pure.
+
+mod fit;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint, Toleration};
+use kube::ResourceExt;
+
+use super::pod::scheduling::ZONE;
+use crate::model::{Moment, Template, Worker, WorkerName, Zone};
+
+pub use fit::runs_linux;
+
+/// Taints of workers that are being removed: a cordon, the cluster autoscaler, Karpenter, and the
+/// statement of a user that the machine is off. A mere candidate
+/// (`DeletionCandidateOfClusterAutoscaler`) is not included.
+const DRAINING: &[&str] = &[
+    "node.kubernetes.io/unschedulable",
+    "ToBeDeletedByClusterAutoscaler",
+    "karpenter.sh/disrupted",
+    "node.kubernetes.io/out-of-service",
+];
+
+/// Taints that only make a worker less suitable.
+const AVOIDED: &[&str] = &["DeletionCandidateOfClusterAutoscaler"];
+
+/// Taint that a user or a controller sets on a worker that is off permanently. Kubernetes then
+/// moves its Pods and their volumes.
+pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+/// Returns the condition `Ready` of a worker.
+pub fn readiness(n: &Node) -> Option<&NodeCondition> {
+    n.status.iter().flat_map(|s| s.conditions.iter().flatten()).find(|c| c.type_ == "Ready")
+}
+
+/// Converts a worker, as far as Pods of this template may use it.
+pub fn worker(n: &Node, template: &Template) -> Worker {
+    let scheduling = &template.scheduling;
+    let labels: &BTreeMap<String, String> = n.labels();
+    let spec = n.spec.clone().unwrap_or_default();
+    let state = readiness(n);
+    let ready = state.is_some_and(|c| c.status == "True");
+    // The node controller writes Unknown when the kubelet has not reported for its grace period.
+    let lost = state.filter(|c| c.status == "Unknown");
+    let lost_since = lost.map(|c| {
+        c.last_transition_time.as_ref().map_or_else(Moment::default, |t| Moment(t.0.as_millisecond()))
+    });
+    let cordoned = spec.unschedulable.unwrap_or(false);
+    let tolerated = |t: &Taint| scheduling.tolerations.iter().any(|toleration| tolerates(toleration, t));
+    let repels = |t: &&Taint| matches!(t.effect.as_str(), "NoSchedule" | "NoExecute") && !tolerated(t);
+    let repels_softly = |t: &Taint| t.effect == "PreferNoSchedule" && !tolerated(t);
+    let repelling: Vec<&Taint> = spec.taints.iter().flatten().filter(repels).collect();
+    let barred = fit::barred(n, scheduling, &repelling);
+    Worker {
+        name: WorkerName::new(n.name_any()),
+        hostname: labels.get("kubernetes.io/hostname").cloned().unwrap_or_else(|| n.name_any()),
+        zone: labels.get(ZONE).map(Zone::new),
+        schedulable: ready && repelling.is_empty() && !cordoned && barred.is_none(),
+        draining: cordoned || spec.taints.iter().flatten().any(|t| DRAINING.contains(&t.key.as_str())),
+        unreachable_since: lost_since,
+        avoid: spec.taints.iter().flatten().any(|t| AVOIDED.contains(&t.key.as_str()) || repels_softly(t)),
+        capacity: fit::room(n, &template.resources),
+        out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),
+        barred,
+    }
+}
+
+/// Matches like the scheduler: no key tolerates all keys, no effect all effects, and `Exists` every
+/// value.
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let same = |given: &Option<String>, has: &str| given.as_deref().is_none_or(|g| g.is_empty() || g == has);
+    let exists = toleration.operator.as_deref() == Some("Exists");
+    let value = toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
+    let keyed = toleration.key.as_deref().is_some_and(|k| !k.is_empty());
+    (keyed || exists)
+        && same(&toleration.key, &taint.key)
+        && same(&toleration.effect, &taint.effect)
+        && (exists || value)
+}

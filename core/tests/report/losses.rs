@@ -1,0 +1,29 @@
+//! Tests that the status keeps the last loss of data.
+
+use valkey_cluster_core::api::ValkeyClusterStatus;
+use valkey_cluster_core::model::{Plan, Proposal, Reason, Step};
+use valkey_cluster_core::report::report;
+use valkey_cluster_core::view::ClusterView;
+
+use super::clusters::{done, formed, healthy, id, said};
+
+/// Returns the status after these slots were lost, so many seconds after the start.
+fn after_loss(slots: &str, seconds: i64, previous: &ValkeyClusterStatus) -> ValkeyClusterStatus {
+    let mut s = formed(1);
+    s.now = s.now.plus_ms(seconds * 1000);
+    let on = ClusterView::new(&s).by_id(&id(0, 0)).unwrap().target().unwrap();
+    let step = Step::ReassignLostSlots { on, slots: slots.parse().unwrap() };
+    let plan = Plan { steps: vec![Proposal::new(step, Reason::Repair, "")], ..Plan::default() };
+    report(&s, &plan, &done(&plan), Some(previous)).status
+}
+
+#[test]
+fn the_last_loss_stays_in_a_healthy_status() {
+    let slots = |status: &ValkeyClusterStatus| status.last_loss.clone().unwrap().slots;
+    let first = after_loss("0-99", 0, &healthy());
+    let later = said(&formed(1), Some(&first)).status;
+    assert_eq!((later.reason.as_str(), &later.last_loss), ("ClusterHealthy", &first.last_loss));
+    assert_eq!(later.last_loss.as_ref().unwrap().reason, "ShardLost");
+    assert_eq!(slots(&after_loss("100-199", 5, &later)), "0-199", "shards that die together");
+    assert_eq!(slots(&after_loss("100-199", 3600, &later)), "100-199");
+}

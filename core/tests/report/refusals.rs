@@ -1,0 +1,56 @@
+//! Tests that a primary which refuses writes is not healthy.
+
+use valkey_cluster_core::api::State;
+use valkey_cluster_core::model::NodeReport;
+
+use super::clusters::{change, formed, healthy, said};
+
+#[test]
+fn refused_writes_are_named_with_the_words_of_the_server() {
+    type Change = fn(&mut NodeReport);
+    let cases: [(Change, &str, &str); 4] = [
+        (|n| n.writes.is_log_failing = true, "PersistenceFailed", "MISCONF Errors writing to the AOF file"),
+        (
+            |n| {
+                n.writes.has_failed_snapshot = true;
+                n.config.insert("save".to_owned(), "60 1".to_owned());
+            },
+            "PersistenceFailed",
+            "unable to persist to disk",
+        ),
+        (
+            |n| {
+                n.writes.good_replicas = Some(1);
+                n.config.insert("min-replicas-to-write".to_owned(), "2".to_owned());
+            },
+            "TooFewReplicas",
+            "min-replicas-to-write is 2, and spec.replicas is 1",
+        ),
+        (
+            |n| n.writes.paused_ms = 45_000,
+            "WritesPaused",
+            "kubectl valkey cli c -n ns --pod valkey-c-1-0 -- client unpause",
+        ),
+    ];
+    for (refuse, reason, words) in cases {
+        let mut s = formed(1);
+        change(&mut s, 1, 0, refuse);
+        let status = said(&s, Some(&healthy())).status;
+        assert_eq!(status.reason, reason);
+        assert_ne!(status.state, Some(State::Ready), "{reason}");
+        assert!(
+            status.message.contains(words) && status.message.contains("valkey-c-1-0"),
+            "{}",
+            status.message
+        );
+    }
+}
+
+#[test]
+fn what_stops_no_write_is_healthy() {
+    let mut s = formed(1);
+    change(&mut s, 0, 0, |n| n.writes.has_failed_snapshot = true);
+    change(&mut s, 1, 0, |n| n.writes.paused_ms = 500);
+    change(&mut s, 2, 1, |n| n.writes.paused_ms = 45_000);
+    assert_eq!(said(&s, Some(&healthy())).status.reason, "ClusterHealthy");
+}

@@ -1,0 +1,51 @@
+//! Tests that a step which keeps failing, and a wait without an end, become reasons of `Degraded`.
+
+use valkey_cluster_core::api::ValkeyClusterStatus;
+use valkey_cluster_core::model::{Outcome, Snapshot, StepResult};
+use valkey_cluster_core::report::report;
+
+use super::clusters::{change, formed, healthy, planned};
+
+/// Returns the status after a pass each second, whose steps all have this outcome.
+fn after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClusterStatus {
+    let mut status = healthy();
+    for _ in 0..seconds {
+        let plan = planned(&s);
+        let results = plan.steps.iter().map(|p| StepResult { proposal: p.clone(), outcome: outcome.clone() });
+        status = report(&s, &plan, &results.collect::<Vec<_>>(), Some(&status)).status;
+        s.history.progress.record(&plan, s.desired.generation, s.now);
+        s.now = s.now.plus_ms(1000);
+    }
+    status
+}
+
+fn with_a_changed_setting() -> Snapshot {
+    let mut s = formed(1);
+    change(&mut s, 1, 1, |n| drop(n.config.insert("cluster-node-timeout".to_owned(), "9".to_owned())));
+    s
+}
+
+fn degraded(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
+    let found = status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
+    found.map(|c| (c.reason.as_str(), c.message.as_str()))
+}
+
+#[test]
+fn a_step_that_keeps_failing_is_named_with_its_pod_and_its_error() {
+    let failed = Outcome::Failed("ERR no".to_owned());
+    assert_eq!(degraded(&after(with_a_changed_setting(), 10, &failed)), None);
+    let status = after(with_a_changed_setting(), 20, &failed);
+    let (reason, message) = degraded(&status).unwrap();
+    assert!(
+        reason == "StepFails" && message.contains("valkey-c-1-1") && message.contains("ERR no"),
+        "{message}"
+    );
+}
+
+#[test]
+fn a_step_without_a_lasting_effect_is_named() {
+    assert_eq!(degraded(&after(with_a_changed_setting(), 50, &Outcome::Done)), None);
+    let status = after(with_a_changed_setting(), 70, &Outcome::Done);
+    let (reason, message) = degraded(&status).unwrap();
+    assert!(reason == "NoProgress" && message.contains("valkey-c-1-1"), "{message}");
+}

@@ -1,0 +1,77 @@
+//! Writes the Services, the `ConfigMap`, the `NetworkPolicy` and the `PodDisruptionBudget`. Their
+//! owner was checked when they were read.
+
+use std::fmt::Debug;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::{DeleteParams, Patch, PatchParams};
+use kube::{Resource, ResourceExt};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::execute::Executor;
+use crate::model::Outcome;
+use crate::plan::analysis::evictions;
+use crate::resources::{self, labels};
+use crate::view::ClusterView;
+
+impl Executor<'_> {
+    /// Writes an object by server-side apply.
+    ///
+    /// That keeps the fields of other tools, which may contradict the operator's: a port of the
+    /// same name, or `maxUnavailable` beside `minAvailable`. A merge patch then replaces them.
+    pub(super) async fn apply<K>(&self, wanted: &K) -> kube::Result<Outcome>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+            + Clone
+            + Debug
+            + Serialize
+            + DeserializeOwned,
+    {
+        let (api, name) = (self.api::<K>(), wanted.name_any());
+        let params = PatchParams::apply(labels::OPERATOR).force();
+        match api.patch_metadata(&name, &params, &Patch::Apply(wanted)).await {
+            Err(kube::Error::Api(refusal)) if refusal.is_invalid() => {
+                let mut spec = json!(wanted).get("spec").cloned().unwrap_or_default();
+                if let Some(fields) =
+                    spec.as_object_mut().filter(|fields| fields.contains_key("minAvailable"))
+                {
+                    fields.insert("maxUnavailable".to_owned(), json!(null));
+                }
+                let merge = PatchParams {
+                    field_manager: Some(labels::OPERATOR.to_owned()),
+                    ..PatchParams::default()
+                };
+                if api.patch_metadata(&name, &merge, &Patch::Merge(json!({ "spec": spec }))).await.is_err() {
+                    return Err(kube::Error::Api(refusal));
+                }
+                api.patch_metadata(&name, &params, &Patch::Apply(wanted)).await
+            }
+            applied => applied,
+        }
+        .map(|_| Outcome::Done)
+    }
+
+    pub(super) async fn services(&self) -> kube::Result<Outcome> {
+        for service in resources::services(&self.s.desired, self.s.is_deserted()) {
+            self.apply(&service).await?;
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Applies the `PodDisruptionBudget`, or deletes it if none is wanted.
+    pub(super) async fn budget(&self) -> kube::Result<Outcome> {
+        if self.s.desired.budget {
+            let evictions = evictions::allowed(&ClusterView::new(self.s));
+            return self.apply(&resources::budget(&self.s.desired, evictions)).await;
+        }
+        let name = labels::common_name(&self.s.desired.key.name);
+        match self.api::<PodDisruptionBudget>().delete(&name, &DeleteParams::default()).await {
+            Ok(_) => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_not_found() => Ok(Outcome::Done),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Commands that an administrator sends to a node by hand.
+
+use valkey_cluster_operator::model::{NodeId, Plan, Shard, SlotRange, Slots};
+
+use crate::sim::life::script::Command;
+use crate::sim::world::World;
+
+/// Number of slots that a command by hand gives up or moves.
+const SOME_SLOTS: usize = 1500;
+
+impl World {
+    /// Whether the cluster is whole and nothing else happens in it. An administrator who works
+    /// beside a failover or a migration can lose data that no operator could save.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let is_ready = self.resource.status.as_ref().is_some_and(|status| status.reason == "ClusterHealthy");
+        is_ready
+            && self.away.is_none()
+            && self.valkey.cut.is_empty()
+            && self.valkey.hidden.is_empty()
+            && self.unfinished(&Plan::default(), false).is_none()
+    }
+
+    /// Runs a command on a primary. The monitor of the operator sees it within a second.
+    pub(crate) fn command_by_hand(&mut self, on: &NodeId, command: &Command) {
+        let now = self.now;
+        let owned = self.valkey.nodes[on].slots.clone();
+        let some = Slots::from_ranges(
+            owned.iter().take(SOME_SLOTS).map(|slot| SlotRange { first: slot, last: slot }),
+        );
+        match command {
+            Command::DeleteSlots => {
+                self.valkey.get_mut(on).slots = owned.minus(&some);
+                self.watch.given_up = self.watch.given_up.or(&some);
+            }
+            Command::Reset => {
+                // Valkey resets only a primary without keys.
+                let dropped = self.valkey.drop_keys(on, now);
+                self.clients.purged(&dropped);
+                let node = self.valkey.get_mut(on);
+                node.slots = Slots::none();
+                node.view.clear();
+                self.watch.given_up = self.watch.given_up.or(&owned);
+            }
+            Command::Set(key, value) => drop(self.valkey.config_set(on, key, value)),
+            Command::Reshard(to) => {
+                let members = self.kube.pods.values().filter(|o| o.pod.shard == Shard(*to));
+                let target =
+                    members.filter_map(|o| self.process(&o.pod.name)).find(|n| n.leads() && n.id != *on);
+                if let Some(target) = target.map(|node| node.id.clone()) {
+                    // It stops at the first slot with keys, and leaves that one open.
+                    drop(self.valkey.migrate_by_key(on, &target, &some, now, &mut self.rng));
+                }
+            }
+        }
+        self.watch.upset_at = now;
+        self.wake();
+    }
+}
