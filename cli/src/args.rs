@@ -7,9 +7,26 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use valkey_cluster_core::api::{Severity, StatusReason};
 
-use crate::forecast::change::Assignment;
+use crate::forecast::change::{Assignment, Assignments};
 use crate::rights::COMMANDS;
+
+/// The states of a cluster, and the types of its conditions besides the notices.
+const CONDITIONS: [&str; 12] = [
+    "Ready",
+    "Initializing",
+    "Reconciling",
+    "Degraded",
+    "Failed",
+    "Progressing",
+    "ClusterFormed",
+    "SlotsAssigned",
+    "UsersReady",
+    "Paused",
+    "ReconciliationPaused",
+    "Stalled",
+];
 
 /// Shows what a Valkey cluster does and waits for, and what a change would cost.
 ///
@@ -38,6 +55,12 @@ pub struct Place {
     /// Path of the kubeconfig.
     #[arg(long, global = true, value_name = "PATH")]
     pub kubeconfig: Option<PathBuf>,
+    /// User to impersonate.
+    #[arg(long = "as", global = true, value_name = "USER")]
+    pub as_user: Option<String>,
+    /// Group to impersonate. Can be repeated.
+    #[arg(long, global = true, value_name = "GROUP", requires = "as_user")]
+    pub as_group: Vec<String>,
 }
 
 /// The commands.
@@ -47,10 +70,14 @@ pub enum Command {
     Status(StatusArguments),
     /// Show what a change would cost, before it is made; without a change, what happens now.
     Plan(PlanArguments),
-    /// Check installation, rights, clusters, memory, spread and certificates.
+    /// Check the operator, and try what clients, a repair and a drain need.
     Check {
         /// Name of a ValkeyCluster [default: all of the namespace].
+        #[arg(value_parser = cluster_name)]
         name: Option<String>,
+        /// Clusters of all namespaces.
+        #[arg(short = 'A', long, conflicts_with = "name")]
+        all_namespaces: bool,
         /// Format of the output.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
@@ -66,6 +93,7 @@ pub enum Command {
     /// Let another Pod become the primary of a shard.
     Failover {
         /// Name of the ValkeyCluster.
+        #[arg(value_parser = cluster_name)]
         name: String,
         /// Pod that becomes the primary, or number of a shard.
         target: String,
@@ -79,6 +107,7 @@ pub enum Command {
     /// Declare nodes dead whose processes have stopped for good.
     Gone {
         /// Name of the ValkeyCluster.
+        #[arg(value_parser = cluster_name)]
         name: String,
         /// Ids of the nodes, as the status names them.
         #[arg(required = true, value_name = "NODE-ID", value_parser = node_id)]
@@ -92,6 +121,7 @@ pub enum Command {
     /// Show the logs of all members, those of new Pods too.
     Logs {
         /// Name of the ValkeyCluster.
+        #[arg(value_parser = cluster_name)]
         name: String,
         /// Continue with new lines.
         #[arg(short, long)]
@@ -109,11 +139,13 @@ pub enum Command {
     /// Show operations, processor time, memory, clients and lag of each member.
     Top {
         /// Name of the ValkeyCluster.
+        #[arg(value_parser = cluster_name)]
         name: String,
     },
     /// Write a support archive, without the data of Secrets.
     Bundle {
         /// Name of the ValkeyCluster.
+        #[arg(value_parser = cluster_name)]
         name: String,
         /// Path of the archive [default: NAME.tar].
         #[arg(short, long, value_name = "PATH")]
@@ -147,6 +179,7 @@ pub enum Output {
 #[derive(Args, Clone, Debug)]
 pub struct StatusArguments {
     /// Name of a ValkeyCluster [default: all of the namespace].
+    #[arg(value_parser = cluster_name)]
     pub name: Option<String>,
     /// Clusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with = "name")]
@@ -158,7 +191,7 @@ pub struct StatusArguments {
     #[arg(short, long, value_enum, default_value_t, conflicts_with = "watch")]
     pub output: Output,
     /// Wait for this state or condition, such as Ready.
-    #[arg(long, value_name = "CONDITION", requires = "name")]
+    #[arg(long, value_name = "CONDITION", requires = "name", value_parser = condition)]
     pub until: Option<String>,
     /// Longest time to wait for it.
     #[arg(long, value_parser = duration, default_value = "10m")]
@@ -169,11 +202,12 @@ pub struct StatusArguments {
 #[derive(Args, Clone, Debug)]
 pub struct PlanArguments {
     /// Name of the ValkeyCluster [default: that of the manifest].
-    #[arg(required_unless_present = "filename")]
+    #[arg(required_unless_present = "filename", value_parser = cluster_name)]
     pub name: Option<String>,
-    /// Field of the spec and its new value, such as shards=5. Can be repeated.
+    /// Field of the spec and its new value, such as shards=5. Can be repeated, or separated by
+    /// commas.
     #[arg(long, value_name = "PATH=VALUE")]
-    pub set: Vec<Assignment>,
+    pub set: Vec<Assignments>,
     /// Manifest that would be applied; - is standard input.
     #[arg(short, long, value_name = "PATH")]
     pub filename: Option<PathBuf>,
@@ -182,10 +216,18 @@ pub struct PlanArguments {
     pub output: Output,
 }
 
+impl PlanArguments {
+    /// Returns all assignments of `--set`, in their order.
+    pub fn assignments(&self) -> Vec<Assignment> {
+        self.set.iter().flat_map(|list| list.0.clone()).collect()
+    }
+}
+
 /// A command that requests a change and waits for its end.
 #[derive(Args, Clone, Debug)]
 pub struct Followed {
     /// Name of the ValkeyCluster.
+    #[arg(value_parser = cluster_name)]
     pub name: String,
     /// How long to wait.
     #[command(flatten)]
@@ -207,6 +249,7 @@ pub struct Wait {
 #[derive(Args, Clone, Debug)]
 pub struct CliArguments {
     /// Name of the ValkeyCluster.
+    #[arg(value_parser = cluster_name)]
     pub name: String,
     /// Use the primary of this shard.
     #[arg(long, conflicts_with = "pod")]
@@ -217,8 +260,7 @@ pub struct CliArguments {
     /// Log in as this user. The password is that of VALKEYCLI_AUTH, or of the user's Secret.
     #[arg(long)]
     pub user: Option<String>,
-    /// Arguments of valkey-cli.
-    #[arg(last = true)]
+    /// Arguments of valkey-cli. Options among them need -- before.
     pub arguments: Vec<String>,
 }
 
@@ -226,6 +268,7 @@ pub struct CliArguments {
 #[derive(Args, Clone, Debug)]
 pub struct ProbeArguments {
     /// Name of the ValkeyCluster.
+    #[arg(value_parser = cluster_name)]
     pub name: String,
     /// How long to write; with --while, how long to continue after the command.
     #[arg(long = "for", value_parser = duration, value_name = "DURATION", default_value = "5s")]
@@ -236,9 +279,30 @@ pub struct ProbeArguments {
     /// Log in as this user. The password is that of VALKEYCLI_AUTH, or of the user's Secret.
     #[arg(long)]
     pub user: Option<String>,
+    /// Beginning of the keys, for a user that may write only some, such as app:
+    #[arg(long, default_value = "", value_name = "TEXT")]
+    pub prefix: String,
     /// Run this command meanwhile. It takes the rest of the line.
     #[arg(long = "while", value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     pub command: Vec<String>,
+}
+
+/// Parses the name of a cluster, which may follow its kind as in kubectl: `vkc/demo`.
+fn cluster_name(text: &str) -> Result<String, String> {
+    let Some((kind, name)) = text.split_once('/') else { return Ok(text.to_owned()) };
+    let kind = kind.to_ascii_lowercase();
+    let is_ours = ["vkc", "valkeycluster", "valkeyclusters"].contains(&kind.trim_end_matches(".valkey.io"));
+    is_ours
+        .then(|| name.to_owned())
+        .ok_or_else(|| "write NAME or vkc/NAME, and the namespace with -n".to_owned())
+}
+
+/// Parses a state or the type of a condition.
+fn condition(text: &str) -> Result<String, String> {
+    let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
+    let known: Vec<&str> = CONDITIONS.into_iter().chain(notices.map(StatusReason::as_str)).collect();
+    let found = known.iter().find(|name| name.eq_ignore_ascii_case(text));
+    found.map(|name| (*name).to_owned()).ok_or_else(|| format!("write one of {}", known.join(", ")))
 }
 
 /// Parses the id of a node, in lowercase as nodes write it.

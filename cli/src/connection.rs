@@ -6,7 +6,9 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, WatchEvent, WatchParams};
+use kube::api::{
+    ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams,
+};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::Status;
 use kube::{Api, Client, Config, ResourceExt as _};
@@ -30,6 +32,8 @@ const SIMILAR: f64 = 0.5;
 pub struct Connection {
     /// The client.
     pub client: Client,
+    /// A client for which the code 429 is an answer, as it is for an eviction.
+    pub without_retries: Client,
     /// The selected namespace.
     pub namespace: String,
 }
@@ -67,7 +71,13 @@ impl Connection {
         let mut config = config(place).await?;
         config.connect_timeout = Some(CONNECT);
         let namespace = place.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        Ok(Self { client: Client::try_from(config)?, namespace })
+        config.auth_info.impersonate = place.as_user.clone().or(config.auth_info.impersonate);
+        if !place.as_group.is_empty() {
+            config.auth_info.impersonate_groups = Some(place.as_group.clone());
+        }
+        let client = Client::try_from(config.clone())?;
+        config.default_retry = false;
+        Ok(Self { client, without_retries: Client::try_from(config)?, namespace })
     }
 
     fn api(&self) -> Api<DynamicObject> {
@@ -101,6 +111,23 @@ impl Connection {
             Err(kube::Error::Api(status)) if status.is_not_found() => Err(self.unknown(name).await),
             Err(error) => Err(self.explained(&error, "get valkeyclusters.valkey.io")),
         }
+    }
+
+    /// Whether the API server says that there is no cluster of this name.
+    pub async fn lacks(&self, name: &str) -> bool {
+        matches!(self.api().get_opt(name).await, Ok(None))
+    }
+
+    /// Returns a new cluster as the API server would store it, by a dry run.
+    ///
+    /// # Errors
+    /// If the API server refuses it, with its sentence.
+    pub async fn try_to_create(&self, name: &str, spec: Value) -> Result<ValkeyCluster, kube::Error> {
+        let object =
+            DynamicObject::new(name, &ApiResource::erase::<ValkeyCluster>(&())).data(json!({ "spec": spec }));
+        let params = PostParams { dry_run: true, field_manager: None };
+        let DynamicObject { metadata, data, .. } = self.api().create(&params, &object).await?;
+        Ok(ValkeyCluster::salvage(metadata, &data).0)
     }
 
     /// Returns the object of a cluster as the API server has it.
@@ -202,6 +229,17 @@ pub fn sentence(error: &kube::Error, right: &str) -> String {
             format!("the API server cannot be reached: {cause}")
         }
     }
+}
+
+/// A fact, or why it is not known.
+pub type Known<T> = Result<T, String>;
+
+/// Returns the result of a request.
+///
+/// # Errors
+/// The right that the request needs, or why else it has failed.
+pub fn known<T>(result: kube::Result<T>, right: &str) -> Known<T> {
+    result.map_err(|error| sentence(&error, right))
 }
 
 /// Returns the names that are most similar to this one.

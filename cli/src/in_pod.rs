@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::AttachParams;
+use kube::client::UpgradeConnectionError;
 use kube::{Api, ResourceExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_core::api::users::UserSpec;
@@ -53,8 +54,49 @@ pub fn attached(tty: bool) -> AttachParams {
 #[derive(Clone)]
 pub struct Nodes {
     pods: Api<Pod>,
-    /// Password of the exporter's user, if the user `default` may not do everything.
+    /// Whether the spec names the user `default`, which then may not do everything.
+    is_restricted: bool,
+    /// Password of the exporter's user, if it is needed and can be read.
     exporter: Option<String>,
+}
+
+/// Why a node has not replied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoReply {
+    /// The user lacks this right.
+    Denied(String),
+    /// The time limit has passed.
+    InTime,
+    /// The command could not be run, for this reason.
+    Failed(String),
+}
+
+impl std::fmt::Display for NoReply {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Denied(why) | Self::Failed(why) => f.write_str(why),
+            Self::InTime => write!(f, "no reply within {} s", LIMIT.as_secs()),
+        }
+    }
+}
+
+impl std::error::Error for NoReply {}
+
+impl From<kube::Error> for NoReply {
+    fn from(error: kube::Error) -> Self {
+        let right = "create, get pods/exec";
+        match error {
+            kube::Error::UpgradeConnection(UpgradeConnectionError::ProtocolSwitch(code)) => {
+                match code.as_u16() {
+                    403 => Self::Denied(format!("needs {right}")),
+                    404 => Self::Failed("its Pod does not exist".to_owned()),
+                    _ => Self::Failed(format!("no command can be run in its Pod ({code})")),
+                }
+            }
+            kube::Error::Api(ref status) if status.is_forbidden() => Self::Denied(sentence(&error, right)),
+            other => Self::Failed(sentence(&other, right)),
+        }
+    }
 }
 
 impl Nodes {
@@ -63,44 +105,61 @@ impl Nodes {
     pub async fn of(connection: &Connection, cluster: &ValkeyCluster) -> Self {
         let pods = connection.pods();
         if users(cluster).iter().all(|user| user.name != "default") {
-            return Self { pods, exporter: None };
+            return Self { pods, is_restricted: false, exporter: None };
         }
         let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
         let secret = secrets.get(&secret_name(&cluster.name_any())).await.ok();
         let exporter = secret.and_then(|secret| Some(Credentials::from_secret(&secret).ok()?.exporter));
-        Self { pods, exporter }
+        Self { pods, is_restricted: true, exporter }
     }
 
-    /// Runs a command on the node of a Pod, and returns its reply.
+    /// Whether the spec restricts the user `default`, so that only metrics can be read.
+    pub fn is_restricted(&self) -> bool {
+        self.is_restricted
+    }
+
+    /// Runs a command on the node of a Pod, and returns its reply, which may be an error.
     ///
     /// # Errors
-    /// If the right is missing, the node does not reply in time, or it refuses the command.
-    pub async fn ask(&self, pod: &str, words: &[&str]) -> Result<String> {
+    /// If the right is missing, or the node does not reply in time.
+    pub async fn reply(&self, pod: &str, words: &[&str]) -> Result<String, NoReply> {
         let login = if self.exporter.is_some() { &["--user", EXPORTER_USER][..] } else { &[] };
         let arguments = ["-s", SOCKET].iter().chain(login).chain(words);
         let arguments: Vec<String> = arguments.map(|word| (*word).to_owned()).collect();
         let password = format!("{}\n", self.exporter.as_deref().unwrap_or_default());
         let answer = async {
-            let started = self.pods.exec(pod, command(&arguments), &attached(false)).await;
-            let mut process = started.map_err(|error| anyhow!(sentence(&error, "create, get pods/exec")))?;
-            process.stdin().context("no standard input")?.write_all(password.as_bytes()).await?;
-            let mut stdout = process.stdout().context("no standard output")?;
+            let mut process = self.pods.exec(pod, command(&arguments), &attached(false)).await?;
             let mut text = String::new();
-            stdout.read_to_string(&mut text).await?;
-            anyhow::Ok(text)
+            let exchange = async {
+                process.stdin()?.write_all(password.as_bytes()).await.ok()?;
+                process.stdout()?.read_to_string(&mut text).await.ok()
+            };
+            exchange
+                .await
+                .ok_or_else(|| NoReply::Failed("the connection to its Pod has ended".to_owned()))?;
+            Ok(text.trim_start_matches(char::from(STARTED)).to_owned())
         };
-        let answer = tokio::time::timeout(LIMIT, answer).await;
-        let text = answer.with_context(|| format!("{pod} does not reply"))??;
-        let reply = text.trim_start_matches(char::from(STARTED));
+        tokio::time::timeout(LIMIT, answer).await.unwrap_or(Err(NoReply::InTime))
+    }
+
+    /// Runs a command on the node of a Pod, and returns its reply.
+    ///
+    /// # Errors
+    /// As [`Nodes::reply`], or if the node refuses the command.
+    pub async fn ask(&self, pod: &str, words: &[&str]) -> Result<String> {
+        let reply = self.reply(pod, words).await.with_context(|| pod.to_owned())?;
         if ["NOAUTH", "NOPERM", "ERR", "WRONGPASS"].iter().any(|error| reply.starts_with(error)) {
             let error = reply.lines().next().unwrap_or_default();
-            let why = match self.exporter {
-                Some(_) => "the user default is restricted, and that of the exporter may only read metrics",
-                None => "with get secrets, the plugin logs in",
+            let why = match (self.is_restricted, &self.exporter) {
+                (true, Some(_)) => {
+                    "; the user default is restricted, and that of the exporter may only read metrics"
+                }
+                (true, None) => "; with get secrets, the plugin logs in",
+                (false, _) => "",
             };
-            bail!("{pod} refuses the command ({error}); {why}");
+            bail!("{pod} refuses the command ({error}){why}");
         }
-        Ok(reply.to_owned())
+        Ok(reply)
     }
 
     /// Returns the `INFO` of a node.

@@ -1,7 +1,7 @@
 //! `kubectl valkey`: shows what a Valkey cluster does and waits for, and what a change would cost.
 //!
-//! `render`, `forecast`, `checks::judge` and `rights` are pure: they turn objects into lines, so
-//! that their outputs are tested as files. `commands` has the effects.
+//! `render`, `forecast`, the judges of `checks` and `rights` are pure: they turn objects into
+//! lines, so that their outputs are tested as files. `commands` has the effects.
 
 pub mod args;
 pub mod checks;
@@ -13,7 +13,7 @@ pub mod forecast;
 pub mod in_pod;
 pub mod operator;
 pub mod port_forward;
-pub mod remedies;
 pub mod render;
 pub mod rights;
 pub mod terminal;
+pub mod trials;

@@ -3,18 +3,99 @@
 
 use anyhow::{Result, anyhow, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::Selector;
 use kube::{Api, Client, ResourceExt as _};
 use valkey_cluster_core::install::metadata::NAMESPACE;
 use valkey_cluster_core::resources::labels;
 
-use crate::connection::{Connection, sentence};
+use crate::connection::{Connection, Known, known, sentence};
+use crate::render::text::age;
 
 /// Variable of the operator with the namespaces that it manages, separated by commas. Without it,
 /// the operator manages all.
 const NAMESPACES: &str = "VALKEY_OPERATOR_NAMESPACES";
+
+/// Seconds for which a Lease without a duration is valid.
+const USUAL_LEASE_S: i32 = 15;
+
+/// What shows whether an operator works for a namespace.
+pub struct Presence {
+    /// The namespace.
+    pub namespace: String,
+    /// Deployments of operators of this kind.
+    pub deployments: Known<Vec<Deployment>>,
+    /// The Lease of its operator, if there is one.
+    pub lease: Known<Option<LeaseSpec>>,
+}
+
+impl Presence {
+    /// Reads it for the selected namespace.
+    pub async fn read(connection: &Connection) -> Self {
+        let deployments =
+            known(deployments(connection.client.clone()).await, "list deployments of all namespaces");
+        let home = home(deployments.as_deref().unwrap_or_default(), &connection.namespace);
+        let lease =
+            Api::<Lease>::namespaced(connection.client.clone(), &home).get_opt(labels::OPERATOR).await;
+        let lease = known(lease, &format!("get leases in {home}")).map(|lease| lease?.spec);
+        Self { namespace: connection.namespace.clone(), deployments, lease }
+    }
+
+    /// Returns the namespace in which the operator runs.
+    pub fn home(&self) -> String {
+        home(self.deployments.as_deref().unwrap_or_default(), &self.namespace)
+    }
+
+    /// Returns why no operator is active; `None` if one is, or the rights do not show it.
+    pub fn inactivity(&self, now: Timestamp) -> Option<String> {
+        let absent =
+            self.deployments.as_ref().ok().and_then(|deployments| absence(deployments, &self.namespace));
+        // An operator without leader election, or in another namespace, has no Lease here.
+        let lease = self.lease.as_ref().ok().and_then(Option::as_ref);
+        absent.or_else(|| leader(Some(lease?), now).err())
+    }
+}
+
+/// Returns the holder of a valid Lease.
+///
+/// # Errors
+/// Why there is none.
+pub fn leader(lease: Option<&LeaseSpec>, now: Timestamp) -> Result<&str, String> {
+    let holder = lease.and_then(|lease| lease.holder_identity.as_deref()).filter(|holder| !holder.is_empty());
+    let renewed = lease.and_then(|lease| lease.renew_time.as_ref());
+    let (holder, renewed) = holder.zip(renewed).ok_or("the Lease of the operator has no holder")?;
+    let seconds = lease.and_then(|lease| lease.lease_duration_seconds).unwrap_or(USUAL_LEASE_S);
+    if now.as_second() - renewed.0.as_second() > i64::from(seconds) {
+        return Err(format!("the Lease of the operator was renewed {} ago", age(renewed.0, now)));
+    }
+    Ok(holder)
+}
+
+/// Returns why no Pod of these operators works for the namespace, if none does.
+pub fn absence(deployments: &[Deployment], namespace: &str) -> Option<String> {
+    let is_available =
+        |d: &&Deployment| d.status.as_ref().and_then(|s| s.available_replicas).unwrap_or(0) > 0;
+    match managers(deployments, namespace).as_slice() {
+        [] if deployments.is_empty() => Some("no operator is installed".to_owned()),
+        [] => Some(format!("no operator manages namespace {namespace}")),
+        all @ [first, ..] => {
+            (!all.iter().any(is_available)).then(|| format!("no Pod of {} is available", name(first)))
+        }
+    }
+}
+
+/// Returns namespace and name of a Deployment.
+pub fn name(deployment: &Deployment) -> String {
+    format!("{}/{}", deployment.namespace().unwrap_or_default(), deployment.name_any())
+}
+
+/// Returns the label selector of the operator's Pods.
+pub fn selector() -> String {
+    labels::operator_selector().into_iter().collect::<Selector>().to_string()
+}
 
 /// Returns the Deployments of operators in all namespaces. The first release has no label of its
 /// own.
@@ -64,8 +145,7 @@ pub async fn pods(connection: &Connection) -> Result<(Api<Pod>, Vec<String>)> {
     let deployments = deployments(connection.client.clone()).await.unwrap_or_default();
     let home = home(&deployments, &connection.namespace);
     let pods: Api<Pod> = Api::namespaced(connection.client.clone(), &home);
-    let selector: Selector = labels::operator_selector().into_iter().collect();
-    let list = pods.list(&ListParams::default().labels_from(&selector)).await;
+    let list = pods.list(&ListParams::default().labels(&selector())).await;
     let list = list.map_err(|error| anyhow!(sentence(&error, &format!("list pods in namespace {home}"))))?;
     ensure!(!list.items.is_empty(), "there is no Pod of the operator in namespace {home}");
     Ok((pods, list.items.iter().map(kube::ResourceExt::name_any).collect()))

@@ -10,6 +10,7 @@ const OURS: &str = "valkey.io";
 const READ: Right = (OURS, CLUSTERS, &["get", "watch"]);
 const CHANGE: Right = (OURS, CLUSTERS, &["get", "patch", "watch"]);
 const PODS: Right = ("", "pods", &["list"]);
+const NEW_POD: Right = ("", "pods", &["create"]);
 const EXEC: Right = ("", "pods/exec", &["create", "get"]);
 const LOGS: Right = ("", "pods/log", &["get"]);
 const FORWARD: Right = ("", "pods/portforward", &["create", "get"]);
@@ -34,19 +35,33 @@ const fn only(command: &'static str, needs: &'static [Right]) -> CommandRights {
 
 /// The rights of all commands.
 pub const COMMANDS: &[CommandRights] = &[
-    CommandRights { uses: &[(LIST, "without a name")], ..only("status", &[READ]) },
+    CommandRights {
+        uses: &[(LIST, "without a name")],
+        outside: "to see whether an operator is active: list deployments, get leases in the namespace of the operator",
+        ..only("status", &[READ])
+    },
     CommandRights {
         uses: &[
-            ((OURS, CLUSTERS, &["patch"]), "the API server checks the change (dry run)"),
-            (EXEC, "bytes that move"),
-            (SECRETS, "the same, if the user default is restricted"),
+            ((OURS, CLUSTERS, &["create", "patch"]), "the API server checks the change (dry run)"),
+            (NEW_POD, "one more Pod (dry run)"),
+            (EXEC, "bytes that move, and names of settings"),
+            (SECRETS, "certificates, and a login if the user default is restricted"),
         ],
+        outside: "list nodes",
         ..only("plan", &[READ])
     },
     CommandRights {
-        uses: &[(LIST, "without a name"), (SECRETS, "expiry of certificates"), (EXEC, "use of memory")],
+        uses: &[
+            (LIST, "without a name"),
+            (PODS, "Pods"),
+            (("discovery.k8s.io", "endpointslices", &["list"]), "endpoints of the Service"),
+            (NEW_POD, "one more Pod (dry run)"),
+            (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
+            (SECRETS, "expiry of certificates"),
+            (EXEC, "writes and use of memory"),
+        ],
         outside: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \
-                  get leases in the namespace of the operator",
+                  get leases and list pods in the namespace of the operator",
         ..only("check", &[READ])
     },
     only("pause", &[CHANGE]),

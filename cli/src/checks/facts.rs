@@ -1,41 +1,33 @@
 //! Reads what the checks judge. Each part that cannot be read names the right that it needs.
 
-use std::collections::BTreeMap;
-
 use futures::future::join_all;
-use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
-use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{Node, Secret};
+use k8s_openapi::api::core::v1::{Node, Pod, Secret};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, PostParams};
-use kube::{Api, CustomResourceExt as _};
-use valkey_cluster_core::api::ValkeyCluster;
+use kube::{Api, CustomResourceExt as _, ResourceExt as _};
+use valkey_cluster_core::api::{ShardTopology, State, ValkeyCluster, desired};
 use valkey_cluster_core::install::rbac;
-use valkey_cluster_core::model::{Memory, Moment};
+use valkey_cluster_core::model::{Memory, Moment, Slots};
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::tls::certificates;
 
-use crate::connection::{Connection, sentence};
+pub use crate::connection::Known;
+use crate::connection::{Connection, known};
 use crate::in_pod::Nodes;
-use crate::operator;
-
-/// A fact, or why it is not known.
-pub type Known<T> = Result<T, String>;
+use crate::operator::{self, Presence};
+use crate::trials::{self, Trial, WriteTrial};
 
 /// Facts about the installation of the operator.
 pub struct Installation {
-    /// The namespace whose operator is checked.
-    pub namespace: String,
+    /// Its Deployments and its Lease.
+    pub operator: Presence,
     /// The CRD, if there is one.
     pub definition: Known<Option<CustomResourceDefinition>>,
-    /// Deployments of operators of this kind.
-    pub deployments: Known<Vec<Deployment>>,
-    /// Holder of the Lease, and when it was renewed.
-    pub lease: Known<Option<(String, Option<Timestamp>)>>,
-    /// Seconds after which a Lease that is not renewed has no holder.
-    pub lease_seconds: i64,
+    /// The Pods of the operator.
+    pub pods: Known<Vec<Pod>>,
     /// Rights that the operator needs and does not have.
     pub denied: Known<Vec<String>>,
     /// The workers.
@@ -46,15 +38,32 @@ pub struct Installation {
 pub struct ClusterFacts {
     /// The cluster.
     pub cluster: ValkeyCluster,
-    /// Memory of the primaries, by Pod.
-    pub memory: Known<BTreeMap<String, Memory>>,
+    /// Why no operator is active for it, if none is.
+    pub inactive: Option<String>,
+    /// Its Pods.
+    pub pods: Known<Vec<Pod>>,
+    /// Ready endpoints of its Service.
+    pub endpoints: Known<usize>,
+    /// The primaries of its status.
+    pub primaries: Vec<Primary>,
+    /// Whether one more Pod would be admitted.
+    pub new_pod: Trial,
+    /// Whether a member could be evicted; `None` while the cluster is not Ready, which allows none.
+    pub eviction: Option<Trial>,
     /// When the certificate expires; `None` without TLS.
     pub certificate: Option<Known<Timestamp>>,
 }
 
-/// Returns the result, or the right that the request needs.
-fn known<T>(result: kube::Result<T>, right: &str) -> Known<T> {
-    result.map_err(|error| sentence(&error, right))
+/// Facts about the primary of a shard.
+pub struct Primary {
+    /// Index of the shard.
+    pub shard: i32,
+    /// Name of its Pod.
+    pub pod: String,
+    /// Its memory, if it could be asked.
+    pub memory: Option<Memory>,
+    /// Whether it accepts a write.
+    pub write: WriteTrial,
 }
 
 /// Reads the facts about the installation.
@@ -63,33 +72,23 @@ pub async fn installation(connection: &Connection) -> Installation {
     let all = ListParams::default();
     let definitions = Api::<CustomResourceDefinition>::all(client());
     let workers = Api::<Node>::all(client());
-    let (definition, deployments, workers) = tokio::join!(
+    let (definition, operator, workers) = tokio::join!(
         definitions.get_opt(ValkeyCluster::crd_name()),
-        operator::deployments(client()),
+        Presence::read(connection),
         workers.list(&all)
     );
-    let deployments = known(deployments, "list deployments of all namespaces");
-    let home = operator::home(deployments.as_deref().unwrap_or_default(), &connection.namespace);
-    let leases: Api<Lease> = Api::namespaced(client(), &home);
-    let lease = leases.get_opt(labels::OPERATOR).await;
-    let lease =
-        known(lease, &format!("get leases in {home}")).map(|lease| lease.and_then(|lease| lease.spec));
-    let seconds = lease.as_ref().ok().and_then(|spec| spec.as_ref()?.lease_duration_seconds).unwrap_or(15);
-    let holder = |spec: k8s_openapi::api::coordination::v1::LeaseSpec| {
-        Some((spec.holder_identity.filter(|holder| !holder.is_empty())?, spec.renew_time.map(|time| time.0)))
-    };
+    let home = operator.home();
+    let pods = Api::<Pod>::namespaced(client(), &home).list(&all.labels(&operator::selector())).await;
     Installation {
-        namespace: connection.namespace.clone(),
         definition: known(definition, "get customresourcedefinitions"),
-        lease: lease.map(|spec| spec.and_then(holder)),
-        lease_seconds: seconds.into(),
-        denied: match &deployments {
+        pods: known(pods.map(|list| list.items), &format!("list pods in {home}")),
+        denied: match &operator.deployments {
             Ok(_) => denied(connection, &home).await,
             // The account of the operator is not known.
             Err(why) => Err(why.clone()),
         },
         workers: known(workers.map(|list| list.items), "list nodes"),
-        deployments,
+        operator,
     }
 }
 
@@ -128,19 +127,62 @@ async fn denied(connection: &Connection, home: &str) -> Known<Vec<String>> {
     Ok(answers?.into_iter().flatten().collect())
 }
 
-/// Reads the facts about a cluster.
-pub async fn cluster(connection: &Connection, cluster: ValkeyCluster) -> ClusterFacts {
-    let memory = Nodes::of(connection, &cluster).await.memory(&cluster).await;
-    let memory = memory.map_err(|error| format!("{error:#}"));
+/// Reads the facts about a cluster. `inactive` says why no operator is active for it.
+pub async fn cluster(
+    connection: &Connection,
+    cluster: ValkeyCluster,
+    inactive: Option<String>,
+) -> ClusterFacts {
+    let (name, nodes) = (cluster.name_any(), Nodes::of(connection, &cluster).await);
+    let topology = cluster.status.as_ref().map(|status| status.topology.as_slice()).unwrap_or_default();
+    let primaries = join_all(topology.iter().map(|shard| primary(&nodes, shard))).await;
     let certificate = match certificate_secret(&cluster) {
         Some(secret) => Some(expiry(connection, secret).await),
         None => None,
     };
-    ClusterFacts { cluster, memory, certificate }
+    let new_pod = match desired(&cluster) {
+        Ok(desired) => trials::new_pod(connection, &desired).await,
+        Err(_) => Trial::NotTried("the spec cannot be used".to_owned()),
+    };
+    let is_ready = inactive.is_none()
+        && cluster.status.as_ref().is_some_and(|status| status.state == Some(State::Ready));
+    let eviction = match topology.iter().find_map(|shard| shard.primary.as_ref()).filter(|_| is_ready) {
+        Some(member) => Some(trials::eviction(connection, &member.pod).await),
+        None => None,
+    };
+    ClusterFacts {
+        pods: connection.members(&name).await.map_err(|error| format!("{error:#}")),
+        endpoints: endpoints(connection, &name).await,
+        primaries: primaries.into_iter().flatten().collect(),
+        cluster,
+        inactive,
+        new_pod,
+        eviction,
+        certificate,
+    }
 }
 
-/// Returns when the certificate of a Secret expires, or why it cannot be used.
-async fn expiry(connection: &Connection, name: &str) -> Known<Timestamp> {
+async fn primary(nodes: &Nodes, shard: &ShardTopology) -> Option<Primary> {
+    let pod = shard.primary.as_ref()?.pod.clone();
+    let slot = shard.slots.parse::<Slots>().ok()?.iter().next()?;
+    let (info, write) = trials::write(nodes, &pod, slot).await;
+    Some(Primary { shard: shard.shard, pod, memory: info.and_then(|info| info.memory()), write })
+}
+
+/// Counts the ready endpoints of the Service for clients.
+async fn endpoints(connection: &Connection, cluster: &str) -> Known<usize> {
+    let slices: Api<EndpointSlice> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    let of_service = format!("kubernetes.io/service-name={}", labels::common_name(cluster));
+    let slices = known(slices.list(&ListParams::default().labels(&of_service)).await, "list endpointslices")?;
+    let endpoints = slices.items.iter().flat_map(|slice| &slice.endpoints);
+    Ok(endpoints.filter(|endpoint| endpoint.conditions.as_ref().and_then(|c| c.ready) != Some(false)).count())
+}
+
+/// Returns when the certificate of a Secret expires.
+///
+/// # Errors
+/// Why it cannot be read or used.
+pub async fn expiry(connection: &Connection, name: &str) -> Known<Timestamp> {
     let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let secret = known(secrets.get(name).await, "get secrets")?;
     let now = Moment(Timestamp::now().as_millisecond());
@@ -149,7 +191,7 @@ async fn expiry(connection: &Connection, name: &str) -> Known<Timestamp> {
     Timestamp::from_millisecond(end.0).map_err(|error| error.to_string())
 }
 
-/// Whether a cluster of this name has a certificate to check.
+/// Returns the name of the Secret with the certificate of a cluster, if it has TLS.
 pub fn certificate_secret(cluster: &ValkeyCluster) -> Option<&str> {
     let tls = cluster.spec.networking.as_ref()?.tls.as_ref()?;
     Some(&tls.certificates.server.secret_name)

@@ -1,7 +1,8 @@
-//! Checks of an installation and of its clusters: `facts` reads them, `judge` decides.
+//! Checks of an installation and of its clusters: `facts` reads them, the others judge.
 
+pub mod cluster;
 pub mod facts;
-pub mod judge;
+pub mod installation;
 
 use serde::Serialize;
 
@@ -28,7 +29,7 @@ pub struct Finding {
     pub level: Level,
     /// What was found.
     pub text: String,
-    /// Next step; empty if there is none.
+    /// Next steps, one on each line; empty if there is none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub next: String,
 }

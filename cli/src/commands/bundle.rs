@@ -50,7 +50,8 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     let file = file.map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
     let mut archive = Archive { files: tar::Builder::new(file), missing: String::new(), size: 0 };
     let look = Look::plain(Timestamp::now());
-    archive.add("status.txt", Ok(status(&cluster, &look).join("\n")))?;
+    let inactive = operator::Presence::read(connection).await.inactivity(look.now);
+    archive.add("status.txt", Ok(status(&cluster, inactive.as_deref(), &look).join("\n")))?;
     let findings = check::findings(connection, Some(name)).await?;
     archive.add("check.txt", Ok(checks(&findings, &look).join("\n")))?;
     archive.add("cluster.yaml", yaml(connection.object(name).await?))?;

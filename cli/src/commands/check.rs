@@ -1,11 +1,14 @@
-//! `check`: the installation, and each cluster of the namespace.
+//! `check`: the installation, and each cluster of one namespace or of all.
+
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
 
 use super::status::print;
 use crate::args::Output;
-use crate::checks::{Finding, Level, facts, judge};
+use crate::checks::{Finding, Level, cluster, facts, installation};
 use crate::connection::Connection;
 use crate::render::checks::checks;
 use crate::terminal::{Screen, write};
@@ -14,8 +17,14 @@ use crate::terminal::{Screen, write};
 ///
 /// # Errors
 /// As [`findings`].
-pub async fn run(connection: &Connection, name: Option<&str>, output: Output) -> Result<bool> {
-    let findings = findings(connection, name).await?;
+pub async fn run(
+    connection: &Connection,
+    name: Option<&str>,
+    everywhere: bool,
+    output: Output,
+) -> Result<bool> {
+    let findings =
+        if everywhere { of_all_namespaces(connection).await? } else { findings(connection, name).await? };
     if output == Output::Text {
         write(&checks(&findings, &Screen::default().look()).join("\n"));
     } else {
@@ -24,14 +33,36 @@ pub async fn run(connection: &Connection, name: Option<&str>, output: Output) ->
     Ok(findings.iter().all(|finding| finding.level != Level::Failure))
 }
 
+/// Returns the findings of each namespace with clusters; each about the operator only once.
+async fn of_all_namespaces(connection: &Connection) -> Result<Vec<Finding>> {
+    let mut namespaces: BTreeSet<String> =
+        connection.clusters(true).await?.iter().filter_map(ResourceExt::namespace).collect();
+    if namespaces.is_empty() {
+        namespaces.insert(connection.namespace.clone());
+    }
+    let mut all = Vec::new();
+    for namespace in namespaces {
+        let found =
+            findings(&Connection { namespace: namespace.clone(), ..connection.clone() }, None).await?;
+        for finding in found {
+            if finding.about != installation::OPERATOR {
+                all.push(Finding { about: format!("{namespace}/{}", finding.about), ..finding });
+            } else if !all.contains(&finding) {
+                all.push(finding);
+            }
+        }
+    }
+    Ok(all)
+}
+
 /// Returns the findings about the installation, and about one cluster or all of the namespace.
 ///
 /// # Errors
 /// If the clusters cannot be read, unless a failure of the installation can explain it.
 pub async fn findings(connection: &Connection, name: Option<&str>) -> Result<Vec<Finding>> {
     let now = Timestamp::now();
-    let installation = facts::installation(connection).await;
-    let mut findings = judge::installation(&installation, now);
+    let installed = Box::pin(facts::installation(connection)).await;
+    let mut findings = installation::installation(&installed, now);
     let clusters = match name {
         Some(name) => vec![connection.cluster(name).await?],
         None => match connection.clusters(false).await {
@@ -42,9 +73,9 @@ pub async fn findings(connection: &Connection, name: Option<&str>) -> Result<Vec
             clusters => clusters?,
         },
     };
-    for cluster in clusters {
-        let found = facts::cluster(connection, cluster).await;
-        findings.extend(judge::cluster(&found, &installation.workers, now));
+    for one in clusters {
+        let found = Box::pin(facts::cluster(connection, one, installed.operator.inactivity(now))).await;
+        findings.extend(cluster::cluster(&found, &installed.workers, now));
     }
     Ok(findings)
 }

@@ -3,18 +3,23 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use k8s_openapi::jiff::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 use valkey_cluster_core::api::ValkeyCluster;
 
 use crate::connection::Connection;
+use crate::operator::Presence;
 use crate::render::status::status;
 use crate::terminal::{Screen, note};
 
-/// Interval at which ages are drawn again.
+/// Interval at which ages are drawn again, and the operator is looked for.
 const TICK: Duration = Duration::from_secs(1);
+/// How long an operator may be inactive before a result that it has left counts as a failure. A
+/// standby takes over within that time.
+const TAKEOVER: Duration = Duration::from_secs(20);
 
 /// Draws the status again with each change, until `reached` returns a result. Returns `false` after
-/// the limit, and says what was waited for.
+/// the limit, and says what was waited for. A status counts only while an operator is active.
 ///
 /// # Errors
 /// If the cluster was deleted, or cannot be read any more.
@@ -29,12 +34,25 @@ pub async fn until(
     let mut changes = connection.changes(&cluster);
     let mut screen = Screen::default();
     let deadline = limit.map(|limit| Instant::now() + limit);
+    let (mut looked_at, mut active_at, mut inactive) = (None, Instant::now(), None);
     loop {
         let result = reached(&cluster);
+        if result.is_some() || looked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
+            inactive = Presence::read(connection).await.inactivity(Timestamp::now());
+            looked_at = Some(Instant::now());
+        }
+        let result = if inactive.is_some() {
+            (result.is_some() && active_at.elapsed() >= TAKEOVER).then_some(false)
+        } else {
+            active_at = Instant::now();
+            result
+        };
         // A file or a pipe gets a line for each stage, and the whole status at the end.
         if screen.is_terminal() || result.is_some() {
             let look = screen.look();
-            screen.draw(&status(&cluster, &look));
+            screen.draw(&status(&cluster, inactive.as_deref(), &look));
+        } else if inactive.is_some() {
+            screen.draw(&["Unknown: no operator is active".to_owned()]);
         } else {
             screen.draw(&[stage(&cluster)]);
         }
@@ -49,10 +67,10 @@ pub async fn until(
         };
         tokio::select! {
             next = changes.next() => cluster = next?,
-            () = sleep(TICK), if screen.is_terminal() => {}
+            () = sleep(TICK) => {}
             () = over => {
                 let look = screen.look();
-                screen.draw(&status(&cluster, &look));
+                screen.draw(&status(&cluster, inactive.as_deref(), &look));
                 note_timeout(connection, name, what);
                 return Ok(false);
             }

@@ -13,10 +13,14 @@ use valkey_cluster_core::resources::labels;
 
 use crate::connection::{Connection, sentence};
 use crate::operator;
+use crate::render::operator_log::about_cluster;
 use crate::terminal::{note, write};
 
 /// Pause between two searches for new Pods.
 const NEW_PODS: Duration = Duration::from_secs(2);
+
+/// Lines of each Pod of the operator that are searched. Most are about other clusters.
+const SEARCHED: i64 = 10_000;
 
 /// Which lines are shown.
 #[derive(Clone, Copy, Debug)]
@@ -45,12 +49,18 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
     connection.cluster(name).await?;
     let (mut known, mut noted, mut readers) = (BTreeSet::new(), BTreeSet::new(), JoinSet::new());
     if selection.operator {
-        // Of the lines of the operator, most are about other clusters.
-        let wider = Selection { tail: selection.tail * 50, ..selection };
         match operator::pods(connection).await {
             Ok((pods, found)) => {
-                for pod in found {
-                    readers.spawn(read(pods.clone(), pod, None, wider, Some(name.to_owned())));
+                let about = (name.to_owned(), connection.namespace.clone());
+                last_lines_of_operator(&pods, &found, &about, selection.tail).await;
+                for pod in found.into_iter().filter(|_| selection.follow) {
+                    readers.spawn(read(
+                        pods.clone(),
+                        pod,
+                        None,
+                        Selection { tail: 0, ..selection },
+                        Some(about.clone()),
+                    ));
                 }
             }
             Err(error) => note(format_args!("operator: {error:#}")),
@@ -80,14 +90,35 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
     }
 }
 
-/// Writes the lines of a Pod, or only those with this text. Returns the Pod if its log cannot be
-/// opened.
+/// Writes the last lines of all Pods of the operator about a cluster, in the order of their times.
+async fn last_lines_of_operator(
+    pods: &Api<Pod>,
+    names: &[String],
+    (cluster, namespace): &(String, String),
+    tail: i64,
+) {
+    let params = LogParams { tail_lines: Some(SEARCHED.max(tail)), ..LogParams::default() };
+    let mut lines: Vec<(String, &String)> = Vec::new();
+    for pod in names {
+        match pods.logs(pod, &params).await {
+            Ok(log) => lines
+                .extend(log.lines().filter_map(|line| Some((about_cluster(line, cluster, namespace)?, pod)))),
+            Err(error) => note(format_args!("{pod}: {}", sentence(&error, "get pods/log"))),
+        }
+    }
+    lines.sort();
+    let skipped = usize::try_from(tail).map_or(0, |tail| lines.len().saturating_sub(tail));
+    lines.iter().skip(skipped).for_each(|(line, pod)| write(&format!("{pod}  {line}")));
+}
+
+/// Writes the lines of a Pod; of the operator only those about a cluster, by name and namespace.
+/// Returns the Pod if its log cannot be opened.
 async fn read(
     pods: Api<Pod>,
     pod: String,
     uid: Option<String>,
     selection: Selection,
-    about: Option<String>,
+    about: Option<(String, String)>,
 ) -> Option<Unopened> {
     let params =
         LogParams { follow: selection.follow, tail_lines: Some(selection.tail), ..LogParams::default() };
@@ -99,10 +130,15 @@ async fn read(
     };
     loop {
         match lines.try_next().await {
-            Ok(Some(line)) if about.as_ref().is_none_or(|text| line.contains(text.as_str())) => {
-                write(&format!("{pod}  {line}"));
+            Ok(Some(line)) => {
+                let shown = match &about {
+                    Some((cluster, namespace)) => about_cluster(&line, cluster, namespace),
+                    None => Some(line),
+                };
+                if let Some(line) = shown {
+                    write(&format!("{pod}  {line}"));
+                }
             }
-            Ok(Some(_)) => {}
             Ok(None) => return None,
             Err(error) => {
                 note(format_args!("{pod}: {error}"));

@@ -36,7 +36,9 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
     match command {
         Command::Status(arguments) => status::run(&connection, &arguments).await,
         Command::Plan(arguments) => plan::run(&connection, &place, &arguments).await,
-        Command::Check { name, output } => check::run(&connection, name.as_deref(), output).await,
+        Command::Check { name, all_namespaces, output } => {
+            check::run(&connection, name.as_deref(), all_namespaces, output).await
+        }
         Command::Pause(to) => request::pause(&connection, &to, true).await,
         Command::Resume(to) => request::pause(&connection, &to, false).await,
         Command::Restart(to) => request::restart(&connection, &to).await,

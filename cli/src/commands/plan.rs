@@ -1,21 +1,27 @@
-//! `plan`: what a change would cost, before it is made.
+//! `plan`: what a change or a creation would cost, before it is made.
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use kube::ResourceExt as _;
+use anyhow::{Context as _, Result, anyhow};
+use k8s_openapi::api::core::v1::Node;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
-use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, desired};
+use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::resources::labels::place_of;
 
 use super::status::print;
 use crate::args::{Output, Place, PlanArguments};
-use crate::connection::{Connection, lacks_right};
+use crate::checks::facts::{certificate_secret, expiry};
+use crate::connection::{Connection, lacks_right, sentence};
 use crate::failure::Failure;
-use crate::forecast::{Forecast, Sizes, change, forecast, with_spec};
+use crate::forecast::{Forecast, Sizes, change, creation, fields, forecast, manifest, obstacles, with_spec};
 use crate::in_pod::Nodes;
+use crate::operator::Presence;
 use crate::render;
 use crate::terminal::{Screen, note, write};
+use crate::trials::{self, Trial};
 
 /// Annotation in which `kubectl apply` keeps the manifest that was applied last.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -27,7 +33,7 @@ const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 pub async fn run(connection: &Connection, place: &Place, arguments: &PlanArguments) -> Result<bool> {
     let manifest = match &arguments.filename {
         Some(path) => Some(
-            manifest(path, arguments.name.as_deref(), place.namespace.as_deref())
+            read(path, arguments.name.as_deref(), place.namespace.as_deref())
                 .map_err(|error| Failure::Usage(format!("{}: {error:#}", path.display())))?,
         ),
         None => None,
@@ -36,19 +42,18 @@ pub async fn run(connection: &Connection, place: &Place, arguments: &PlanArgumen
     let name = arguments.name.as_deref().or(given("/metadata/name")).context("no name is given")?;
     let namespace = given("/metadata/namespace").unwrap_or(&connection.namespace).to_owned();
     let connection = &Connection { namespace, ..connection.clone() };
-    let cluster = connection.cluster(name).await?;
+    let is_new = manifest.is_some() && connection.lacks(name).await;
+    let old = if is_new { None } else { Some(connection.cluster(name).await?) };
     let look = Screen::default().look();
-    if manifest.is_none() && arguments.set.is_empty() {
-        let status = cluster.status.clone().unwrap_or_default();
-        write(&render::status::summary(&cluster, &status, &look).join("\n"));
+    if let Some(cluster) = old.as_ref().filter(|_| manifest.is_none() && arguments.set.is_empty()) {
+        let inactive = Presence::read(connection).await.inactivity(look.now);
+        write(&render::status::summary(cluster, inactive.as_deref(), &look).join("\n"));
         return Ok(true);
     }
-    let mut patch = manifest.map_or_else(|| json!({}), |manifest| manifest_patch(&cluster, &manifest));
-    change::assign(&mut patch, &arguments.set);
-    let cost = match changed(connection, &cluster, &patch).await? {
-        Ok(new) => forecast(&cluster, &new, &sizes(connection, &cluster, &new).await),
-        Err(refusal) => Forecast { refused: vec![refusal], ..Forecast::default() },
-    };
+    let mut patch =
+        manifest.as_ref().map_or_else(|| json!({}), |manifest| manifest_patch(old.as_ref(), manifest));
+    change::assign(&mut patch, &arguments.assignments());
+    let cost = cost(connection, name, old.as_ref(), &patch).await?;
     if arguments.output == Output::Text {
         write(&render::forecast::forecast(&cost, &look).join("\n"));
     } else {
@@ -58,80 +63,148 @@ pub async fn run(connection: &Connection, place: &Place, arguments: &PlanArgumen
 }
 
 /// Reads the manifest of the cluster from a file, which may contain other objects.
-fn manifest(path: &std::path::Path, name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
+fn read(path: &std::path::Path, name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
     let text = if path.as_os_str() == "-" {
         std::io::read_to_string(std::io::stdin())
     } else {
         std::fs::read_to_string(path)
     };
-    selected(&text?, name, namespace)
-}
-
-/// Returns the manifest of the cluster among others. `kubectl apply` refuses another namespace than
-/// that of the manifest, too.
-///
-/// # Errors
-/// If there is no such manifest, or there are several.
-pub fn selected(text: &str, name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text)?;
-    let field = |value: &Value, path| value.pointer(path).and_then(Value::as_str).map(str::to_owned);
-    let is_wanted = |value: &Value| {
-        let own = field(value, "/metadata/name");
-        let is_named = own.is_some() && name.is_none_or(|name| own.as_deref() == Some(name));
-        value.get("kind").is_some_and(|kind| kind == "ValkeyCluster") && is_named
-    };
-    let mut found = documents.into_iter().filter(is_wanted);
-    let only = match (found.next(), found.next()) {
-        (Some(only), None) => only,
-        (None, _) => bail!("there is no such ValkeyCluster"),
-        (Some(_), Some(_)) => bail!("there are several ValkeyClusters: name one"),
-    };
-    if let (Some(own), Some(given)) = (field(&only, "/metadata/namespace"), namespace) {
-        ensure!(own == given, "the ValkeyCluster is for namespace {own}, not {given}");
-    }
-    Ok(only)
+    manifest::selected(&text?, name, namespace)
 }
 
 /// Returns the patch that `kubectl apply` would make of the spec in a manifest.
-fn manifest_patch(cluster: &ValkeyCluster, manifest: &Value) -> Value {
-    let before = cluster.annotations().get(APPLIED).and_then(|text| serde_json::from_str::<Value>(text).ok());
+fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
+    let before =
+        cluster.and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(APPLIED)?).ok());
     let spec = manifest.get("spec").cloned().unwrap_or_else(|| json!({}));
     change::apply_patch(&spec, before.as_ref().and_then(|value| value.get("spec")))
 }
 
-/// Returns the cluster as it would be after the change, or why the API server refuses it.
-async fn changed(
+/// Returns what this patch of the spec costs; without a cluster, it is the spec of a new one.
+async fn cost(
     connection: &Connection,
-    cluster: &ValkeyCluster,
+    name: &str,
+    old: Option<&ValkeyCluster>,
     patch: &Value,
-) -> Result<Result<ValkeyCluster, String>> {
-    let mut spec =
-        serde_json::to_value(&cluster.spec).map_err(|why| anyhow!("the spec is unreadable: {why}"))?;
+) -> Result<Forecast> {
+    let unknown = fields::unknown(patch);
+    if !unknown.is_empty() {
+        return Ok(Forecast { refused: unknown, ..Forecast::default() });
+    }
+    let (new, unchecked) = match admitted(connection, name, old, patch).await? {
+        Ok(admitted) => admitted,
+        Err(refusal) => return Ok(Forecast { refused: vec![refusal], ..Forecast::default() }),
+    };
+    let mut cost = match old {
+        Some(old) => {
+            let nodes = Nodes::of(connection, old).await;
+            let mut cost = forecast(old, &new, &sizes(&nodes, old, &new).await, version(&nodes, old).await);
+            try_settings(&nodes, old, &new, &mut cost).await;
+            cost
+        }
+        None => creation(&new),
+    };
+    cost.unchecked.extend(unchecked);
+    if let Ok(desired) = desired(&new) {
+        try_pods(connection, &desired, &mut cost).await;
+    }
+    match certificate_secret(&new) {
+        Some(secret) if old.and_then(certificate_secret) != Some(secret) => match expiry(connection, secret)
+            .await
+        {
+            Err(why) if why.starts_with("needs ") => cost.unchecked.push(format!("the certificate: {why}")),
+            result => cost.refused.extend(result.err()),
+        },
+        Some(_) | None => {}
+    }
+    Ok(cost)
+}
+
+/// Returns the cluster as it would be after the change, and why the API server has not checked it;
+/// or why it is refused.
+async fn admitted(
+    connection: &Connection,
+    name: &str,
+    old: Option<&ValkeyCluster>,
+    patch: &Value,
+) -> Result<Result<(ValkeyCluster, Option<String>), String>> {
+    let mut empty = ValkeyCluster::new(name, ValkeyClusterSpec::default());
+    (empty.metadata.namespace, empty.metadata.uid) =
+        (Some(connection.namespace.clone()), Some("new".to_owned()));
+    let spec = old.map_or_else(|| Ok(json!({})), |old| serde_json::to_value(&old.spec));
+    let mut spec = spec.map_err(|why| anyhow!("the spec is unreadable: {why}"))?;
     change::merge(&mut spec, patch);
-    let local = match with_spec(cluster, spec) {
+    let local = match with_spec(old.unwrap_or(&empty), spec) {
         Ok(local) => local,
         Err(why) => return Ok(Err(why)),
     };
-    let patch = json!({ "spec": change::with_types(patch, &serde_json::to_value(&local.spec)?) });
-    match connection.patch(&cluster.name_any(), &patch, true).await {
-        Ok(admitted) => Ok(Ok(ValkeyCluster { status: cluster.status.clone(), ..admitted })),
-        Err(kube::Error::Api(status)) if lacks_right(&status) => {
-            note("not checked by the API server: needs patch valkeyclusters.valkey.io");
-            Ok(Ok(local))
-        }
+    let spec = change::with_types(patch, &serde_json::to_value(&local.spec)?);
+    let (result, verb) = match old {
+        Some(_) => (connection.patch(name, &json!({ "spec": spec }), true).await, "patch"),
+        None => (connection.try_to_create(name, spec).await, "create"),
+    };
+    match result {
+        Ok(admitted) => Ok(Ok((ValkeyCluster { spec: admitted.spec, ..local }, None))),
+        Err(kube::Error::Api(status)) if lacks_right(&status) => Ok(Ok((
+            local,
+            Some(format!("the rules of the API server: needs {verb} valkeyclusters.valkey.io")),
+        ))),
         Err(kube::Error::Api(status)) => Ok(Err(status.message.clone())),
         Err(error) => Err(error.into()),
     }
 }
 
 /// Returns the memory of the primaries if slots would move, and nothing if it cannot be read.
-async fn sizes(connection: &Connection, old: &ValkeyCluster, new: &ValkeyCluster) -> Sizes {
+async fn sizes(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster) -> Sizes {
     if old.spec.shards == new.spec.shards {
         return Sizes::new();
     }
-    let memory = Nodes::of(connection, old).await.memory(old).await.unwrap_or_else(|error| {
+    let memory = nodes.memory(old).await.unwrap_or_else(|error| {
         note(format_args!("the size of the data is not known: {error:#}"));
         BTreeMap::new()
     });
     memory.into_iter().filter_map(|(pod, memory)| Some((place_of(&pod)?.0, memory))).collect()
+}
+
+fn first_primary(cluster: &ValkeyCluster) -> Option<&str> {
+    cluster.status.as_ref()?.topology.iter().find_map(|shard| Some(shard.primary.as_ref()?.pod.as_str()))
+}
+
+/// Returns the version that runs: that of a node, or else that in the tag of the image.
+async fn version(nodes: &Nodes, cluster: &ValkeyCluster) -> Option<Version> {
+    let reported = async { nodes.info(first_primary(cluster)?).await.ok()?.version().ok() };
+    reported.await.or_else(|| known_faults::tagged(&cluster.spec.image))
+}
+
+/// Asks a node whether it knows the new settings.
+async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, cost: &mut Forecast) {
+    let pod = first_primary(old).filter(|_| old.spec.image == new.spec.image);
+    for key in new.spec.config.keys().filter(|key| !old.spec.config.contains_key(*key)) {
+        let shown = async { nodes.ask(pod?, &["config", "get", key]).await.ok() };
+        match shown.await {
+            Some(shown) if shown.trim().is_empty() => {
+                cost.refused.push(format!("config.{key} is no setting of this Valkey; correct or remove it"));
+            }
+            Some(_) => {}
+            None => cost.unchecked.push(format!("whether Valkey has the setting {key}")),
+        }
+    }
+}
+
+/// Checks that the new Pods would be admitted and could find workers, if there are any.
+async fn try_pods(connection: &Connection, desired: &Desired, cost: &mut Forecast) {
+    if cost.replaced + cost.added == 0 {
+        return;
+    }
+    match trials::new_pod(connection, desired).await {
+        Trial::Allowed => {}
+        Trial::Refused(why) => cost.refused.push(format!("a new Pod is not admitted: {why}")),
+        Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
+    }
+    match Api::<Node>::all(connection.client.clone()).list(&ListParams::default()).await {
+        Ok(workers) => cost.refused.extend(obstacles::of_workers(desired, &workers.items)),
+        Err(error) => {
+            cost.unchecked.push(format!("whether the workers fit: {}", sentence(&error, "list nodes")));
+        }
+    }
 }

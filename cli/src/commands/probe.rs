@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use ledger::resp::{Access, Credentials, encrypted};
-use ledger::{Ledger, LedgerHandle, LedgerReport, Options};
+use ledger::{LaneKind, Ledger, LedgerHandle, LedgerReport, Options};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -39,7 +39,21 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     options.access = access(connection, &cluster, arguments).await?;
     options.rate = arguments.rate;
     options.timeout += SLACK;
+    options.key_prefix.clone_from(&arguments.prefix);
+    options.counts_start = false;
     let writes = Ledger::start(options).await.context("no write is possible")?;
+    if let Err(error) = writes.wait_started().await {
+        let advice = if error.to_string().contains("NOPERM") {
+            "; --prefix sets the beginning of the keys"
+        } else {
+            ""
+        };
+        note(format_args!("error: {error:#}{advice}"));
+        if writes.glance(LaneKind::Plain).acked > 0 {
+            writes.stop().await?;
+        }
+        return Ok(false);
+    }
     let outcome = meanwhile(&writes, arguments).await;
     // This also removes the keys.
     let report = writes.stop().await?;
@@ -52,17 +66,24 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
 
 /// Runs the command of `--while` while writes are acknowledged, and waits until they are again.
 async fn meanwhile(writes: &LedgerHandle, arguments: &ProbeArguments) -> Result<()> {
-    writes.wait_flowing().await?;
     note(format_args!("writing to {} keys through every shard", writes.lanes().len()));
     let mut succeeded = true;
-    if let Some((program, words)) = arguments.command.split_first() {
+    if let Some((program, words)) = program_and_arguments(&arguments.command).split_first() {
         let status = Command::new(program).args(words).status().await;
-        succeeded = status.with_context(|| program.clone())?.success();
+        succeeded = status.with_context(|| (*program).to_owned())?.success();
     }
     tokio::time::sleep(arguments.duration).await;
     writes.wait_flowing().await?;
     ensure!(succeeded, "the command of --while failed");
     Ok(())
+}
+
+/// Returns the words of `--while`. A whole command in quotes is run by the shell.
+fn program_and_arguments(command: &[String]) -> Vec<&str> {
+    match command {
+        [line] if line.contains(' ') && !std::path::Path::new(line).exists() => vec!["sh", "-c", line],
+        words => words.iter().map(String::as_str).collect(),
+    }
 }
 
 /// Returns the address of the node in a Pod, as the write ledger expects it.
@@ -156,6 +177,12 @@ impl ServerCertVerifier for AnyCertificate {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_in_quotes_is_run_by_the_shell() {
+        assert_eq!(program_and_arguments(&["kubectl get vkc".to_owned()]), ["sh", "-c", "kubectl get vkc"]);
+        assert_eq!(program_and_arguments(&["echo".to_owned(), "a b".to_owned()]), ["echo", "a b"]);
+    }
 
     #[test]
     fn a_node_is_found_at_the_first_address_of_its_pod() {

@@ -139,7 +139,13 @@ pub async fn failover(
     keep: bool,
     wait: Wait,
 ) -> Result<bool> {
-    if is_repeated(&connection.cluster(name).await?, target) {
+    let cluster = connection.cluster(name).await?;
+    if cluster.spec.shards > 1 {
+        note(
+            "afterwards the operator balances the primaries over the workers, so those of other shards may change, too",
+        );
+    }
+    if is_repeated(&cluster, target) {
         change(connection, name, annotation(HAND_OVER, None)).await?;
         let forgotten = |cluster: &ValkeyCluster| requested(cluster).is_none().then_some(true);
         if !until(connection, name, "the former request is forgotten", Some(wait.timeout), forgotten).await? {
@@ -162,7 +168,8 @@ pub async fn failover(
     Ok(done)
 }
 
-/// Declares nodes dead, beside those that were declared before.
+/// Declares nodes dead, beside those that were declared before. A declaration that the operator
+/// does not accept is taken back.
 ///
 /// # Errors
 /// If the cluster cannot be changed.
@@ -178,5 +185,18 @@ pub async fn gone(connection: &Connection, name: &str, nodes: &[String], wait: W
             nodes.iter().map(|id| Some(found.iter().find(|node| node.node == *id)?.state)).collect();
         Some(states?.iter().all(|state| *state == GoneState::Believed))
     };
-    followed(connection, name, "the operator has judged the nodes", wait, reached).await
+    let is_accepted = followed(connection, name, "the operator has judged the nodes", wait, reached).await?;
+    if !is_accepted {
+        let judged = connection.cluster(name).await?.status.map(|status| status.gone).unwrap_or_default();
+        let is_refused =
+            |id: &str| judged.iter().any(|node| node.node == id && node.state != GoneState::Believed);
+        all.retain(|id| !is_refused(id));
+        change(
+            connection,
+            name,
+            annotation(GONE, Some(all.join(",")).filter(|ids| !ids.is_empty()).as_deref()),
+        )
+        .await?;
+    }
+    Ok(is_accepted)
 }

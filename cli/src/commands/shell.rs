@@ -49,7 +49,11 @@ fn chosen(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<String> {
     let mut wanted = topology.iter().filter(|t| arguments.shard.is_none_or(|shard| t.shard == shard));
     match wanted.find_map(|t| t.primary.as_ref()) {
         Some(primary) => Ok(primary.pod.clone()),
-        None => bail!("no such shard has a primary: see kubectl valkey status {}", arguments.name),
+        None => bail!(
+            "no such shard has a primary: see kubectl valkey status {} -n {}",
+            arguments.name,
+            cluster.metadata.namespace.as_deref().unwrap_or_default()
+        ),
     }
 }
 

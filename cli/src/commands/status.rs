@@ -1,8 +1,11 @@
 //! `status`: one cluster with its members, or a table of clusters.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
+use futures::future::join_all;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::ValkeyCluster;
@@ -10,6 +13,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use super::follow;
 use crate::args::{Output, StatusArguments};
 use crate::connection::Connection;
+use crate::operator::Presence;
 use crate::render::overview::overview;
 use crate::render::status::status;
 use crate::terminal::{Screen, write};
@@ -31,11 +35,27 @@ pub async fn run(connection: &Connection, arguments: &StatusArguments) -> Result
         return follow::until(connection, name, "", None, |_| None).await;
     }
     let cluster = connection.cluster(name).await?;
+    let look = Screen::default().look();
+    let inactive = Presence::read(connection).await.inactivity(look.now);
     if arguments.output != Output::Text {
-        return print(&summary(&cluster), arguments.output);
+        return print(&summary(&cluster, inactive.as_deref()), arguments.output);
     }
-    write(&status(&cluster, &Screen::default().look()).join("\n"));
+    write(&status(&cluster, inactive.as_deref(), &look).join("\n"));
     Ok(true)
+}
+
+/// Returns the namespaces of these clusters for which no operator is active, and why.
+async fn inactive_namespaces(
+    connection: &Connection,
+    clusters: &[ValkeyCluster],
+) -> BTreeMap<String, String> {
+    let namespaces: BTreeSet<String> = clusters.iter().filter_map(kube::ResourceExt::namespace).collect();
+    let judged = namespaces.into_iter().map(|namespace| async move {
+        let presence =
+            Presence::read(&Connection { namespace: namespace.clone(), ..connection.clone() }).await;
+        Some((namespace, presence.inactivity(Timestamp::now())?))
+    });
+    join_all(judged).await.into_iter().flatten().collect()
 }
 
 /// Shows all clusters; of a single one also the members.
@@ -44,16 +64,18 @@ async fn all(connection: &Connection, arguments: &StatusArguments) -> Result<boo
     let mut screen = Screen::default();
     loop {
         let clusters = connection.clusters(everywhere).await?;
+        let inactive = inactive_namespaces(connection, &clusters).await;
+        let why = |cluster: &ValkeyCluster| inactive.get(&cluster.namespace()?).map(String::as_str);
         if arguments.output != Output::Text {
-            let all: Vec<Value> = clusters.iter().map(summary).collect();
+            let all: Vec<Value> = clusters.iter().map(|cluster| summary(cluster, why(cluster))).collect();
             return print(&Value::from(all), arguments.output);
         }
         let look = screen.look();
         let lines = match clusters.as_slice() {
             [] if everywhere => vec!["no ValkeyCluster in any namespace".to_owned()],
             [] => vec![format!("no ValkeyCluster in namespace {} (-A shows all)", connection.namespace)],
-            [only] => status(only, &look),
-            several => overview(several, everywhere, &look),
+            [only] => status(only, why(only), &look),
+            several => overview(several, everywhere, &inactive, &look),
         };
         if !arguments.watch {
             write(&lines.join("\n"));
@@ -64,13 +86,14 @@ async fn all(connection: &Connection, arguments: &StatusArguments) -> Result<boo
     }
 }
 
-/// Returns name, namespace, generation and status, for programs.
-fn summary(cluster: &ValkeyCluster) -> Value {
+/// Returns name, namespace, generation and status for programs, and why that status is old.
+fn summary(cluster: &ValkeyCluster, inactive: Option<&str>) -> Value {
     json!({
         "namespace": cluster.namespace(),
         "name": cluster.name_any(),
         "generation": cluster.metadata.generation,
         "status": cluster.status,
+        "operatorInactive": inactive,
     })
 }
 

@@ -1,11 +1,14 @@
 //! `top`: what each member does now.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use valkey_cluster_core::protocol::Info;
+use valkey_cluster_core::protocol::{Info, Replication};
 use valkey_cluster_core::resources::labels;
 
 use crate::connection::Connection;
@@ -27,45 +30,72 @@ const FULL: u64 = 90;
 pub async fn run(connection: &Connection, name: &str) -> Result<bool> {
     let nodes = Nodes::of(connection, &connection.cluster(name).await?).await;
     let members = connection.members(name).await?;
-    let rows = join_all(members.iter().map(|pod| row(&nodes, pod.name_any()))).await;
     let mut complete = true;
-    let rows = rows.into_iter().filter_map(|row| {
-        row.map_err(|error| {
-            complete = false;
-            note(format_args!("{error:#}"));
-        })
-        .ok()
-    });
-    let rows: Vec<Vec<Cell>> = rows.collect();
+    let mut samples = Vec::new();
+    for sample in join_all(members.iter().map(|pod| sample(&nodes, pod))).await {
+        match sample {
+            Ok(sample) => samples.push(sample),
+            Err(error) => {
+                complete = false;
+                note(format_args!("{error:#}"));
+            }
+        }
+    }
+    let lags: BTreeMap<IpAddr, u64> = samples.iter().flat_map(|sample| lags(&sample.now)).collect();
+    let rows: Vec<Vec<Cell>> = samples.iter().map(|sample| row(sample, &lags)).collect();
     let head = ["SHARD", "MEMBER", "ROLE", "OPS/S", "CPU", "MEMORY", "MAXMEMORY", "CLIENTS", "LAG"];
     write(&table(&Screen::default().look(), &head, &rows).join("\n"));
     Ok(complete)
 }
 
-async fn row(nodes: &Nodes, pod: String) -> Result<Vec<Cell>> {
+/// Two replies of a member to `INFO`, [`INTERVAL`] apart.
+struct Sample {
+    pod: String,
+    ip: Option<IpAddr>,
+    before: Info,
+    now: Info,
+}
+
+async fn sample(nodes: &Nodes, member: &Pod) -> Result<Sample> {
+    let (pod, ip) =
+        (member.name_any(), member.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse().ok()));
     let before = nodes.info(&pod).await?;
     tokio::time::sleep(INTERVAL).await;
-    let now = nodes.info(&pod).await?;
-    let shard = labels::place_of(&pod).map(|(shard, _)| shard.to_string()).unwrap_or_default();
+    Ok(Sample { now: nodes.info(&pod).await?, pod, ip, before })
+}
+
+/// Returns the bytes that each replica of a primary has not acknowledged, by its address.
+pub fn lags(primary: &Info) -> Vec<(IpAddr, u64)> {
+    let Ok(Replication::Primary { replicas, offset }) = primary.replication() else { return Vec::new() };
+    replicas
+        .iter()
+        .filter(|replica| replica.online)
+        .map(|replica| (replica.ip, offset.saturating_sub(replica.offset)))
+        .collect()
+}
+
+fn row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, u64>) -> Vec<Cell> {
+    let shard = labels::place_of(pod).map(|(shard, _)| shard.to_string()).unwrap_or_default();
     let text = |name: &str| now.get(name).unwrap_or("-").to_owned();
     let number = |name: &str| now.number::<u64>(name).unwrap_or(0);
     let (used, most) = (number("used_memory"), number("maxmemory"));
     let memory = if most > 0 && used * 100 >= most * FULL { Tone::Bad } else { Tone::Plain };
     let primary = now.get("role") == Some("master");
-    let lag =
-        now.get("master_last_io_seconds_ago").filter(|_| !primary).map(|seconds| format!("{seconds} s"));
-    let milliseconds = cpu_milliseconds(&now).saturating_sub(cpu_milliseconds(&before));
-    Ok(vec![
+    let lag = ip
+        .and_then(|ip| lags.get(&ip))
+        .map_or(if primary { "-" } else { "no link" }.to_owned(), |lag| bytes(*lag));
+    let milliseconds = cpu_milliseconds(now).saturating_sub(cpu_milliseconds(before));
+    vec![
         shard.into(),
-        pod.into(),
+        pod.as_str().into(),
         if primary { "primary" } else { "replica" }.into(),
         text("instantaneous_ops_per_sec").into(),
         format!("{} %", milliseconds / 10).into(),
         Cell::new(memory, bytes(used)),
         if most > 0 { bytes(most) } else { "none".to_owned() }.into(),
         text("connected_clients").into(),
-        lag.unwrap_or_else(|| "-".to_owned()).into(),
-    ])
+        lag.into(),
+    ]
 }
 
 /// Returns the processor time of the main thread, which runs all commands.

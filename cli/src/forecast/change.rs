@@ -27,6 +27,32 @@ impl std::str::FromStr for Assignment {
     }
 }
 
+/// The assignments of one `--set`, as in `--set shards=5,replicas=2`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assignments(pub Vec<Assignment>);
+
+impl std::str::FromStr for Assignments {
+    type Err = String;
+
+    /// Splits at each comma before another `path=`, unless that is within a JSON value.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_path = |path: &str| path.chars().all(|c| c.is_ascii_alphanumeric() || r"._-/\".contains(c));
+        let is_complete = |part: &str| {
+            let value = part.split_once('=').map_or("", |(_, value)| value);
+            !value.starts_with(['{', '[', '"']) || serde_json::from_str::<Value>(value).is_ok()
+        };
+        let mut parts: Vec<String> = Vec::new();
+        for piece in text.split(',') {
+            let begins = piece.split_once('=').is_some_and(|(path, _)| is_path(path));
+            match parts.last_mut() {
+                Some(last) if !begins || !is_complete(last) => last.extend([",", piece]),
+                _ => parts.push(piece.to_owned()),
+            }
+        }
+        parts.iter().map(|part| part.parse()).collect::<Result<_, _>>().map(Self)
+    }
+}
+
 /// Adds these assignments to a merge patch.
 pub fn assign(patch: &mut Value, assignments: &[Assignment]) {
     for Assignment { path, value } in assignments {

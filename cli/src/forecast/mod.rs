@@ -2,6 +2,9 @@
 //! operator.
 
 pub mod change;
+pub mod fields;
+pub mod manifest;
+pub mod obstacles;
 
 use std::collections::BTreeMap;
 
@@ -9,10 +12,14 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, desired};
-use valkey_cluster_core::model::{Desired, Memory, Shard, Slots, known_faults};
+use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
+use valkey_cluster_core::model::{Desired, Memory, Shard, Slots, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::room::{Shortage, shortage};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, moves};
 use valkey_cluster_core::resources::revision;
+
+/// The risk of a cluster without replicas.
+const ONE_COPY: &str = "without replicas, the loss of a Pod is the loss of its keys";
 
 /// Memory of the primary of each shard, as far as it is known.
 pub type Sizes = BTreeMap<Shard, Memory>;
@@ -45,16 +52,47 @@ pub struct Forecast {
     pub refused: Vec<String>,
     /// What else to know before the change.
     pub notes: Vec<String>,
+    /// What was not checked, and could still keep the change from working.
+    #[serde(default)]
+    pub unchecked: Vec<String>,
+    /// Whether the cluster does not exist yet.
+    #[serde(default)]
+    pub creates: bool,
 }
 
-/// Returns what the change from one object to the other costs.
-pub fn forecast(old: &ValkeyCluster, new: &ValkeyCluster, sizes: &Sizes) -> Forecast {
+/// Returns what the creation of a cluster costs.
+pub fn creation(new: &ValkeyCluster) -> Forecast {
+    let after = match desired(new) {
+        Ok(after) => after,
+        Err(why) => return Forecast { refused: vec![why], ..Forecast::default() },
+    };
+    Forecast {
+        creates: true,
+        added: after.members(),
+        refused: obstacles::of_spec(&after),
+        notes: running_fault(&after)
+            .into_iter()
+            .chain((after.replicas == 0).then(|| ONE_COPY.to_owned()))
+            .collect(),
+        unchecked: unchecked(None, &after, true),
+        ..Forecast::default()
+    }
+}
+
+/// Returns what the change from one object to the other costs. `running` is the version of its
+/// nodes, which decides what they change without a restart.
+pub fn forecast(
+    old: &ValkeyCluster,
+    new: &ValkeyCluster,
+    sizes: &Sizes,
+    running: Option<Version>,
+) -> Forecast {
     let (before, after) = match (desired(old), desired(new)) {
         (Ok(before), Ok(after)) => (before, after),
         (_, Err(why)) | (Err(why), _) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    let (live, replacing) = changed_fields(old, new, &before);
-    let outdated = revision(&before) != revision(&after);
+    let (live, replacing) = changed_fields(old, new, |desired| replaces_pods(&before, desired, running));
+    let outdated = replaces_pods(&before, &after, running);
     let common = |a: usize, b: usize| a.min(b);
     let kept = common(before.shards.into(), after.shards.into()) * common(before.copies(), after.copies());
     let formed = old.status.as_ref().is_some_and(|status| status.formed);
@@ -73,25 +111,68 @@ pub fn forecast(old: &ValkeyCluster, new: &ValkeyCluster, sizes: &Sizes) -> Fore
         refused: would_not_fit(old, &moved, sizes)
             .filter(|_| after.shards < before.shards && !drops_keys)
             .into_iter()
+            .chain(obstacles::of_spec(&after))
             .collect(),
         notes: notes(old, &before, &after),
+        unchecked: unchecked(Some(&before), &after, outdated || after.members() > kept),
+        creates: false,
         bytes,
         drops_keys,
     }
 }
 
+/// Whether the operator would replace the Pods. Settings that their nodes change while they run, or
+/// that have no effect in a cluster, stay in the configuration file as they are.
+fn replaces_pods(before: &Desired, after: &Desired, running: Option<Version>) -> bool {
+    let without_live = |desired: &Desired| {
+        let mut desired = desired.clone();
+        desired
+            .config
+            .retain(|key, _| key != DATABASES && !running.is_some_and(|version| is_live_on(key, version)));
+        revision(&desired)
+    };
+    without_live(before) != without_live(after)
+}
+
+/// Returns what only the change itself shows.
+fn unchecked(before: Option<&Desired>, after: &Desired, creates_pods: bool) -> Vec<String> {
+    let differs = |same: fn(&Desired, &Desired) -> bool| before.is_none_or(|before| !same(before, after));
+    let all = [
+        (differs(|a, b| a.template.image == b.template.image), "whether the image can be pulled"),
+        (
+            differs(|a, b| a.config == b.config) && !after.config.is_empty(),
+            "whether Valkey accepts the values of spec.config",
+        ),
+        (
+            differs(|a, b| a.users == b.users) && !after.users.is_empty(),
+            "the rules and the Secrets of the users",
+        ),
+        (creates_pods, "whether the workers and the quota have room for all new Pods"),
+    ];
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).collect()
+}
+
+/// Returns the known faults of the version in the tag of the image.
+fn running_fault(desired: &Desired) -> Option<String> {
+    let version = known_faults::tagged(&desired.template.image)?;
+    known_faults::of_running(version, |key| desired.config.get(key).map(String::as_str))
+}
+
 /// Returns the changed fields: those that are applied live, and those that replace Pods. A field
 /// replaces Pods if it alone changes their revision.
-fn changed_fields(old: &ValkeyCluster, new: &ValkeyCluster, before: &Desired) -> (Vec<String>, Vec<String>) {
+fn changed_fields(
+    old: &ValkeyCluster,
+    new: &ValkeyCluster,
+    replaces_pods: impl Fn(&Desired) -> bool,
+) -> (Vec<String>, Vec<String>) {
     let json = |cluster: &ValkeyCluster| serde_json::to_value(&cluster.spec).unwrap_or_default();
     let (was, is) = (json(old), json(new));
-    let made = revision(before);
     let replaces = |path: &[String]| {
         let mut only = was.clone();
         change::put(&mut only, path, change::at(&is, path).cloned());
         let spec = serde_json::from_value::<ValkeyClusterSpec>(only);
         let alone = spec.map(|spec| ValkeyCluster { spec, ..old.clone() });
-        alone.ok().and_then(|cluster| desired(&cluster).ok()).is_some_and(|d| revision(&d) != made)
+        alone.ok().and_then(|cluster| desired(&cluster).ok()).is_some_and(|d| replaces_pods(&d))
     };
     let (replacing, live): (Vec<_>, Vec<_>) =
         change::differences(&was, &is).into_iter().partition(|path| replaces(path));
@@ -139,6 +220,7 @@ fn notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> 
     let versions = [before, after].map(|desired| known_faults::tagged(&desired.template.image));
     if let [Some(from), Some(to)] = versions {
         notes.extend(known_faults::between(from, to).map(|fault| fault.warning.to_owned()));
+        notes.extend(running_fault(after).filter(|_| from != to));
         if to < from {
             notes.push("an older version cannot read data that only the newer one supports".to_owned());
         }
@@ -147,7 +229,7 @@ fn notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> 
         notes.push("all nodes switch between plain text and TLS together: clients must reconnect".to_owned());
     }
     if after.replicas == 0 && before.replicas > 0 {
-        notes.push("without replicas, the loss of a Pod is the loss of its keys".to_owned());
+        notes.push(ONE_COPY.to_owned());
     }
     if after.paused {
         notes.push("the cluster is paused: nothing changes until spec.paused is false".to_owned());

@@ -24,9 +24,7 @@ pub fn checks(findings: &[Finding], look: &Look) -> Vec<String> {
         };
         let space = " ".repeat(INDENT - 2 - name.len());
         lines.push(format!("  {}{space}{}", look.paint(tone, name), finding.text));
-        if !finding.next.is_empty() {
-            lines.push(format!("{}next: {}", " ".repeat(INDENT), finding.next));
-        }
+        lines.extend(finding.next.lines().map(|next| format!("{}next: {next}", " ".repeat(INDENT))));
     }
     let count = |level| findings.iter().filter(|finding| finding.level == level).count();
     let (failures, warnings) = (count(Level::Failure), count(Level::Warning));

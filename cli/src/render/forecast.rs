@@ -7,6 +7,13 @@ use crate::forecast::Forecast;
 /// Returns the lines that `kubectl valkey plan NAME --set …` prints.
 pub fn forecast(cost: &Forecast, look: &Look) -> Vec<String> {
     let refused = cost.refused.iter().map(|refusal| Entry::new(Tone::Bad, "Refused", refusal.as_str()));
+    let notes = cost.notes.iter().map(|note| Entry::new(Tone::Busy, "Note", note.as_str()));
+    let remarks =
+        notes.chain(cost.unchecked.iter().map(|what| Entry::new(Tone::Faint, "Unchecked", what.as_str())));
+    if cost.creates {
+        let pods = Entry::new(Tone::Busy, "Pods", format!("{} created for a new cluster", cost.added));
+        return labelled(look, &[pods].into_iter().chain(refused).chain(remarks).collect::<Vec<_>>());
+    }
     if cost.live.is_empty() && cost.replacing.is_empty() {
         let same = cost
             .refused
@@ -26,8 +33,7 @@ pub fn forecast(cost: &Forecast, look: &Look) -> Vec<String> {
             Entry::new(Tone::Good, "Keys", "none deleted")
         },
     ];
-    all.extend(refused);
-    all.extend(cost.notes.iter().map(|note| Entry::new(Tone::Busy, "Note", note.as_str())));
+    all.extend(refused.chain(remarks));
     labelled(look, &all)
 }
 

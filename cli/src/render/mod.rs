@@ -2,6 +2,7 @@
 
 pub mod checks;
 pub mod forecast;
+pub mod operator_log;
 pub mod overview;
 pub mod status;
 pub mod table;

@@ -1,22 +1,35 @@
 //! One line for each cluster.
 
+use std::collections::BTreeMap;
+
 use kube::ResourceExt as _;
-use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterStatus};
 
 use super::status::tone;
 use super::table::{Cell, table};
 use super::{Look, Tone};
 
-/// Returns a table of clusters. The namespace is a column if there may be several.
-pub fn overview(clusters: &[ValkeyCluster], everywhere: bool, look: &Look) -> Vec<String> {
+/// Returns a table of clusters. The namespace is a column if there may be several. `inactive` has
+/// the namespaces for which no operator is active.
+pub fn overview(
+    clusters: &[ValkeyCluster],
+    everywhere: bool,
+    inactive: &BTreeMap<String, String>,
+    look: &Look,
+) -> Vec<String> {
     let skipped = usize::from(!everywhere);
     let head = ["NAMESPACE", "NAME", "STATE", "REASON", "READY", "OPERATION", "PROGRESS"];
-    let rows: Vec<Vec<Cell>> = clusters.iter().map(|c| row(c).into_iter().skip(skipped).collect()).collect();
+    let rows: Vec<Vec<Cell>> =
+        clusters.iter().map(|c| row(c, inactive).into_iter().skip(skipped).collect()).collect();
     table(look, head.get(skipped..).unwrap_or_default(), &rows)
 }
 
-fn row(cluster: &ValkeyCluster) -> Vec<Cell> {
-    let status = cluster.status.clone().unwrap_or_default();
+fn row(cluster: &ValkeyCluster, inactive: &BTreeMap<String, String>) -> Vec<Cell> {
+    let status = if inactive.contains_key(&cluster.namespace().unwrap_or_default()) {
+        ValkeyClusterStatus { reason: "no operator is active".to_owned(), ..ValkeyClusterStatus::default() }
+    } else {
+        cluster.status.clone().unwrap_or_default()
+    };
     let state = status.state.map_or_else(|| "Unknown".to_owned(), |state| state.to_string());
     let operation = status.operation;
     vec![

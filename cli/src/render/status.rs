@@ -2,17 +2,17 @@
 //! has to do, and the members.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use valkey_cluster_core::api::status::{DelayedStep, GoneState, HandOverState};
+use valkey_cluster_core::api::status::{DataLoss, DelayedStep, GoneState, HandOverState};
 use valkey_cluster_core::api::{
-    Operation, ShardTopology, State, ValkeyCluster, ValkeyClusterStatus, valkey_io,
+    Operation, Severity, ShardTopology, State, StatusReason, ValkeyCluster, ValkeyClusterStatus, valkey_io,
 };
 use valkey_cluster_core::model::Slots;
 
 use super::table::{Cell, table};
 use super::text::{Entry, age, counted, duration, labelled};
 use super::{Look, Tone};
-use crate::remedies::remedy;
 
 /// Number of shards up to which all members are listed. Of more, only incomplete shards are.
 const LISTED: usize = 20;
@@ -21,16 +21,12 @@ const BAR: i64 = 20;
 /// Columns of the members.
 const MEMBERS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORKER"];
 
-/// Returns the lines that `kubectl valkey status NAME` prints.
-pub fn status(cluster: &ValkeyCluster, look: &Look) -> Vec<String> {
-    let mut lines = vec![head(cluster, look)];
-    let Some(status) = &cluster.status else {
-        let sentence = "the operator has not reported yet; if this lasts, run: kubectl valkey check";
-        lines.extend(labelled(look, &[Entry::new(Tone::Busy, "Waiting", sentence)]));
-        return lines;
-    };
-    lines.extend(summary(cluster, status, look));
-    if !status.topology.is_empty() {
+/// Returns the lines that `kubectl valkey status NAME` prints. `inactive` says why no operator is
+/// active, if none is.
+pub fn status(cluster: &ValkeyCluster, inactive: Option<&str>, look: &Look) -> Vec<String> {
+    let mut lines = vec![head(cluster, inactive.is_some(), look)];
+    lines.extend(summary(cluster, inactive, look));
+    if let Some(status) = cluster.status.as_ref().filter(|status| !status.topology.is_empty()) {
         lines.push(String::new());
         lines.extend(members(cluster, status, look));
     }
@@ -38,35 +34,72 @@ pub fn status(cluster: &ValkeyCluster, look: &Look) -> Vec<String> {
 }
 
 /// Returns the lines about problems, operation, waiting and refused steps, and the next action.
-pub fn summary(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, look: &Look) -> Vec<String> {
+pub fn summary(cluster: &ValkeyCluster, inactive: Option<&str>, look: &Look) -> Vec<String> {
+    let check =
+        format!("kubectl valkey check {} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
     let busy = |label, sentence: String| Entry::new(Tone::Busy, label, sentence);
-    let mut all: Vec<Entry> =
-        problems(status).map(|problem| Entry::new(Tone::Bad, "Problem", problem.message.as_str())).collect();
+    let loss = cluster.status.as_ref().and_then(|status| status.last_loss.as_ref());
+    let loss = loss.map(|loss| Entry::new(Tone::Bad, "Last loss", last_loss(loss, look.now)));
+    if let Some(why) = inactive {
+        let old = format!("no operator is active, so this status is old and nothing is repaired: {why}");
+        let all =
+            [Some(Entry::new(Tone::Bad, "Problem", old)), loss, Some(Entry::new(Tone::Bad, "Action", check))];
+        return labelled(look, &all.into_iter().flatten().collect::<Vec<_>>());
+    }
+    let Some(status) = &cluster.status else {
+        return labelled(
+            look,
+            &[busy("Waiting", format!("the operator has not reported yet; if this lasts, run: {check}"))],
+        );
+    };
+    let mut all: Vec<Entry> = problems(status).map(problem).chain(loss).collect();
     all.extend(status.operation.as_ref().map(|operation| busy("Operation", progress(operation, look))));
     let newer = cluster.metadata.generation > status.observed_generation;
-    let unread = "the operator has not read the newest spec yet; if this lasts, run: kubectl valkey check";
-    all.extend(newer.then(|| busy("Waiting", unread.to_owned())));
+    let unread = || format!("the operator has not read the newest spec yet; if this lasts, run: {check}");
+    all.extend(newer.then(|| busy("Waiting", unread())));
     all.extend(status.waiting.iter().map(|step| busy("Waiting", about_shard(step))));
     // The problems contain the worst refusals.
     let shown = |step: &&DelayedStep| !problems(status).any(|p| p.message.contains(&step.message));
     all.extend(status.refused.iter().filter(shown).map(|step| busy("Refused", about_shard(step))));
     all.extend(requests(status));
-    all.extend(actions(status, newer));
+    all.extend(actions(cluster, status, newer));
     labelled(look, &all)
 }
 
-fn head(cluster: &ValkeyCluster, look: &Look) -> String {
+fn problem(condition: &Condition) -> Entry {
+    match StatusReason::from(condition.reason.as_str()).severity() {
+        Severity::Notice => Entry::new(Tone::Busy, "Warning", condition.message.as_str()),
+        _ => Entry::new(Tone::Bad, "Problem", condition.message.as_str()),
+    }
+}
+
+/// Returns time, slots and cause of a loss of data.
+pub fn last_loss(loss: &DataLoss, now: Timestamp) -> String {
+    format!("{} ago ({}), slots {}: {}", age(loss.time.0, now), loss.time.0, loss.slots, loss.message)
+}
+
+/// Returns what a user has to do about a reason; `None` if the operator continues by itself.
+pub fn remedy(cluster: &ValkeyCluster, reason: &str) -> Option<String> {
+    StatusReason::from(reason).remedy_for(&cluster.name_any(), &cluster.namespace().unwrap_or_default())
+}
+
+fn head(cluster: &ValkeyCluster, is_old: bool, look: &Look) -> String {
     let spec = &cluster.spec;
     let (state, reason) =
         cluster.status.as_ref().map_or((None, ""), |status| (status.state, status.reason.as_str()));
     let name = state.map_or_else(|| "Unknown".to_owned(), |state| state.to_string());
     let says_more = !["", "ClusterHealthy", &name].contains(&reason);
     let state = if says_more { format!("{name} ({reason})") } else { name };
+    let (state, tone) = if is_old {
+        (format!("Unknown (last seen: {state})"), Tone::Bad)
+    } else {
+        (state, tone(cluster.status.as_ref().and_then(|s| s.state)))
+    };
     let tls = spec.networking.as_ref().is_some_and(|n| n.tls.is_some());
     let parts = [
         cluster.name_any(),
         format!("namespace {}", cluster.namespace().unwrap_or_default()),
-        look.paint(tone(cluster.status.as_ref().and_then(|s| s.state)), &state),
+        look.paint(tone, &state),
         format!(
             "{}, {} each",
             counted(usize::try_from(spec.shards).unwrap_or(0), "shard"),
@@ -99,10 +132,10 @@ pub fn tone(state: Option<State>) -> Tone {
 pub fn problems(status: &ValkeyClusterStatus) -> impl Iterator<Item = &Condition> {
     let degraded = status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True");
     status.conditions.iter().filter(move |c| match c.type_.as_str() {
-        "Degraded" | "KnownFault" | "FunctionsDiffer" => c.status == "True",
-        "UsersReady" => c.reason == "UsersACLError" && !degraded,
-        "Ready" => c.reason == "InvalidSpec",
-        _ => false,
+        "Degraded" => c.status == "True",
+        "UsersReady" => c.reason == StatusReason::UsersACLError.as_str() && !degraded,
+        "Ready" => c.reason == StatusReason::InvalidSpec.as_str(),
+        other => c.status == "True" && StatusReason::from(other).severity() == Severity::Notice,
     })
 }
 
@@ -155,11 +188,13 @@ fn requests(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> {
 }
 
 /// Returns what the user has to do.
-fn actions(status: &ValkeyClusterStatus, newer: bool) -> Vec<Entry> {
+fn actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, newer: bool) -> Vec<Entry> {
     let paused = status.conditions.iter().filter(|c| c.type_ == "Paused" && c.status == "True");
     let reasons = problems(status).chain(paused).map(|condition| &condition.reason);
-    let mut all: Vec<&str> = Vec::new();
-    for remedy in reasons.chain(status.refused.iter().map(|step| &step.reason)).filter_map(|r| remedy(r)) {
+    let mut all: Vec<String> = Vec::new();
+    for remedy in
+        reasons.chain(status.refused.iter().map(|step| &step.reason)).filter_map(|r| remedy(cluster, r))
+    {
         if !all.contains(&remedy) {
             all.push(remedy);
         }

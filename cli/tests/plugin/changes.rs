@@ -1,6 +1,9 @@
 //! Changes of a spec, from the command line and from manifests.
 
-use kubectl_valkey::forecast::change::{Assignment, apply_patch, assign, differences, merge, with_types};
+use kubectl_valkey::forecast::change::{
+    Assignment, Assignments, apply_patch, assign, differences, merge, with_types,
+};
+use kubectl_valkey::forecast::fields::unknown;
 use serde_json::{Value, json};
 
 fn set(all: &[&str]) -> Value {
@@ -37,4 +40,19 @@ fn differences_are_paths_and_values_get_the_types_of_the_schema() {
     assert_eq!(differences(&old, &new), [vec!["a".to_owned(), "b".to_owned()], vec!["d".to_owned()]]);
     let typed = with_types(&json!({ "restartedAt": 5, "x": null }), &json!({ "restartedAt": "5" }));
     assert_eq!(typed, json!({ "restartedAt": "5", "x": null }));
+}
+
+#[test]
+fn commas_separate_assignments_outside_of_values() {
+    let count = |text: &str| text.parse::<Assignments>().unwrap().0.len();
+    assert_eq!(count("shards=4,replicas=2"), 2);
+    assert_eq!(count(r#"podMetadata.labels={"a":"1,b=2"},shards=4"#), 2);
+    assert_eq!(count("config.x=a,b"), 1);
+}
+
+#[test]
+fn unknown_fields_are_named_with_the_nearest() {
+    assert_eq!(unknown(&set(&["shard=4"])), ["unknown field spec.shard; the nearest is shards"]);
+    let below = unknown(&json!({ "users": [{ "name": "a", "enable": true }], "config": { "any": "1" } }));
+    assert_eq!(below, ["unknown field spec.users[0].enable; the nearest is enabled"]);
 }

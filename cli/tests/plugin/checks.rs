@@ -1,12 +1,16 @@
 //! Each fault that `check` must name.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::coordination::v1::LeaseSpec;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
-use kubectl_valkey::checks::facts::{ClusterFacts, Installation};
-use kubectl_valkey::checks::judge::{cluster, installation};
+use kubectl_valkey::checks::cluster::cluster;
+use kubectl_valkey::checks::facts::{ClusterFacts, Installation, Primary};
+use kubectl_valkey::checks::installation::installation;
 use kubectl_valkey::checks::{Finding, Level};
+use kubectl_valkey::operator::Presence;
+use kubectl_valkey::trials::{Trial, WriteTrial};
 use serde_json::{Value, json};
 use valkey_cluster_core::api::crd;
 use valkey_cluster_core::model::Memory;
@@ -28,14 +32,25 @@ fn deployment(namespace: &str, available: i32, only: &str) -> Deployment {
     .unwrap()
 }
 
+fn pod(name: &str, status: &Value) -> Pod {
+    serde_json::from_value(json!({ "metadata": { "name": name }, "status": status })).unwrap()
+}
+
+fn lease(age: i64) -> LeaseSpec {
+    let renewed = MicroTime(Timestamp::from_second(NOW - age).unwrap());
+    LeaseSpec { holder_identity: Some("pod-1".to_owned()), renew_time: Some(renewed), ..LeaseSpec::default() }
+}
+
 /// An installation without a problem.
 fn healthy() -> Installation {
     Installation {
-        namespace: "shop".to_owned(),
+        operator: Presence {
+            namespace: "shop".to_owned(),
+            deployments: Ok(vec![deployment("valkey-operator-system", 2, "")]),
+            lease: Ok(Some(lease(0))),
+        },
         definition: Ok(Some(crd())),
-        deployments: Ok(vec![deployment("valkey-operator-system", 2, "")]),
-        lease: Ok(Some(("pod-1".to_owned(), Some(now())))),
-        lease_seconds: 15,
+        pods: Ok(vec![pod("pod-1", &json!({}))]),
         denied: Ok(Vec::new()),
         workers: Ok(Vec::new()),
     }
@@ -57,20 +72,23 @@ fn with(change: impl FnOnce(&mut Installation)) -> String {
 #[test]
 fn each_fault_of_an_installation_is_named() {
     assert_eq!(with(|_| ()), "");
-    assert_eq!(with(|f| f.deployments = Ok(Vec::new())), "Failure: no operator is installed");
+    assert_eq!(with(|f| f.operator.deployments = Ok(Vec::new())), "Failure: no operator is installed");
     let two = || Ok(vec![deployment("a", 1, ""), deployment("b", 1, "")]);
     assert_eq!(
-        with(|f| f.deployments = two()),
+        with(|f| f.operator.deployments = two()),
         "Failure: 2 operators manage the same clusters: a/valkey-cluster-operator, b/valkey-cluster-operator"
     );
     let other = || deployment("b", 0, "y");
-    assert_eq!(with(|f| f.deployments = Ok(vec![other(), deployment("a", 1, "x,shop")])), "");
-    let none = with(|f| f.deployments = Ok(vec![other()]));
+    assert_eq!(with(|f| f.operator.deployments = Ok(vec![other(), deployment("a", 1, "x,shop")])), "");
+    let none = with(|f| f.operator.deployments = Ok(vec![other()]));
     assert_eq!(none, "Failure: no operator manages namespace shop");
-    assert!(with(|f| f.deployments = Ok(vec![deployment("a", 0, "")])).starts_with("Failure: no Pod of a/"));
-    let old = Timestamp::from_second(NOW - 60).unwrap();
-    assert!(with(|f| f.lease = Ok(Some(("pod-1".into(), Some(old))))).starts_with("Failure: no leader"));
-    assert!(with(|f| f.lease = Ok(None)).starts_with("Failure: no leader"));
+    assert!(
+        with(|f| f.operator.deployments = Ok(vec![deployment("a", 0, "")]))
+            .starts_with("Failure: no Pod of a/")
+    );
+    assert!(with(|f| f.operator.lease = Ok(Some(lease(60)))).starts_with("Failure: no leader"));
+    assert!(with(|f| f.operator.lease = Ok(None)).starts_with("Failure: no leader"));
+    assert!(with(|f| f.pods = Ok(Vec::new())).ends_with("is no Pod of the operator"));
     let denied = with(|f| f.denied = Ok(vec!["create pods".to_owned()]));
     assert_eq!(denied, "Failure: the operator lacks rights: create pods");
     let missing = with(|f| f.definition = Err("needs get customresourcedefinitions".to_owned()));
@@ -78,11 +96,41 @@ fn each_fault_of_an_installation_is_named() {
 }
 
 #[test]
+fn the_reason_of_an_operator_that_does_not_run_is_named() {
+    let ended = |state: Value| {
+        let container = json!({ "name": "operator", "image": "", "imageID": "", "ready": false, "restartCount": 3,
+            "lastState": { "terminated": state } });
+        with(|f| {
+            f.operator.deployments = Ok(vec![deployment("a", 0, "")]);
+            f.pods = Ok(vec![pod("pod-1", &json!({ "containerStatuses": [container] }))]);
+        })
+    };
+    assert!(ended(json!({ "exitCode": 137, "reason": "OOMKilled" })).ends_with("(OOMKilled)"));
+    assert!(ended(json!({ "exitCode": 4 })).ends_with("refuses its token"));
+    let mut refused = deployment("a", 0, "");
+    let condition = json!({ "type": "ReplicaFailure", "status": "True", "message": "no PriorityClass" });
+    refused.status = serde_json::from_value(json!({ "conditions": [condition] })).unwrap();
+    assert!(with(|f| f.operator.deployments = Ok(vec![refused])).ends_with(": no PriorityClass"));
+}
+
+#[test]
+fn an_operator_is_inactive_only_if_that_can_be_seen() {
+    let inactivity =
+        |deployments, lease| Presence { namespace: "shop".to_owned(), deployments, lease }.inactivity(now());
+    let (running, hidden) = (|| Ok(vec![deployment("a", 1, "")]), || "needs a right".to_owned());
+    assert_eq!(inactivity(running(), Ok(Some(lease(2)))), None);
+    assert_eq!(inactivity(Err(hidden()), Err(hidden())), None);
+    assert!(inactivity(Err(hidden()), Ok(Some(lease(60)))).is_some());
+    assert!(inactivity(Ok(Vec::new()), Ok(Some(lease(2)))).is_some());
+}
+
+#[test]
 fn an_operator_is_updated_as_it_was_installed() {
     let next = |deployments: Vec<Deployment>| {
-        let found = Installation { deployments: Ok(deployments), denied: Ok(vec!["x".into()]), ..healthy() };
+        let mut found = Installation { denied: Ok(vec!["x".into()]), ..healthy() };
+        found.operator.deployments = Ok(deployments);
         let findings = installation(&found, now()).into_iter();
-        findings.filter(|f| f.text.contains("lacks rights")).map(|f| f.next).collect::<String>()
+        findings.filter(|f| f.level == Level::Failure).map(|f| f.next).collect::<String>()
     };
     let mut helm = deployment("team", 1, "shop");
     helm.metadata.labels = Some([("app.kubernetes.io/managed-by".to_owned(), "Helm".to_owned())].into());
@@ -116,14 +164,27 @@ fn facts(conditions: &Value) -> ClusterFacts {
     let primary = json!({ "pod": "valkey-demo-0-0", "worker": "w1" });
     let replicas = json!([{ "pod": "valkey-demo-0-1", "worker": "w2", "inSync": true }]);
     let topology = json!([{ "shard": 0, "slots": "0-16383", "primary": primary, "replicas": replicas }]);
+    let spec = json!({ "shards": 1, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } },
+        "users": [{ "name": "default", "enabled": false }] });
     let object = json!({
-        "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": { "name": "demo" },
-        "spec": { "shards": 1 },
+        "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
+        "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec,
         "status": { "state": "Ready", "conditions": conditions, "topology": topology },
     });
+    let memory = Some(Memory { used: 10, limit: 100, ..Memory::default() });
     ClusterFacts {
         cluster: serde_json::from_value(object).unwrap(),
-        memory: Ok(BTreeMap::new()),
+        inactive: None,
+        pods: Ok(["valkey-demo-0-0", "valkey-demo-0-1"].map(|name| pod(name, &json!({}))).into()),
+        endpoints: Ok(2),
+        primaries: vec![Primary {
+            shard: 0,
+            pod: "valkey-demo-0-0".to_owned(),
+            memory,
+            write: WriteTrial::Accepted,
+        }],
+        new_pod: Trial::Allowed,
+        eviction: Some(Trial::Allowed),
         certificate: None,
     }
 }
@@ -145,9 +206,6 @@ fn each_fault_of_a_cluster_is_named() {
             "message": "it says why", "lastTransitionTime": "2026-01-02T03:04:05Z" }]);
         assert_eq!(judged(&facts(&condition)), expected);
     }
-    let full = Memory { used: 95, limit: 100, ..Memory::default() };
-    let memory = Ok([("valkey-demo-0-0".to_owned(), full)].into());
-    assert!(judged(&ClusterFacts { memory, ..facts(&none) }).ends_with("in use on valkey-demo-0-0"));
     for (seconds, expected) in [(-1, "Failure: the certificate has expired"), (7 * 86_400, "Warning: ")] {
         let end = Timestamp::from_second(NOW + seconds).unwrap();
         let text = judged(&ClusterFacts { certificate: Some(Ok(end)), ..facts(&none) });
@@ -157,4 +215,54 @@ fn each_fault_of_a_cluster_is_named() {
     let workers = Ok(vec![serde_json::from_value(cordoned).unwrap()]);
     let text = wrong(cluster(&facts(&none), &workers, now()));
     assert_eq!(text, "Warning: members are on cordoned workers: w2");
+}
+
+#[test]
+fn a_healthy_status_is_not_believed() {
+    type Change = fn(&mut ClusterFacts);
+    let cases: [(Change, &str); 13] = [
+        (|f| f.inactive = Some("no operator is installed".to_owned()), "its status (Ready) is old"),
+        (|f| f.endpoints = Ok(0), "has no endpoint"),
+        (|f| f.primaries[0].write = WriteTrial::Paused, "writes hang on valkey-demo-0-0 of shard 0"),
+        (
+            |f| f.primaries[0].write = WriteTrial::Refused("NOREPLICAS".to_owned()),
+            "refuses writes: NOREPLICAS",
+        ),
+        (|f| f.primaries[0].memory.as_mut().unwrap().used = 95, "in use on valkey-demo-0-0"),
+        (
+            |f| f.new_pod = Trial::Refused("exceeded quota".to_owned()),
+            "cannot create its Pod: exceeded quota",
+        ),
+        (
+            |f| f.eviction = Some(Trial::Refused("two budgets".to_owned())),
+            "cannot evict a member: two budgets",
+        ),
+        (|f| f.cluster.spec.replicas = 0, "each shard has one copy"),
+        (|f| f.cluster.spec.resources = None, "there is no memory limit"),
+        (|f| f.cluster.spec.users.clear(), "no password is needed for the user default"),
+        (|f| drop(f.pods.as_mut().unwrap().pop()), "Pods that are gone: valkey-demo-0-1"),
+        (
+            |f| {
+                let held = json!({ "name": "old", "finalizers": ["a.io/b"], "deletionTimestamp": now() });
+                f.pods.as_mut().unwrap().push(serde_json::from_value(json!({ "metadata": held })).unwrap());
+            },
+            "the deleted Pod old is held by the finalizer a.io/b",
+        ),
+        (
+            |f| {
+                let loss = json!({ "time": now(), "reason": "ShardLost", "slots": "0-99", "message": "" });
+                f.cluster.status.as_mut().unwrap().last_loss = serde_json::from_value(loss).unwrap();
+            },
+            "last loss of data",
+        ),
+    ];
+    for (change, expected) in cases {
+        let mut found = facts(&json!([]));
+        change(&mut found);
+        let mut findings = cluster(&found, &Ok(Vec::new()), now());
+        findings.retain(|finding| finding.level != Level::Ok);
+        let is_named =
+            matches!(&findings[..], [only] if only.text.contains(expected) && !only.next.is_empty());
+        assert!(is_named, "{expected}: {findings:?}");
+    }
 }

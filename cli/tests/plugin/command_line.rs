@@ -71,3 +71,19 @@ fn no_command_and_no_option_is_gone() {
     let gone: Vec<&&str> = gone.collect();
     assert!(!kept.is_empty() && gone.is_empty(), "{gone:?} is not in\n{}", found.join("\n"));
 }
+
+#[test]
+fn the_habits_of_kubectl_and_helm_are_accepted_and_typos_are_not() {
+    let is_accepted =
+        |line: &str| Arguments::try_parse_from(["kubectl valkey"].into_iter().chain(line.split(' '))).is_ok();
+    for line in [
+        "check -A",
+        "status vkc/demo",
+        "cli demo get hello",
+        "plan demo --set shards=4,replicas=2",
+        "status --as jane",
+    ] {
+        assert!(is_accepted(line), "{line}");
+    }
+    assert!(!is_accepted("status demo --until Redy"));
+}

@@ -10,17 +10,18 @@ mod program;
 mod requests;
 mod texts;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use k8s_openapi::jiff::Timestamp;
-use kubectl_valkey::forecast::{Sizes, change, forecast, with_spec};
+use kubectl_valkey::forecast::{Sizes, change, creation, forecast, with_spec};
 use kubectl_valkey::render::overview::overview;
 use kubectl_valkey::render::status::status;
 use kubectl_valkey::render::{self, Look};
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{Salvage as _, ValkeyCluster};
-use valkey_cluster_core::model::{Memory, Shard};
+use valkey_cluster_core::model::{Memory, Shard, Version};
 
 /// Folders of the expected statuses, from the folder of this crate.
 const STATUSES: [&str; 2] = ["../core/tests/golden/report", "../tests/golden/report"];
@@ -72,19 +73,24 @@ fn all_clusters() -> Vec<(String, ValkeyCluster)> {
 fn every_status_is_explained() {
     let all = all_clusters();
     for (name, cluster) in &all {
-        expect(&format!("status-{name}"), &status(cluster, &look()));
+        expect(&format!("status-{name}"), &status(cluster, None, &look()));
     }
     let clusters: Vec<ValkeyCluster> = all.into_iter().map(|(_, cluster)| cluster).collect();
-    expect("overview", &overview(&clusters, true, &look()));
+    expect("overview", &overview(&clusters, true, &BTreeMap::new(), &look()));
     let narrow = Look { width: Some(60), ..look() };
     let failed = clusters.iter().find(|c| c.status.as_ref().unwrap().reason == "PrimaryLost").unwrap();
-    expect("narrow", &status(failed, &narrow));
+    expect("narrow", &status(failed, None, &narrow));
 }
 
 #[test]
 fn a_cluster_without_a_status_waits_for_the_operator() {
     let cluster = ValkeyCluster { status: None, ..healthy() };
-    expect("no-status", &status(&cluster, &look()));
+    expect("no-status", &status(&cluster, None, &look()));
+}
+
+#[test]
+fn without_an_operator_the_status_is_called_old() {
+    expect("no-operator", &status(&healthy(), Some("no operator is installed"), &look()));
 }
 
 /// Three shards with one replica each, all in sync.
@@ -114,17 +120,27 @@ fn changes_have_a_cost() {
         &["shards=3"],
         &["shards=many"],
         &["config.port=1"],
+        &["config.io-threads=2"],
+        &["config.maxmemory=100Mi"],
+        &["config.maxmemory=2gb"],
+        &["image=valkey/valkey:7.2"],
     ] {
         let mut patch = json!({});
         change::assign(&mut patch, &change.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());
         let mut spec = serde_json::to_value(&old.spec).unwrap();
         change::merge(&mut spec, &patch);
         let cost = match with_spec(&old, spec) {
-            Ok(new) => forecast(&old, &new, &sizes()),
+            Ok(new) => forecast(&old, &new, &sizes(), Some(Version::new(9, 1, 4))),
             Err(why) => kubectl_valkey::forecast::Forecast { refused: vec![why], ..Default::default() },
         };
         lines.push(format!("--set {}", change.join(" --set ")));
         lines.extend(render::forecast::forecast(&cost, &look()).into_iter().map(|line| format!("  {line}")));
     }
     expect("plan", &lines);
+}
+
+#[test]
+fn a_creation_has_a_cost() {
+    let new = ValkeyCluster { status: None, ..healthy() };
+    expect("creation", &render::forecast::forecast(&creation(&new), &look()));
 }

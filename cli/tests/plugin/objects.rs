@@ -76,6 +76,7 @@ fn users_and_replicas_are_read_in_both_notations() {
     assert_eq!(names(json!({ "shards": 3, "acl": { "users": [{ "name": "app" }] } })), ["app", "default"]);
     let lines = status(
         &cluster(json!({ "shards": 3, "replicas": 0, "replicasPerShard": 2 })),
+        None,
         &Look::plain(Timestamp::UNIX_EPOCH),
     );
     assert!(lines.join("\n").contains("3 shards, 2 replicas each"), "{lines:?}");

@@ -1,9 +1,9 @@
 //! Requests: when one is repeated, what they change, and which answers of the API server mean what.
 
 use kube::core::Status;
-use kubectl_valkey::commands::plan::selected;
 use kubectl_valkey::commands::request::{is_repeated, pausing};
 use kubectl_valkey::connection::{lacks_right, read};
+use kubectl_valkey::forecast::manifest::selected;
 use serde_json::{Value, json};
 
 #[test]
@@ -48,9 +48,11 @@ fn a_manifest_is_selected_by_name_and_namespace() {
     let name = |found: anyhow::Result<Value>| found.unwrap()["metadata"]["name"].clone();
     assert_eq!(name(selected(&both, Some("b"), None)), "b");
     assert_eq!(name(selected(&one("a"), None, Some("shop"))), "a");
+    let list = "kind: List\nitems: [{kind: ValkeyCluster, metadata: {name: a}}]";
+    assert_eq!(name(selected(list, Some("a"), None)), "a");
     for (text, wanted, namespace, expected) in [
         (&both, None, None, "several"),
-        (&both, Some("c"), None, "no such"),
+        (&both, Some("c"), None, "the file has Secret without a name, ValkeyCluster a, ValkeyCluster b"),
         (&one("a"), None, Some("other"), "for namespace shop"),
     ] {
         let error = selected(text, wanted, namespace).unwrap_err().to_string();

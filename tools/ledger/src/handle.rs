@@ -96,7 +96,7 @@ impl LedgerHandle {
         let interval = self.options.interval();
         let delay_task = scheduling_delay::run(self.zero, interval, self.options.floor, self.stop.clone());
         self.delay_task = Some(tokio::spawn(delay_task));
-        for lane in Lane::spread(LaneKind::Plain, self.options.lanes, &self.run) {
+        for lane in Lane::spread(LaneKind::Plain, self.options.lanes, &self.options.key_prefix, &self.run) {
             let (book, due) = self.open_book(&lane, self.options.lanes)?;
             let router = Router::new(lane.slot, self.routes.clone());
             let copies = self.options.copies;
@@ -110,7 +110,9 @@ impl LedgerHandle {
             relays: (access.relayed || address_map.is_some())
                 .then(|| Relays::new(access.connector.clone(), self.routes.directory.clone())),
         };
-        for lane in Lane::spread(LaneKind::Client, self.options.client_lanes, &self.run) {
+        for lane in
+            Lane::spread(LaneKind::Client, self.options.client_lanes, &self.options.key_prefix, &self.run)
+        {
             let (book, due) = self.open_book(&lane, self.options.client_lanes)?;
             let lane = ClientLane { lane, maker: maker.clone(), book, interval };
             self.client.push(tokio::spawn(lane.run(due, self.stop.clone())));
@@ -123,7 +125,8 @@ impl LedgerHandle {
     fn open_book(&mut self, lane: &Lane, count: u16) -> Result<(Book, Instant)> {
         let interval = self.options.interval();
         let phase = interval * u32::from(lane.index) / u32::from(count.max(1));
-        let account = Account::new(phase, interval, self.options.floor)?;
+        let mut account = Account::new(phase, interval, self.options.floor)?;
+        account.counts_start = self.options.counts_start;
         let live = LiveLane::new(lane.clone());
         let book = Book::new(account, live.counters.clone(), self.zero);
         self.lanes.push(live);
@@ -159,6 +162,25 @@ impl LedgerHandle {
     /// After 30 s: the slots of the lanes without such a write.
     pub async fn wait_flowing(&self) -> Result<()> {
         self.wait_flowing_within(FLOWING).await
+    }
+
+    /// [`LedgerHandle::wait_flowing`] for the first writes, which a server must not refuse.
+    ///
+    /// # Errors
+    /// At once, with the error of a server that refuses a lane without an acknowledged write.
+    pub async fn wait_started(&self) -> Result<()> {
+        let refused = async {
+            loop {
+                if let Some(words) = self.lanes.iter().find_map(LiveLane::first_refusal) {
+                    bail!("the server refuses the writes: {words}");
+                }
+                sleep(POLL).await;
+            }
+        };
+        tokio::select! {
+            flowing = self.wait_flowing() => flowing,
+            refused = refused => refused,
+        }
     }
 
     /// [`LedgerHandle::wait_flowing`] with another time-out.

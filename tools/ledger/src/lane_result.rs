@@ -69,6 +69,8 @@ pub(crate) struct Account {
     last_ack: Duration,
     acked: u64,
     since_ack: Errors,
+    /// Whether the time until the first acknowledged write is a gap.
+    pub counts_start: bool,
     /// Gaps of at least the minimum length, the first ten thousand.
     pub gaps: Vec<Gap>,
     /// The number of gaps of at least the minimum length.
@@ -116,6 +118,7 @@ impl Account {
             last_ack: start,
             acked: 0,
             since_ack: Errors::default(),
+            counts_start: true,
             gaps: Vec::new(),
             gap_count: 0,
             longest_gap: Duration::ZERO,
@@ -129,6 +132,9 @@ impl Account {
     /// Records that the counter of connection `field` was acknowledged with `value` at `at`,
     /// `latency` after the first attempt.
     pub(crate) fn acknowledged(&mut self, field: u32, value: u64, at: Duration, latency: Duration) {
+        if self.acked == 0 && !self.counts_start {
+            self.last_ack = at;
+        }
         self.close_gap(at, false);
         self.last_ack = at;
         self.acked += 1;
@@ -310,6 +316,15 @@ mod tests {
         a.read_back(&BTreeMap::from([(1, 20)]));
         let b = a.balance();
         assert_eq!((b.acked, b.lost, b.unacknowledged), (19, 0, 1));
+    }
+
+    #[test]
+    fn the_first_connection_is_a_gap_only_if_it_counts() {
+        for (counts_start, gap) in [(true, 996), (false, 0)] {
+            let mut a = Account { counts_start, ..account() };
+            a.acknowledged(1, 1, ms(1000), ms(1000));
+            assert_eq!(a.longest_gap, ms(gap));
+        }
     }
 
     #[test]

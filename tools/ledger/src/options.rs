@@ -44,6 +44,11 @@ pub struct Options {
     pub read_back_within: Duration,
     /// Whether to leave the counters in the cluster.
     pub keep_keys: bool,
+    /// The beginning of each key, for users that may write only some keys. It must not contain `{`,
+    /// which would begin a hash tag.
+    pub key_prefix: String,
+    /// Whether the time until the first acknowledged write of a lane counts as a gap.
+    pub counts_start: bool,
 }
 
 /// The limits that a successful run must keep.
@@ -72,6 +77,8 @@ impl Options {
             floor: Duration::from_millis(10),
             read_back_within: Duration::from_secs(10),
             keep_keys: false,
+            key_prefix: String::new(),
+            counts_start: true,
         }
     }
 
@@ -91,6 +98,10 @@ impl Options {
             self.rate.is_finite() && (0.1..=1000.0).contains(&self.rate),
             "a rate of {} writes per second and lane: take 0.1 to 1000, and more lanes for more load",
             self.rate
+        );
+        ensure!(
+            !self.key_prefix.contains('{'),
+            "the prefix of the keys has a brace: it would choose their slot"
         );
         ensure!(!self.timeout.is_zero(), "a time-out of zero: no write could ever be acknowledged");
         Ok(())
@@ -124,7 +135,7 @@ pub(crate) struct Lane {
 impl Lane {
     /// Returns `count` lanes, each in the middle of an equal part of the slots. The keys contain
     /// `run` and are unique to it.
-    pub(crate) fn spread(kind: LaneKind, count: u16, run: &str) -> Vec<Self> {
+    pub(crate) fn spread(kind: LaneKind, count: u16, prefix: &str, run: &str) -> Vec<Self> {
         let name = match kind {
             LaneKind::Plain => "plain",
             LaneKind::Client => "client",
@@ -132,7 +143,7 @@ impl Lane {
         (0..count)
             .map(|index| {
                 let slot = middle(index, count);
-                let key = format!("valkey-ledger:{run}:{name}:{index}:{{{}}}", tag_for(slot));
+                let key = format!("{prefix}valkey-ledger:{run}:{name}:{index}:{{{}}}", tag_for(slot));
                 Self { kind, index, slot, key }
             })
             .collect()
@@ -151,12 +162,12 @@ mod tests {
 
     #[test]
     fn lanes_are_spread_evenly_and_their_keys_hash_to_their_slots() {
-        let lanes = Lane::spread(LaneKind::Plain, 12, "r");
+        let lanes = Lane::spread(LaneKind::Plain, 12, "app:", "r");
         for third in 0..3_u16 {
             let range = third * 5461..(third + 1) * 5461;
             assert_eq!(lanes.iter().filter(|lane| range.contains(&lane.slot)).count(), 4);
         }
-        assert!(lanes.iter().all(|lane| key_slot(&lane.key) == lane.slot));
+        assert!(lanes.iter().all(|lane| key_slot(&lane.key) == lane.slot && lane.key.starts_with("app:")));
         assert_eq!((middle(0, 1), middle(SLOTS - 1, SLOTS)), (SLOTS / 2, SLOTS - 1));
     }
 

@@ -1,8 +1,8 @@
 //! Progress of running lanes: counters that a lane writes and that other tasks may read at any
 //! time.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -18,6 +18,8 @@ pub(crate) struct Counters {
     failures: AtomicU64,
     regressed: AtomicBool,
     longest_gap_us: AtomicU64,
+    /// The first error that has no kind of its own.
+    refusal: OnceLock<String>,
 }
 
 /// A running lane with its progress counters.
@@ -78,6 +80,9 @@ impl Book {
 
     pub(crate) fn failed(&mut self, kind: ErrorKind, sentence: &str, sent: Option<u32>) {
         self.account.failed(kind, sentence, sent);
+        if kind == ErrorKind::Other {
+            self.counters.refusal.get_or_init(|| sentence.to_owned());
+        }
         if !kind.is_redirect() {
             self.counters.failures.fetch_add(1, Ordering::Relaxed);
         }
@@ -98,6 +103,11 @@ impl Book {
 impl LiveLane {
     pub(crate) fn new(lane: Lane) -> Self {
         Self { lane, counters: Arc::default() }
+    }
+
+    /// Returns why the lane was refused, as long as it has no acknowledged write.
+    pub(crate) fn first_refusal(&self) -> Option<&String> {
+        self.counters.refusal.get().filter(|_| self.acked() == 0)
     }
 
     pub(crate) fn acked(&self) -> u64 {

@@ -327,7 +327,7 @@ pub(crate) mod tests {
         account.failed(ErrorKind::Timeout, "", Some(1));
         account.acknowledged(2, 1, millis(508), millis(500));
         account.read_back(&BTreeMap::from([(1, 0), (2, 1)]));
-        let lane = Lane::spread(LaneKind::Plain, 1, "run").remove(0);
+        let lane = Lane::spread(LaneKind::Plain, 1, "", "run").remove(0);
         let ended = [EndedLane { lane, account, unread: None }];
         LedgerReport {
             run: "run".into(),

@@ -1,0 +1,239 @@
+//! Judges the facts about the installation of the operator. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, JSONSchemaProps,
+};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::crd;
+use valkey_cluster_core::install::metadata::TOKEN_REFUSED;
+use valkey_cluster_core::resources::labels::MANAGED_BY;
+
+use super::facts::Installation;
+use super::{Finding, Level};
+use crate::operator::{self, Presence};
+
+/// What the findings about the installation are about.
+pub const OPERATOR: &str = "operator";
+/// The manifests of an operator for one namespace, which begin with the command that applies them.
+const FOR_ONE: &str = "the top of manifests/namespaced.yaml";
+/// The chart of the operator.
+const CHART: &str = "manifests/charts/valkey-cluster-operator";
+/// Annotations of an object that Helm has installed.
+const RELEASE: [&str; 2] = ["meta.helm.sh/release-name", "meta.helm.sh/release-namespace"];
+/// Missing rights that are listed.
+const LISTED: usize = 5;
+
+fn finding(level: Level, text: impl Into<String>) -> Finding {
+    Finding::new(OPERATOR, level, text)
+}
+
+fn unchecked(what: &str, why: &str) -> Finding {
+    finding(Level::Unchecked, format!("{what}: {why}"))
+}
+
+/// Returns the findings about the installation. What only follows from another finding is left out.
+pub fn installation(found: &Installation, now: Timestamp) -> Vec<Finding> {
+    let Presence { namespace, deployments, .. } = &found.operator;
+    let install = installing(found);
+    let mut all = vec![match &found.definition {
+        Ok(found) => definition(found.as_ref(), &install),
+        Err(why) => unchecked("CustomResourceDefinition", why),
+    }];
+    let running = match deployments {
+        Ok(deployments) => operators(found, deployments, &install),
+        Err(why) => unchecked("Deployment of the operator", why),
+    };
+    let runs = running.level != Level::Failure;
+    all.push(running);
+    if deployments.as_ref().is_ok_and(|deployments| operator::managers(deployments, namespace).is_empty()) {
+        return all;
+    }
+    let denied = found.denied.as_deref().unwrap_or_default();
+    all.extend((runs && denied.is_empty()).then(|| leader(found, now)));
+    all.push(match &found.denied {
+        Ok(_) => rights(denied, &install),
+        Err(why) => unchecked("rights of the operator", why),
+    });
+    all
+}
+
+fn rights(denied: &[String], install: &str) -> Finding {
+    if denied.is_empty() {
+        return finding(Level::Ok, "the operator has all rights");
+    }
+    let (listed, rest) = denied.split_at(denied.len().min(LISTED));
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    finding(Level::Failure, format!("the operator lacks rights: {}{more}", listed.join(", "))).next(install)
+}
+
+fn leader(found: &Installation, now: Timestamp) -> Finding {
+    let lease = match &found.operator.lease {
+        Ok(lease) => lease,
+        Err(why) => return unchecked("leader", why),
+    };
+    let exists =
+        |holder: &str| found.pods.as_ref().map_or(true, |pods| pods.iter().any(|p| p.name_any() == holder));
+    let why = match operator::leader(lease.as_ref(), now) {
+        Ok(holder) if exists(holder) => return finding(Level::Ok, format!("{holder} is the leader")),
+        Ok(holder) => format!("{holder} holds the Lease, and is no Pod of the operator"),
+        Err(why) => why,
+    };
+    let (home, selector) = (found.operator.home(), operator::selector());
+    finding(Level::Failure, format!("no leader: {why}")).next(format!(
+        "read the log: kubectl logs -n {home} -l {selector}\nif it says Unauthorized, replace the Pods: kubectl delete \
+         pods -n {home} -l {selector}"
+    ))
+}
+
+/// Returns how to install or update the operator of the namespace, in the way in which it was
+/// installed. Another way would add a second operator, or conflict with the first.
+fn installing(found: &Installation) -> String {
+    let Presence { namespace, deployments: Ok(deployments), .. } = &found.operator else {
+        return "update the operator as it was installed, by helm upgrade or kubectl apply".to_owned();
+    };
+    // Helm keeps the CRD when it uninstalls the operator.
+    let kept = found.definition.as_ref().ok().and_then(Option::as_ref);
+    let former = kept.map(|crd| RELEASE.map(|key| crd.annotations().get(key)));
+    match (operator::managers(deployments, namespace).first(), former) {
+        (Some(operator), _) if operator.labels().get(MANAGED_BY).is_some_and(|manager| manager == "Helm") => {
+            let release =
+                operator.annotations().get(RELEASE[0]).cloned().unwrap_or_else(|| operator.name_any());
+            let home = operator.namespace().unwrap_or_default();
+            format!("update the operator: helm upgrade {release} {CHART} -n {home} --reset-then-reuse-values")
+        }
+        (None, _) if !deployments.is_empty() => {
+            format!("add {namespace} to the namespaces of an operator, or install one as {FOR_ONE} says")
+        }
+        (None, Some([Some(release), Some(home)])) => {
+            format!("install the operator again: helm install {release} {CHART} -n {home} --create-namespace")
+        }
+        (Some(operator), _) if operator::selected(operator).is_some() => {
+            format!("update the operator as {FOR_ONE} says")
+        }
+        _ => "apply the manifests of the operator: kubectl apply --server-side -k manifests".to_owned(),
+    }
+}
+
+fn definition(found: Option<&CustomResourceDefinition>, install: &str) -> Finding {
+    let Some(found) = found else {
+        return finding(Level::Failure, "there is no kind ValkeyCluster").next(install);
+    };
+    if !crd::is_ours(found) {
+        let text = "the kind ValkeyCluster belongs to another operator";
+        return finding(Level::Failure, text).next("do not install this operator over it");
+    }
+    let schema = |crd: &CustomResourceDefinition| {
+        crd.spec
+            .versions
+            .first()
+            .and_then(|v| v.schema.as_ref()?.open_api_v3_schema.clone())
+            .unwrap_or_default()
+    };
+    match missing_fields(&schema(found), &schema(&crd())).as_slice() {
+        [] => finding(Level::Ok, "the CustomResourceDefinition has all fields"),
+        fields => {
+            let text = format!("the CustomResourceDefinition is too old: it lacks {}", fields.join(", "));
+            finding(Level::Failure, text).next(install)
+        }
+    }
+}
+
+/// Returns the fields that the first schema lacks, without those below a field that is missing.
+fn missing_fields(found: &JSONSchemaProps, wanted: &JSONSchemaProps) -> Vec<String> {
+    let none = BTreeMap::new();
+    let there = found.properties.as_ref().unwrap_or(&none);
+    let below = |(name, wanted): (&String, &JSONSchemaProps)| match there.get(name) {
+        None => vec![name.clone()],
+        Some(found) => {
+            missing_fields(found, wanted).into_iter().map(|rest| format!("{name}.{rest}")).collect()
+        }
+    };
+    wanted.properties.iter().flatten().flat_map(below).collect()
+}
+
+/// Judges the operators that manage the namespace.
+fn operators(found: &Installation, deployments: &[Deployment], install: &str) -> Finding {
+    let managers = operator::managers(deployments, &found.operator.namespace);
+    match (managers.as_slice(), operator::absence(deployments, &found.operator.namespace)) {
+        ([only], None) => {
+            let name = operator::name(only);
+            match obstacle(only, found) {
+                Some((why, next)) => {
+                    finding(Level::Warning, format!("a Pod of {name} is missing: {why}")).next(next)
+                }
+                None => finding(Level::Ok, format!("{name} is available")),
+            }
+        }
+        ([only], Some(absent)) => match obstacle(only, found) {
+            Some((why, next)) => finding(Level::Failure, format!("{absent}: {why}")).next(next),
+            None => finding(Level::Failure, absent)
+                .next(format!("kubectl describe pods -n {}", found.operator.home())),
+        },
+        ([], absent) => finding(Level::Failure, absent.unwrap_or_default()).next(install),
+        (several, _) => {
+            let names: Vec<String> = several.iter().map(|d| operator::name(d)).collect();
+            let text = format!("{} operators manage the same clusters: {}", names.len(), names.join(", "));
+            finding(Level::Failure, text).next("delete the Deployment of one of them")
+        }
+    }
+}
+
+/// Returns why Pods of the Deployment do not run, and the next step.
+fn obstacle(deployment: &Deployment, found: &Installation) -> Option<(String, String)> {
+    let (name, home) = (deployment.name_any(), found.operator.home());
+    if deployment.spec.as_ref().and_then(|spec| spec.replicas) == Some(0) {
+        return Some((
+            "it is scaled to 0".to_owned(),
+            format!("kubectl scale deployment {name} -n {home} --replicas=2"),
+        ));
+    }
+    let mut conditions = deployment.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    if let Some(refusal) = conditions.find(|c| c.type_ == "ReplicaFailure" && c.status == "True") {
+        let next = "correct the priority class, quota or policy that the message names";
+        return Some((refusal.message.clone().unwrap_or_default(), next.to_owned()));
+    }
+    found.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &home))
+}
+
+fn pod_obstacle(pod: &Pod, home: &str) -> Option<(String, String)> {
+    let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+    let mut conditions = status.conditions.iter().flatten();
+    if let Some(pending) = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False") {
+        let next =
+            "add a worker, or correct the nodeSelector, affinity, tolerations or resources of the operator";
+        return Some((format!("it is unschedulable: {}", pending.message.as_deref()?), next.to_owned()));
+    }
+    let container = status.container_statuses.iter().flatten().find(|container| !container.ready)?;
+    container_obstacle(container, &pod.name_any(), home)
+}
+
+fn container_obstacle(container: &ContainerStatus, pod: &str, home: &str) -> Option<(String, String)> {
+    let mut states = container.state.iter().chain(&container.last_state);
+    let Some(ended) = states.find_map(|state| state.terminated.as_ref()) else {
+        let waiting = container.state.as_ref()?.waiting.as_ref()?;
+        let why = format!("{}: {}", waiting.reason.as_deref()?, waiting.message.as_deref()?);
+        return Some((
+            why,
+            "correct the image, the pull secret or the object that the message names".to_owned(),
+        ));
+    };
+    Some(if ended.reason.as_deref() == Some("OOMKilled") {
+        (
+            "it was killed for its memory (OOMKilled)".to_owned(),
+            "raise the memory limit of the operator".to_owned(),
+        )
+    } else if ended.exit_code == i32::from(TOKEN_REFUSED) {
+        let next = format!("replace the Pods: kubectl delete pods -n {home} -l {}", operator::selector());
+        ("the API server refuses its token".to_owned(), next)
+    } else {
+        (
+            format!("it has ended with exit code {}", ended.exit_code),
+            format!("kubectl logs {pod} -n {home} --previous"),
+        )
+    })
+}

@@ -1,0 +1,65 @@
+//! What would keep a spec from working although the API server accepts it. Pure.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::Node;
+use valkey_cluster_core::model::valkey_config::MAXMEMORY;
+use valkey_cluster_core::model::{Desired, SpreadMode, Version, Worker, known_faults, setting_values};
+use valkey_cluster_core::plan::algorithms::setting_spelling::better;
+use valkey_cluster_core::resources::{quantity, valkey_conf, worker};
+
+/// The oldest version that the operator supports.
+const OLDEST: Version = Version::new(8, 0, 0);
+
+/// Returns the mistakes that the spec alone shows.
+pub fn of_spec(desired: &Desired) -> Vec<String> {
+    let image = &desired.template.image;
+    let is_too_old = known_faults::tagged(image).is_some_and(|version| version < OLDEST);
+    let old = is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
+    old.into_iter().chain(maxmemory(desired)).collect()
+}
+
+fn maxmemory(desired: &Desired) -> Option<String> {
+    let (value, limit) =
+        (setting_values::unquoted(desired.config.get(MAXMEMORY)?), valkey_conf::memory_limit(desired));
+    let Some(bytes) = setting_values::bytes(value) else {
+        let better = better(value, "0", "memory", limit).unwrap_or_else(|| "a size such as 512mb".to_owned());
+        return Some(format!("config.maxmemory {value} is no size for Valkey; write {better}"));
+    };
+    let limit = limit.filter(|limit| bytes > *limit)?;
+    Some(format!("config.maxmemory {value} is above the memory limit, {}; lower it", quantity::binary(limit)))
+}
+
+/// Returns why these workers could not run the members even if they were empty.
+pub fn of_workers(desired: &Desired, nodes: &[Node]) -> Option<String> {
+    let linux = nodes.iter().filter(|node| worker::runs_linux(node));
+    let workers: Vec<Worker> = linux.map(|node| worker::worker(node, &desired.template)).collect();
+    let allowed: Vec<&Worker> = workers.iter().filter(|worker| worker.barred.is_none()).collect();
+    if allowed.is_empty() {
+        return Some(format!("no worker may take a member: {}", workers.first()?.barred.as_ref()?));
+    }
+    let fitting: Vec<&Worker> = allowed.into_iter().filter(|worker| worker.capacity != Some(0)).collect();
+    if fitting.is_empty() {
+        return Some(
+            "no worker is large enough for spec.resources; lower them, or add a larger worker".to_owned(),
+        );
+    }
+    let zones: BTreeSet<_> = fitting.iter().filter_map(|worker| worker.zone.as_ref()).collect();
+    let scheduling = &desired.template.scheduling;
+    let spreads = [
+        ("node", scheduling.node, fitting.len(), "workers"),
+        ("zone", scheduling.zone, zones.len(), "zones"),
+    ];
+    spreads.into_iter().find_map(|(field, spread, there, unit)| {
+        let needs = [
+            ("shard", spread.shard, desired.copies()),
+            ("primaries", spread.primaries, 1),
+            ("pods", spread.pods, 1),
+        ];
+        let (rule, _, needed) = needs.into_iter().find(|(_, mode, needed)| *mode == SpreadMode::Required && there < *needed)?;
+        Some(format!(
+            "scheduling.{field}.spread.{rule} is Required and needs {needed} {unit}, but {there} can take members; add \
+             {unit}, or set it to Preferred"
+        ))
+    })
+}

@@ -1,0 +1,27 @@
+//! Lines of the operator's log, which is JSON unless it was asked for text.
+
+use serde_json::{Map, Value};
+
+/// Fields that are shown first, or not at all.
+const KNOWN: [&str; 5] = ["timestamp", "level", "message", "target", "span"];
+
+/// Returns the line as text, which begins with its time, if it is about this cluster.
+pub fn about_cluster(line: &str, name: &str, namespace: &str) -> Option<String> {
+    let Ok(fields) = serde_json::from_str::<Map<String, Value>>(line) else {
+        let words = || line.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+        return words().any(|word| word == name).then(|| line.to_owned());
+    };
+    let field = |key: &str| fields.get(key).or_else(|| fields.get("span")?.get(key)).and_then(Value::as_str);
+    if field("cluster") != Some(name) || field("namespace").is_some_and(|own| own != namespace) {
+        return None;
+    }
+    let first = KNOWN
+        .iter()
+        .filter_map(|key| fields.get(*key)?.as_str().filter(|_| *key != "target"))
+        .map(str::to_owned);
+    let rest = fields
+        .iter()
+        .filter(|(key, _)| !KNOWN.contains(&key.as_str()))
+        .map(|(key, value)| format!("{key}={value}"));
+    Some(first.chain(rest).collect::<Vec<_>>().join(" "))
+}
