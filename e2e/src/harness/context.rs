@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -44,7 +44,8 @@ pub struct Stage {
     /// For what takes longer than a second.
     pub progress: Progress,
     namespaces: Mutex<Vec<String>>,
-    clusters: Mutex<Vec<Cluster>>,
+    /// The clusters of the running story, each as it was noted last.
+    pub(crate) clusters: Arc<Mutex<Vec<Cluster>>>,
     left_out: Mutex<Vec<String>>,
     /// Name of the story that is running.
     story: Mutex<&'static str>,
@@ -63,7 +64,7 @@ impl Stage {
             shares_machine: false,
             progress,
             namespaces: Mutex::default(),
-            clusters: Mutex::default(),
+            clusters: Arc::default(),
             left_out: Mutex::default(),
             story: Mutex::default(),
             suite_audit_logs: OnceLock::new(),
@@ -246,11 +247,11 @@ impl Stage {
         Ok(cluster)
     }
 
-    /// Notes a cluster that the story has made.
+    /// Notes a cluster that the story has made, or its new login.
     pub(crate) fn note(&self, cluster: &Cluster) {
-        if let Ok(mut clusters) = self.clusters.lock() {
-            clusters.push(cluster.clone());
-        }
+        let mut clusters = lock(&self.clusters);
+        clusters.retain(|known| (&known.namespace, &known.name) != (&cluster.namespace, &cluster.name));
+        clusters.push(cluster.clone());
     }
 
     /// Whether a node of the story's clusters has refused a command to one of the operator's own

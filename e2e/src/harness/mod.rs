@@ -13,6 +13,7 @@ pub(crate) mod memory_watch;
 pub(crate) mod operator;
 pub(crate) mod pictures;
 pub(crate) mod prometheus;
+pub(crate) mod ready_watch;
 pub(crate) mod results;
 pub(crate) mod server;
 pub(crate) mod setup;

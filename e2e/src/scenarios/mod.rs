@@ -32,6 +32,7 @@ pub use crate::scenarios::failures::chaos::{Play, command as chaos};
 pub use crate::scenarios::lifecycle::demo::demo;
 
 pub use crate::harness::context::Suite;
+use crate::harness::ready_watch::ReadyWatch;
 use crate::scenarios::story::Story;
 use sandbox::Sandbox;
 use valkey_cluster_operator::util::mutex::lock;
@@ -48,6 +49,7 @@ pub fn all() -> Vec<Story> {
         failures::lost_member::STORY,
         failures::process_crash::STORY,
         failures::degraded_servers::STORY,
+        failures::by_hand::STORY,
         failures::control_plane_outage::STORY,
         failures::busy_api_server::STORY,
         lifecycle::many_clusters::STORY,
@@ -111,11 +113,12 @@ const FULL_ONLY: [&str; 7] = ["at_once", "hpa", "image", "chaos", "rescale", "ki
 
 /// Stories that mostly wait, and can run beside any other. The rest start Pods or move data all the
 /// time, and need [`CORES`] each.
-const WAITING: [&str; 22] = [
+const WAITING: [&str; 23] = [
     "alerts",
     "alone",
     "bad_input",
     "busy_api",
+    "by_hand",
     "check",
     "control_plane",
     "delete",
@@ -258,6 +261,7 @@ async fn run_story(story: &Story, stage: &Stage, limit: Duration) -> Account {
     progress.line(format_args!("story {}: {}", story.name, story.about));
     let began = Instant::now();
     let run = std::panic::AssertUnwindSafe((story.run)(stage)).catch_unwind();
+    let watch = ReadyWatch::start(stage);
     let result = match tokio::time::timeout(limit, run).await {
         Ok(Ok(result)) => result,
         Ok(Err(_)) => Err(anyhow::anyhow!("the story panicked: see above")),
@@ -265,7 +269,7 @@ async fn run_story(story: &Story, stage: &Stage, limit: Duration) -> Account {
     };
     let took = began.elapsed();
     let seconds = took.as_secs_f64();
-    let outcome = Outcome::from(result);
+    let outcome = Outcome::from(result.and(watch.stop().await));
     match &outcome {
         Outcome::Passed => progress.line(format_args!("story {} ok ({seconds:.1} s)", story.name)),
         Outcome::Skipped(why) => progress.line(format_args!("story {} skipped: {why}", story.name)),

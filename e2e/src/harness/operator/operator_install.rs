@@ -1,9 +1,8 @@
 //! Installs the operator as a user does: one `kubectl apply`, two replicas, a lease.
 
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,7 +13,7 @@ use sandbox::command::run;
 use sandbox::progress::Progress;
 use sandbox::{Sandbox, images};
 use serde_json::json;
-use valkey_cluster_operator::api::{ValkeyCluster, crd};
+use valkey_cluster_operator::api::{DEFAULT_IMAGE, ValkeyCluster, crd};
 pub(crate) use valkey_cluster_operator::install::metadata::CONTAINER;
 
 use crate::external_cluster::{Pull, Stranger};
@@ -30,6 +29,8 @@ pub(crate) const SELECTOR: &str = "app.kubernetes.io/name=valkey-cluster-operato
 pub(crate) const LEASE: &str = "valkey-cluster-operator";
 /// The manifest that installs the operator.
 const MANIFEST: &str = "manifests/install.yaml";
+/// The default image on the sandbox, which does not have the version of [`DEFAULT_IMAGE`].
+pub(crate) const SANDBOX_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 /// Limit for applying a manifest, which takes seconds.
 const APPLY: Duration = Duration::from_mins(1);
 /// Limit for pulling the image from a registry over a slow connection.
@@ -42,17 +43,19 @@ const ROLLOUT: Duration = Duration::from_mins(1);
 /// # Errors
 /// If the API server refuses, or the Pods do not become Ready.
 pub(crate) async fn install(sandbox: &Sandbox, client: &Client) -> Result<()> {
-    apply(sandbox, &crate::root().join(MANIFEST))?;
+    apply(sandbox, &std::fs::read_to_string(crate::root().join(MANIFEST))?)?;
     scale(client, 2).await
 }
 
-/// Applies a manifest, and takes over the fields of other field managers.
+/// Applies a manifest with [`SANDBOX_IMAGE`] as the default, and takes over the fields of other
+/// field managers.
 ///
 /// # Errors
 /// If the API server refuses.
-pub(crate) fn apply(sandbox: &Sandbox, manifest: &Path) -> Result<()> {
-    let file = manifest.to_str().context("the path of the manifest is not text")?;
-    sandbox.kubectl(["apply", "--server-side", "--force-conflicts", "-f", file]).map(drop)
+pub(crate) fn apply(sandbox: &Sandbox, manifest: &str) -> Result<()> {
+    let file = sandbox.instance().path("operator.yaml");
+    sandbox::instance::write(&file, manifest.replace(DEFAULT_IMAGE, SANDBOX_IMAGE).as_bytes())?;
+    sandbox.kubectl(["apply", "--server-side", "--force-conflicts", "-f", &file.to_string_lossy()]).map(drop)
 }
 
 /// Installs the operator on an existing cluster, and returns whether there was none before. An

@@ -10,6 +10,7 @@ use futures::FutureExt;
 
 use crate::harness::context::Stage;
 use crate::harness::load::outage_report::LIMIT;
+use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::plugin::program::Plugin;
 use crate::scenarios::story::Story;
@@ -30,11 +31,19 @@ async fn run(stage: &Stage) -> Result<()> {
     stage.kubectl(&["label", "namespace", &namespace, "pod-security.kubernetes.io/enforce-"]).await?;
     let plugin = Plugin::new(stage, sandbox, &namespace).await?;
     let cluster = Cluster::existing(stage.reach(), &stage.client, &namespace, NAME);
+    let result = follow(stage, &plugin, &cluster).await;
+    // The manifests of the manual have a default image that the sandbox does not have.
+    operator_install::install(sandbox, &stage.client).await?;
+    result
+}
+
+async fn follow(stage: &Stage, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
     let mut count = 0;
     for page in pages(&crate::root())? {
         for (_, commands) in blocks(&fs::read_to_string(&page)?).filter(|(kind, _)| *kind == "sh") {
             let pod = cluster.addresses().await?.into_keys().next().unwrap_or_default();
-            let script = commands.replace("NAMESPACE", &namespace).replace("NAME", NAME).replace("POD", &pod);
+            let script =
+                commands.replace("NAMESPACE", &cluster.namespace).replace("NAME", NAME).replace("POD", &pod);
             plugin.shell(&script).with_context(|| page.display().to_string())?;
             cluster.ready(Instant::now(), LIMIT).await?;
             count += 1;

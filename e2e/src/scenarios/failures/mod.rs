@@ -1,6 +1,7 @@
 //! Failures of processes, workers and the control plane.
 
 pub(crate) mod busy_api_server;
+pub(crate) mod by_hand;
 pub(crate) mod chaos;
 pub(crate) mod control_plane_outage;
 pub(crate) mod degraded_servers;

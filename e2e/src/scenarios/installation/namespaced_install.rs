@@ -9,7 +9,7 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::DeleteParams;
-use sandbox::{Sandbox, instance};
+use sandbox::Sandbox;
 use serde_json::json;
 use valkey_cluster_operator::install::{self, rbac};
 use valkey_cluster_operator::resources::labels;
@@ -82,9 +82,7 @@ async fn live(stage: &Stage, sandbox: &Sandbox, here: &str, elsewhere: &str) -> 
 fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
     let items = install::install(&[namespace.to_owned()])?;
     let manifest = json!({ "apiVersion": "v1", "kind": "List", "items": items });
-    let file = sandbox.instance().path("operator-for-one-namespace.json");
-    instance::write(&file, &serde_json::to_vec(&manifest)?)?;
-    operator_install::apply(sandbox, &file)
+    operator_install::apply(sandbox, &manifest.to_string())
 }
 
 /// Judges the requests that the audit log contains of this story.

@@ -86,6 +86,7 @@ async fn apply(stage: &Stage, namespace: &str, name: &str) -> Result<Cluster> {
         "passwordSecret": { "name": LOGIN, "keys": [USER] } }] });
     let mut cluster = stage.apply(namespace, name, spec).await?;
     cluster.login = Credentials { user: Some(USER.to_owned()), password: Some(password(namespace)) };
+    stage.note(&cluster);
     Ok(cluster)
 }
 

@@ -11,10 +11,11 @@ use kube::api::PostParams;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Resource, ResourceExt as _};
 use serde_json::json;
-use valkey_cluster_operator::api::{DEFAULT_IMAGE, ValkeyCluster};
+use valkey_cluster_operator::api::ValkeyCluster;
 
 use crate::harness::context::Stage;
 use crate::harness::load::outage_report::{LIMIT, median};
+use crate::harness::operator::operator_install::SANDBOX_IMAGE;
 use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
@@ -65,7 +66,7 @@ async fn bare_pods(stage: &Stage) -> Result<Duration> {
     let pods: Api<Pod> = Api::namespaced(stage.client.clone(), &stage.namespace().await?);
     let restricted = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] },
         "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } });
-    let server = json!({ "name": "server", "image": DEFAULT_IMAGE, "args": ["--save", ""], "securityContext": restricted });
+    let server = json!({ "name": "server", "image": SANDBOX_IMAGE, "args": ["--save", ""], "securityContext": restricted });
     let pod: Pod = serde_json::from_value(json!({ "metadata": { "generateName": "bare-" },
         "spec": { "containers": [server], "automountServiceAccountToken": false } }))?;
     let (began, params) = (Instant::now(), PostParams::default());

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::harness::context::Stage;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 use crate::scenarios::story::Story;
 
 pub(crate) const STORY: Story = Story {
@@ -26,7 +27,8 @@ const REASON: &str = "ForeignOperator";
 
 async fn run(stage: &Stage) -> Result<()> {
     service(stage).await.context("a Service of another manager")?;
-    config_map(stage).await.context("a ConfigMap of another manager")?;
+    config_map(stage).await.context("a ConfigMap without a label or an owner")?;
+    own_objects(stage).await.context("changes of the operator's own objects")?;
     match stage.sandbox("has a Pod of an image that only the sandbox has") {
         Ok(_) => pod(stage).await.context("a Pod of another manager"),
         Err(why) => {
@@ -41,9 +43,9 @@ fn metadata(name: &str) -> Value {
 }
 
 /// Checks that nothing is created while another manager holds the name.
-async fn blocked(cluster: &Cluster) -> Result<()> {
+async fn blocked(cluster: &Cluster, words: &str) -> Result<()> {
     let foreign = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
-        cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains("other-manager"))
+        cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(words))
     };
     cluster.says("the status to name the other manager", NAMED, foreign).await?;
     ensure!(cluster.pods().await?.is_empty(), "Pods were created");
@@ -56,7 +58,7 @@ async fn service(stage: &Stage) -> Result<()> {
     let object = json!({ "metadata": metadata("valkey-demo"), "spec": { "ports": [{ "port": 80 }] } });
     let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
     let cluster = stage.apply(&namespace, "demo", json!({ "shards": 1 })).await?;
-    blocked(&cluster).await?;
+    blocked(&cluster, "other-manager").await?;
     let after = api.get("valkey-demo").await?;
     ensure!(after.resource_version() == made.resource_version(), "the Service was changed");
     let freed = Instant::now();
@@ -69,11 +71,39 @@ async fn service(stage: &Stage) -> Result<()> {
 async fn config_map(stage: &Stage) -> Result<()> {
     let namespace = stage.namespace().await?;
     let api: Api<ConfigMap> = Api::namespaced(stage.client.clone(), &namespace);
-    let object = json!({ "metadata": metadata("valkey-demo"), "data": { "theirs": "yes" } });
+    let object = json!({ "metadata": { "name": "valkey-demo" }, "data": { "theirs": "yes" } });
     let made = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
     let cluster = stage.apply(&namespace, "demo", json!({ "shards": 1 })).await?;
-    blocked(&cluster).await?;
+    blocked(&cluster, "ConfigMap valkey-demo").await?;
     ensure!(api.get("valkey-demo").await?.resource_version() == made.resource_version(), "it was changed");
+    Ok(())
+}
+
+/// Selectors are restored, and an added port is left.
+async fn own_objects(stage: &Stage) -> Result<()> {
+    let cluster = stage.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let kubectl = async |verb: &str, kind: &str, more: &[&str]| {
+        stage.kubectl(&[&[verb, "-n", &cluster.namespace, kind, "valkey-demo"], more].concat()).await
+    };
+    let port = r#"-p={"spec":{"ports":[{"name":"added","port":9999}]}}"#;
+    kubectl("patch", "service", &[port]).await?;
+    let labels = json!({ "matchLabels": { "narrowed": "yes" } });
+    for (kind, spec) in [
+        ("service", json!({ "selector": { "narrowed": "yes" } })),
+        ("poddisruptionbudget", json!({ "selector": labels })),
+        ("networkpolicy", json!({ "podSelector": labels })),
+    ] {
+        kubectl("patch", kind, &["--type=merge", "-p", &json!({ "spec": spec }).to_string()]).await?;
+        eventually("the selector to be restored", NAMED, async || {
+            let spec = kubectl("get", kind, &["-ojsonpath={.spec}"]).await?;
+            ensure!(!spec.contains("narrowed"), "{kind}: {spec}");
+            Ok(())
+        })
+        .await?;
+    }
+    cluster.ready(Instant::now(), NAMED).await?;
+    ensure!(kubectl("get", "service", &["-oyaml"]).await?.contains("9999"), "the added port is gone");
     Ok(())
 }
 

@@ -31,6 +31,9 @@ const FOUND: Duration = Duration::from_mins(1);
 /// Name of the CRD of this operator.
 const DEFINITION: &str = "crd/valkeyclusters.valkey.io";
 
+/// What `check` has to say about a healthy cluster of this story.
+const WARNINGS: [&str; 3] = ["(KnownFault)", "there is no memory limit", "no password is needed"];
+
 /// Changes of the installation by kubectl, and what `check` says then. They add up: the operator is
 /// installed again afterwards.
 const CHANGES: [(&[&str], &str); 5] = [
@@ -56,7 +59,9 @@ async fn run(stage: &Stage) -> Result<()> {
     let plugin = Plugin::new(stage, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, FOUND).await?;
     let healthy = findings(&plugin)?;
-    ensure!(healthy.iter().all(|f| f.level == "ok"), "a healthy installation: {healthy:?}");
+    let is_expected = |f: &Found| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
+    ensure!(healthy.iter().all(is_expected), "a healthy installation: {healthy:?}");
+    next_repair(stage, &plugin).await?;
     broken_cluster(stage, sandbox, &plugin, &cluster).await?;
     let result = broken_installation(stage, &plugin).await;
     stage.kubectl(&["uncordon", "w1", "w2", "w3"]).await?;
@@ -101,6 +106,19 @@ async fn names(stage: &Stage, plugin: &Plugin, text: &str) -> Result<()> {
     Ok(())
 }
 
+/// Adds objects that leave the cluster healthy, and would stop its next repair and its next drain.
+async fn next_repair(stage: &Stage, plugin: &Plugin) -> Result<()> {
+    let budget = ["pdb", "other", "--selector=valkey.io/cluster=demo", "--max-unavailable=1"];
+    for (object, text) in [
+        (&["quota", "other", "--hard=pods=2"][..], "cannot create its Pod"),
+        (&budget, "cannot evict a member"),
+    ] {
+        stage.kubectl(&[&["create", "-n", &plugin.namespace], object].concat()).await?;
+        names(stage, plugin, text).await?;
+    }
+    stage.kubectl(&["delete", "-n", &plugin.namespace, "quota,pdb", "other"]).await.map(drop)
+}
+
 async fn broken_cluster(stage: &Stage, sandbox: &Sandbox, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
     let error = fill(stage, cluster, 50_000, 1000).await.err().context("50 MB fit into 32 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
@@ -142,7 +160,9 @@ async fn broken_installation(stage: &Stage, plugin: &Plugin) -> Result<()> {
     named?;
     // First, or the story `rights` would find requests that were refused.
     operator_install::scale(&stage.client, 0).await?;
-    names(stage, plugin, "no leader").await?;
+    names(stage, plugin, "it is scaled to 0").await?;
+    let waited = plugin.output(&["status", "demo", "--until", "Ready", "--timeout", "2s"])?;
+    ensure!(waited.status.code() == Some(1), "an old status counts as Ready: {waited:?}");
     for (change, text) in CHANGES {
         stage.kubectl(change).await?;
         names(stage, plugin, text).await?;

@@ -28,3 +28,4 @@
 - {set: "monitoring.serviceMonitor=true,monitoring.labels.release=a", kind: ServiceMonitor, at: /metadata/labels/release, has: a}
 - {set: monitoring.rules=true, kind: PrometheusRule}
 - {set: monitoring.dashboards=true, kind: ConfigMap, at: /metadata/labels/grafana_dashboard, has: "1", count: 2}
+- {set: defaultImage=mirror/valkey, kind: CustomResourceDefinition, at: /spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/image/default, has: mirror/valkey}

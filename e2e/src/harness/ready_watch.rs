@@ -1,0 +1,136 @@
+//! A property of all stories: while a cluster says `ClusterHealthy`, a new client reaches its
+//! Service, logs in, and writes to every shard.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::ListParams;
+use kube::{Api, Client};
+use ledger::resp::{Endpoint, SLOTS, SlotMap, tag_for};
+use tokio::task::JoinHandle;
+use valkey_cluster_operator::api::desired;
+use valkey_cluster_operator::model::Desired;
+use valkey_cluster_operator::resources::labels;
+use valkey_cluster_operator::util::mutex::lock;
+
+use crate::harness::context::Stage;
+use crate::harness::operator::operator_install::{LEASE, NAMESPACE};
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
+
+/// Pause between two attempts, and the limit of each.
+const EVERY: Duration = Duration::from_secs(3);
+/// How long all attempts may fail while the status is healthy.
+const TOLERATED: Duration = Duration::from_secs(15);
+/// Age of the lease from which no operator answers for the status, in seconds.
+const ACTIVE_S: i64 = 5;
+
+/// Watches the clusters of a story. It has a task of its own, since stories block their thread.
+pub(crate) struct ReadyWatch(Option<JoinHandle<anyhow::Error>>);
+
+impl ReadyWatch {
+    /// Starts to watch, on the sandbox only: elsewhere each connection is a forwarded port.
+    pub(crate) fn start(stage: &Stage) -> Self {
+        let task = || tokio::spawn(first_violation(stage.client.clone(), Arc::clone(&stage.clusters)));
+        Self(stage.reach().sandbox().map(|_| task()))
+    }
+
+    /// Ends the watch.
+    ///
+    /// # Errors
+    /// If a cluster was healthy and could not be used.
+    pub(crate) async fn stop(self) -> Result<()> {
+        let Some(task) = self.0 else { return Ok(()) };
+        task.abort();
+        match task.await {
+            Ok(violation) => Err(violation),
+            Err(ended) if ended.is_cancelled() => Ok(()),
+            Err(panic) => Err(panic.into()),
+        }
+    }
+}
+
+async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> anyhow::Error {
+    let mut failing: BTreeMap<String, Instant> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(EVERY).await;
+        let all = lock(&clusters).clone();
+        for cluster in all {
+            let name = format!("{}/{}", cluster.namespace, cluster.name);
+            let Some(error) = failure(&client, &cluster).await else {
+                failing.remove(&name);
+                continue;
+            };
+            if failing.entry(name.clone()).or_insert_with(Instant::now).elapsed() >= TOLERATED {
+                return error
+                    .context(format!("{name} has been ClusterHealthy and unusable for {TOLERATED:?}"));
+            }
+        }
+    }
+}
+
+/// Returns why a client fails, if the cluster is healthy before and after its attempt.
+async fn failure(client: &Client, cluster: &Cluster) -> Option<anyhow::Error> {
+    let healthy = || async { tokio::time::timeout(EVERY, healthy_spec(client, cluster)).await.ok()? };
+    let spec = healthy().await?;
+    let attempt = tokio::time::timeout(EVERY, write_everywhere(client, cluster, &spec)).await;
+    let error = attempt.context("a write hangs").and_then(|result| result).err()?;
+    healthy().await.map(|_| error)
+}
+
+/// Returns the spec of a cluster that an active operator calls healthy.
+async fn healthy_spec(client: &Client, cluster: &Cluster) -> Option<Desired> {
+    let object = cluster.get().await.ok()?;
+    object.status.as_ref().filter(|status| status.reason == "ClusterHealthy")?;
+    let lease = Api::<Lease>::namespaced(client.clone(), NAMESPACE).get(LEASE).await.ok()?.spec?;
+    let is_active = Timestamp::now().as_second() - lease.renew_time?.0.as_second() <= ACTIVE_S;
+    desired(&object).ok().filter(|spec| is_active && !spec.deleting)
+}
+
+/// Deletes a key that does not exist on each primary, which changes no data of the story.
+async fn write_everywhere(client: &Client, cluster: &Cluster, spec: &Desired) -> Result<()> {
+    let entry = endpoint(client, cluster).await?;
+    let lacks_login = spec.users.contains_key("default") && cluster.login.password.is_none();
+    if lacks_login || spec.template.tls.is_some() != cluster.pki.is_some() {
+        // The story has not noted how its applications connect.
+        return Ok(());
+    }
+    let slots = Server::at(cluster, entry).await?.call(&["CLUSTER", "SLOTS"]).await?;
+    let map = SlotMap::read(&slots, &entry.ip().to_string()).map_err(anyhow::Error::msg)?;
+    ensure!((0..SLOTS).all(|slot| map.of(slot).is_some()), "{entry} lists slots without an owner");
+    let primaries: BTreeMap<&str, _> =
+        map.ranges().map(|range| (range.primary.host.as_str(), range)).collect();
+    for range in primaries.into_values() {
+        let key = format!("ready-watch:{{{}}}", tag_for(range.first));
+        Server::at(cluster, address(cluster, &range.primary).await?).await?.call(&["DEL", &key]).await?;
+    }
+    Ok(())
+}
+
+/// Returns a ready endpoint of the Service.
+async fn endpoint(client: &Client, cluster: &Cluster) -> Result<SocketAddr> {
+    let slices: Api<EndpointSlice> = Api::namespaced(client.clone(), &cluster.namespace);
+    let of_service = format!("kubernetes.io/service-name={}", labels::common_name(&cluster.name));
+    let slices = slices.list(&ListParams::default().labels(&of_service)).await?;
+    let ready = slices.iter().flat_map(|slice| &slice.endpoints).filter(|endpoint| {
+        endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true))
+    });
+    match ready.flat_map(|endpoint| &endpoint.addresses).next() {
+        Some(ip) => Ok(SocketAddr::new(ip.parse()?, CLIENT_PORT)),
+        None => bail!("the Service has no ready endpoint"),
+    }
+}
+
+/// Returns the address of a node. A host name begins with the name of its Pod.
+async fn address(cluster: &Cluster, node: &Endpoint) -> Result<SocketAddr> {
+    match node.host.parse() {
+        Ok(ip) => Ok(SocketAddr::new(ip, node.port)),
+        Err(_) => cluster.address(node.host.split('.').next().unwrap_or_default()).await,
+    }
+}

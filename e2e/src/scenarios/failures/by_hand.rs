@@ -1,0 +1,143 @@
+//! Does to clusters what administrators do by hand. Each change is undone, or the status names it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use ledger::resp::{Credentials, tag_for};
+use serde_json::json;
+
+use crate::harness::context::Stage;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::story::Story;
+
+pub(crate) const STORY: Story = Story {
+    name: "by_hand",
+    about: "refused writes and lost data are named, and slots, passwords and users are as before",
+    run: |stage| run(stage).boxed_local(),
+};
+
+/// Limit for the creation or the restart of a cluster.
+const LIMIT: Duration = Duration::from_mins(2);
+/// Limit until the operator has seen a change. It is below the time between two idle passes.
+const SEEN: Duration = Duration::from_secs(25);
+
+async fn run(stage: &Stage) -> Result<()> {
+    let cluster = stage.cluster(json!({ "shards": 2 })).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    pause(&cluster).await.context("CLIENT PAUSE")?;
+    too_many_clients(&cluster).await.context("maxclients")?;
+    password(stage, &cluster).await.context("requirepass")?;
+    slots(stage, &cluster).await.context("CLUSTER DELSLOTS and CLUSTER RESET")?;
+    too_few_replicas(&cluster).await.context("min-replicas-to-write")?;
+    loss(&cluster).await.context("SHUTDOWN")?;
+    stage.clean().await?;
+    missing_secret(stage).await.context("the user default without its Secret")
+}
+
+/// Waits until the status has this reason, with these words in its message.
+async fn says(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
+    let is_said = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
+    };
+    cluster.says(reason, SEEN, is_said).await.map(drop)
+}
+
+async fn healthy(cluster: &Cluster) -> Result<()> {
+    says(cluster, "ClusterHealthy", "").await
+}
+
+/// Waits for a warning with this reason.
+async fn warns(stage: &Stage, cluster: &Cluster, reason: &str) -> Result<()> {
+    let selector = format!("--field-selector=type=Warning,reason={reason}");
+    eventually(reason, SEEN, async || {
+        let events = stage.kubectl(&["get", "events", "-n", &cluster.namespace, &selector]).await?;
+        ensure!(events.contains(reason), "there is no such event");
+        Ok(())
+    })
+    .await
+}
+
+async fn pause(cluster: &Cluster) -> Result<()> {
+    let mut server = Server::primary(cluster, 0).await?;
+    server.call(&["CLIENT", "PAUSE", "45000", "WRITE"]).await?;
+    says(cluster, "WritesPaused", "client unpause").await?;
+    server.call(&["CLIENT", "UNPAUSE"]).await?;
+    healthy(cluster).await
+}
+
+async fn too_many_clients(cluster: &Cluster) -> Result<()> {
+    let mut server = Server::primary(cluster, 0).await?;
+    server.call(&["CONFIG", "SET", "maxclients", "1"]).await?;
+    server.call(&["CLIENT", "KILL", "USER", "_operator"]).await?;
+    says(cluster, "TooManyClients", "max number of clients").await?;
+    server.call(&["CONFIG", "SET", "maxclients", "10000"]).await?;
+    healthy(cluster).await
+}
+
+async fn password(stage: &Stage, cluster: &Cluster) -> Result<()> {
+    Server::primary(cluster, 0).await?.call(&["CONFIG", "SET", "requirepass", "by-hand"]).await?;
+    warns(stage, cluster, "PasswordUndone").await?;
+    Server::primary(cluster, 0).await?.call(&["PING"]).await?;
+    healthy(cluster).await
+}
+
+async fn slots(stage: &Stage, cluster: &Cluster) -> Result<()> {
+    let (mut first, mut second) = (Server::primary(cluster, 0).await?, Server::primary(cluster, 1).await?);
+    let (kept, new) = (tag_for(0), tag_for(16_383));
+    first.call(&["SET", &kept, "kept"]).await?;
+    first.call(&["CLUSTER", "DELSLOTSRANGE", "0", "99"]).await?;
+    let value =
+        eventually("the slots to be served", SEEN, async || first.call(&["GET", &kept]).await).await?;
+    ensure!(value.text() == Some("kept"), "the key has become {value:?}");
+    warns(stage, cluster, "SlotsRestored").await?;
+    healthy(cluster).await?;
+    second.call(&["CLUSTER", "RESET"]).await?;
+    eventually("the node to serve again", LIMIT, async || second.call(&["SET", &new, "1"]).await).await?;
+    cluster.whole(2, 0, LIMIT).await?;
+    healthy(cluster).await
+}
+
+async fn too_few_replicas(cluster: &Cluster) -> Result<()> {
+    cluster.change(json!({ "shards": 2, "config": { "min-replicas-to-write": "1" } })).await?;
+    says(cluster, "TooFewReplicas", "NOREPLICAS").await?;
+    cluster.change(json!({ "shards": 2 })).await?;
+    healthy(cluster).await
+}
+
+async fn loss(cluster: &Cluster) -> Result<()> {
+    let reply = Server::primary(cluster, 1).await?.attempt(&["SHUTDOWN", "NOSAVE", "NOW"]).await;
+    ensure!(reply.is_err(), "the server replies {reply:?}");
+    let has_trace = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+        let healthy = cr.status.as_ref().filter(|status| status.reason == "ClusterHealthy");
+        healthy.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.slots == "8192-16383")
+    };
+    cluster.says("a healthy status with the loss", LIMIT, has_trace).await.map(drop)
+}
+
+/// Replaces all members while the Secret with the password of `default` is gone.
+async fn missing_secret(stage: &Stage) -> Result<()> {
+    let namespace = stage.namespace().await?;
+    stage
+        .kubectl(&["create", "secret", "generic", "logins", "-n", &namespace, "--from-literal=default=alpha"])
+        .await?;
+    let user = json!({ "name": "default", "passwordSecret": { "name": "logins" },
+        "commands": { "allow": ["@all"] }, "keys": { "readWrite": ["*"] } });
+    let spec = |restart: &str| json!({ "shards": 1, "replicas": 1, "users": [user], "restartedAt": restart });
+    let mut cluster = stage.apply(&namespace, "demo", spec("first")).await?;
+    cluster.login = Credentials { user: None, password: Some("alpha".to_owned()) };
+    stage.note(&cluster);
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let (before, began) = (cluster.uids().await?, Instant::now());
+    stage.kubectl(&["delete", "secret", "logins", "-n", &namespace]).await?;
+    cluster.change(spec("second")).await?;
+    eventually("new members that admit the user", LIMIT, async || {
+        ensure!(cluster.uids().await?.is_disjoint(&before), "an old Pod is left");
+        Server::primary(&cluster, 0).await?.call(&["SET", "a", "b"]).await
+    })
+    .await?;
+    stage.say(format_args!("replaced without the Secret in {:.1} s", began.elapsed().as_secs_f64()));
+    Ok(())
+}
