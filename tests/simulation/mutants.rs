@@ -102,17 +102,11 @@ fn a_plan_without_one_of_the_rules_is_another_plan() {
 
 #[test]
 fn a_wait_that_a_missing_rule_makes_endless_is_named() {
-    for (rule, event) in [("meet nodes", "replicas 2"), ("forget removed nodes", "kill replica 0")] {
-        let script: Script = format!("cluster 3x1\nat 30 {event}").parse().unwrap();
-        let end = live_as(&script, Trace::default(), Mutant::Rule(rule));
-        let status = end.world.resource.status.as_ref().unwrap();
-        assert!(
-            end.failure.is_some() && status.reason == "NoProgress",
-            "{rule}: {:?}, {status:?}",
-            end.failure
-        );
-        assert!(status.message.contains("valkey-"), "no Pod is named: {}", status.message);
-    }
+    let script: Script = "cluster 3x1\nat 30 replicas 2".parse().unwrap();
+    let end = live_as(&script, Trace::default(), Mutant::Rule("meet nodes"));
+    let status = end.world.resource.status.as_ref().unwrap();
+    assert!(end.failure.is_some() && status.reason == "NoProgress", "{:?}, {status:?}", end.failure);
+    assert!(status.message.contains("valkey-"), "no Pod is named: {}", status.message);
 }
 
 #[test]

@@ -47,7 +47,8 @@ pub fn cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Timestamp)
         Finding::new(&name, level, format!("last loss of data: {}", last_loss(loss, now)))
             .next(next.unwrap_or_default())
     }));
-    all.push(endpoints(found));
+    all.extend(status.formed.then(|| endpoints(found)));
+    all.extend(unserved_slots(&found.cluster, status));
     all.extend(writes(found));
     all.extend(found.pods.iter().flat_map(|pods| members(&found.cluster, status, pods)));
     all.push(new_pod(&name, &found.new_pod));
@@ -107,13 +108,27 @@ fn place(cluster: &ValkeyCluster) -> String {
     format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default())
 }
 
+/// Returns a failure for slots without an owner while the cluster is paused. Otherwise the status
+/// has their cause.
+fn unserved_slots(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Option<Finding> {
+    let slots = status.conditions.iter().find(|c| c.reason == "SlotsUnassigned")?;
+    (status.formed && status.reason == StatusReason::Paused.as_str()).then(|| {
+        Finding::new(
+            &cluster.name_any(),
+            Level::Failure,
+            format!("only {}: the others are not served", slots.message),
+        )
+        .next(remedy(cluster, StatusReason::Paused.as_str()).unwrap_or_default())
+    })
+}
+
 fn endpoints(found: &ClusterFacts) -> Finding {
     let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
     let service = labels::common_name(&name);
     match &found.endpoints {
-        Ok(0) => Finding::new(&name, Level::Failure, format!("the Service {service} has no endpoint: no new client connects"))
+        Ok(0) => Finding::new(&name, Level::Failure, format!("the Service {service} has no endpoint on port 6379: no new client connects"))
             .next(format!(
-                "an active operator restores the Service unless the cluster is paused; compare its selector with the Pods: \
+                "an active operator restores the Service unless the cluster is paused; compare its selector and its ports with the Pods: \
                  kubectl describe service {service} -n {namespace}"
             )),
         Ok(ready) => Finding::new(&name, Level::Ok, format!("the Service {service} has {}", counted(*ready, "endpoint"))),
@@ -297,7 +312,7 @@ fn certificate(name: &str, expires: &Known<Timestamp>, now: Timestamp) -> Findin
         Err(why) if why.starts_with("needs ") => {
             Finding::new(name, Level::Unchecked, format!("certificate: {why}"))
         }
-        Err(why) => Finding::new(name, Level::Failure, why.clone()).next(next),
+        Err(why) => Finding::new(name, Level::Failure, why.clone()).next("correct the Secret"),
         Ok(end) => match end.as_second() - now.as_second() {
             ..=0 => Finding::new(name, Level::Failure, "the certificate has expired").next(next),
             left @ ..SOON => {

@@ -13,6 +13,7 @@ use valkey_cluster_core::install::rbac;
 use valkey_cluster_core::model::{Memory, Moment, Slots};
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::tls::certificates;
+use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 pub use crate::connection::Known;
 use crate::connection::{Connection, known};
@@ -169,12 +170,14 @@ async fn primary(nodes: &Nodes, shard: &ShardTopology) -> Option<Primary> {
     Some(Primary { shard: shard.shard, pod, memory: info.and_then(|info| info.memory()), write })
 }
 
-/// Counts the ready endpoints of the Service for clients.
+/// Counts the ready endpoints of the Service that lead to the port for clients.
 async fn endpoints(connection: &Connection, cluster: &str) -> Known<usize> {
     let slices: Api<EndpointSlice> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let of_service = format!("kubernetes.io/service-name={}", labels::common_name(cluster));
     let slices = known(slices.list(&ListParams::default().labels(&of_service)).await, "list endpointslices")?;
-    let endpoints = slices.items.iter().flat_map(|slice| &slice.endpoints);
+    let reaches_clients =
+        |slice: &&EndpointSlice| slice.ports.iter().flatten().any(|p| p.port == Some(CLIENT_PORT));
+    let endpoints = slices.iter().filter(reaches_clients).flat_map(|slice| &slice.endpoints);
     Ok(endpoints.filter(|endpoint| endpoint.conditions.as_ref().and_then(|c| c.ready) != Some(false)).count())
 }
 

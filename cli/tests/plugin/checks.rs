@@ -169,7 +169,7 @@ fn facts(conditions: &Value) -> ClusterFacts {
     let object = json!({
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec,
-        "status": { "state": "Ready", "conditions": conditions, "topology": topology },
+        "status": { "state": "Ready", "formed": true, "conditions": conditions, "topology": topology },
     });
     let memory = Some(Memory { used: 10, limit: 100, ..Memory::default() });
     ClusterFacts {
@@ -220,7 +220,7 @@ fn each_fault_of_a_cluster_is_named() {
 #[test]
 fn a_healthy_status_is_not_believed() {
     type Change = fn(&mut ClusterFacts);
-    let cases: [(Change, &str); 13] = [
+    let cases: [(Change, &str); 14] = [
         (|f| f.inactive = Some("no operator is installed".to_owned()), "its status (Ready) is old"),
         (|f| f.endpoints = Ok(0), "has no endpoint"),
         (|f| f.primaries[0].write = WriteTrial::Paused, "writes hang on valkey-demo-0-0 of shard 0"),
@@ -236,6 +236,15 @@ fn a_healthy_status_is_not_believed() {
         (
             |f| f.eviction = Some(Trial::Refused("two budgets".to_owned())),
             "cannot evict a member: two budgets",
+        ),
+        (
+            |f| {
+                let slots = json!([{ "type": "SlotsAssigned", "status": "False", "reason": "SlotsUnassigned",
+                    "message": "9 of 16384 slots are assigned", "lastTransitionTime": now() }]);
+                *f = facts(&slots);
+                f.cluster.status.as_mut().unwrap().reason = "Paused".to_owned();
+            },
+            "only 9 of 16384 slots are assigned",
         ),
         (|f| f.cluster.spec.replicas = 0, "each shard has one copy"),
         (|f| f.cluster.spec.resources = None, "there is no memory limit"),

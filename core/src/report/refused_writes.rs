@@ -6,6 +6,7 @@ use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
 use crate::plan::analysis::forks;
+use crate::resources::valkey_conf;
 use crate::view::{ClusterView, Member};
 
 /// Longest pause of a hand-over, in milliseconds, with a margin.
@@ -100,9 +101,12 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
     };
     let shards: Vec<String> = v.shards().filter_map(|(shard, _)| full(shard)).collect();
     (!shards.is_empty()).then(|| {
+        // Without a memory limit, the setting is that of the spec, or it was set by hand.
+        let has_limit = valkey_conf::memory_limit(&v.snapshot.desired).is_some();
+        let field = if has_limit { "spec.resources.limits.memory" } else { "maxmemory in spec.config" };
         let message = format!(
-            "Writes fail because maxmemory is reached: {}; raise spec.resources.limits.memory, add shards, delete keys, or \
-             set maxmemory-policy in spec.config to one that evicts keys",
+            "Writes fail because maxmemory is reached: {}; raise {field}, add shards, delete keys, or set maxmemory-policy \
+             in spec.config to one that evicts keys",
             listed(shards)
         );
         Problem::new(StatusReason::MemoryFull, message)

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use crate::model::ids::short;
-use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure};
+use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, WorkerName};
 use crate::view::{ClusterView, Member};
 
 /// The result of a declaration.
@@ -50,16 +50,7 @@ fn obstacle(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         if v.is_alive(m) {
             return Some(format!("node {node} still runs in Pod {}", m.pod.name));
         }
-        let instead = match &m.pod.worker {
-            Some(worker) => {
-                let price = "give up the data that only it has";
-                format!(
-                    "if worker {worker} is permanently down, declare it dead and {price}: {}",
-                    taint(worker.as_str())
-                )
-            }
-            None => "delete that Pod".to_owned(),
-        };
+        let instead = way_out(v, m, DATA_IS_GIVEN_UP);
         return Some(format!("Pod {} of node {node} still exists; {instead}", m.pod.name));
     }
     match v.snapshot.podless_nodes.get(id) {
@@ -73,9 +64,28 @@ fn obstacle(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
     connected.then(|| format!("other nodes are still connected to node {node}"))
 }
 
-/// Returns the command that declares every process on a worker dead.
-pub(crate) fn taint(worker: &str) -> String {
-    format!("kubectl taint node {worker} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
+/// The price of giving up a member that may be the last copy.
+pub(crate) const DATA_IS_GIVEN_UP: &str = " and give up the data that only it has";
+
+/// Returns how a user gives up a member that does not respond. `price` says what is lost by that.
+/// A worker that is Ready is never tainted for one server, which may only be paused.
+pub(crate) fn way_out(v: &ClusterView<'_>, member: &Member<'_>, price: &str) -> String {
+    if let Some(worker) = v.snapshot.worker_of(member.pod).filter(|worker| worker.is_given_up()) {
+        return taint(&worker.name, price);
+    }
+    let (pod, namespace) = (&member.pod.name, &v.snapshot.desired.key.namespace);
+    format!(
+        "its worker is not lost, so the server may be paused, hang, or be cut off; if that is for good, end it{price}: \
+         kubectl delete pod {pod} -n {namespace}"
+    )
+}
+
+/// Returns how a user declares every process on a worker dead.
+pub(crate) fn taint(worker: &WorkerName, price: &str) -> String {
+    format!(
+        "if worker {worker} is permanently down, declare it dead{price}: kubectl taint node {worker} \
+         node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
+    )
 }
 
 /// Returns the command that declares these nodes dead. Ids that are declared already, and are still

@@ -375,17 +375,13 @@ fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
 
 /// Returns the commands for a user who is sure that these nodes are dead.
 fn manual_remedy(v: &ClusterView<'_>, open: &[MissingPrimary<'_, '_>], price: &str) -> String {
-    let worker = |a: &MissingPrimary<'_, '_>| {
-        a.home(v).filter(|w| v.snapshot.workers.contains_key(*w)).map(ToString::to_string)
+    let way = |node: &MissingPrimary<'_, '_>| {
+        let home = || node.home(v).filter(|worker| v.snapshot.workers.contains_key(*worker));
+        let of_pod = node.pod.map(|member| declared_dead::way_out(v, member, price));
+        of_pod.or_else(|| Some(declared_dead::taint(home()?, price)))
     };
-    let workers: BTreeSet<String> = open.iter().filter_map(worker).collect();
-    let mut ways: Vec<String> = workers
-        .iter()
-        .map(|w| {
-            format!("if worker {w} is permanently down, declare it dead{price}: {}", declared_dead::taint(w))
-        })
-        .collect();
-    let ids: Vec<&NodeId> = open.iter().filter(|a| worker(a).is_none()).map(|a| a.id).collect();
+    let mut ways: Vec<String> = open.iter().filter_map(way).collect::<BTreeSet<_>>().into_iter().collect();
+    let ids: Vec<&NodeId> = open.iter().filter(|node| way(node).is_none()).map(|node| node.id).collect();
     if !ids.is_empty() {
         let names: Vec<&str> = ids.iter().map(|id| short(id)).collect();
         let (nodes, have) = if names.len() == 1 { ("node", "has") } else { ("nodes", "have") };

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use crate::model::ids::short;
 use crate::model::{
     BlockReason, Blocked, NodeId, NodeReport, Observed, Phase, Plan, Proposal, Reason, Shard, Slots, Stage,
-    Step, Target, WorkerName,
+    Step, Target,
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
@@ -182,10 +182,12 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 fn unconfirmed(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
     let long = v.snapshot.history.silent_for(&m.pod.uid, v.snapshot.now)
         > crate::plan::analysis::formation::PATIENCE_MS;
-    (long && !v.is_alive(m)).then(|| Blocked::new(BlockReason::Unproven, Some(m.pod.shard), format!(
-            "Slots {slots} are unavailable: {} does not respond but may still be running; if its worker is permanently down, declare it \
-             dead and give up the data that only it has: {}",
-            m.pod.name,
-            declared_dead::taint(m.pod.worker.as_ref().map_or("<worker>", WorkerName::as_str))
-        )))
+    (long && !v.is_alive(m)).then(|| {
+        let way_out = declared_dead::way_out(v, m, declared_dead::DATA_IS_GIVEN_UP);
+        let message = format!(
+            "Slots {slots} are unavailable: {} does not respond but may still be running; {way_out}",
+            m.pod.name
+        );
+        Blocked::new(BlockReason::Unproven, Some(m.pod.shard), message)
+    })
 }

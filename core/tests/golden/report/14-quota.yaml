@@ -56,5 +56,4 @@ waiting:
 - message: "Missing Pods: 3"
   reason: AddingPods
 # Warning PodCreateFailed: Creating Pod valkey-c-0-0 failed: pods "valkey-c-0-0" is forbidden: exceeded quota: pods, requested: pods=1
-# Warning PodCreateFailed: Creating Pod valkey-c-0-0 failed: pods "valkey-c-0-0" is forbidden: exceeded quota: pods, requested: pods=1
 # shards {"lost": 0, "ready": 0, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 0, "silent": 0} spread 0
