@@ -219,6 +219,11 @@ fn new_pod(name: &str, trial: &Trial) -> Finding {
 fn eviction(name: &str, trial: &Trial) -> Finding {
     match trial {
         Trial::Allowed => Finding::new(name, Level::Ok, "a member can be evicted, as a drain needs it"),
+        // Kubernetes counts a member as Ready some seconds after the operator.
+        Trial::Refused(why) if why.contains(&format!("budget {} ", labels::common_name(name))) => {
+            Finding::new(name, Level::Warning, format!("a drain would wait for the budget of the cluster: {why}"))
+                .next("wait until Kubernetes counts all Pods as Ready; if one stays unready, repair its containers")
+        }
         Trial::Refused(why) => Finding::new(name, Level::Warning, format!("a drain cannot evict a member: {why}"))
             .next("delete other disruption budgets that select the Pods, or correct the policy that the message names"),
         Trial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),

@@ -220,7 +220,7 @@ fn each_fault_of_a_cluster_is_named() {
 #[test]
 fn a_healthy_status_is_not_believed() {
     type Change = fn(&mut ClusterFacts);
-    let cases: [(Change, &str); 14] = [
+    let cases: [(Change, &str); 15] = [
         (|f| f.inactive = Some("no operator is installed".to_owned()), "its status (Ready) is old"),
         (|f| f.endpoints = Ok(0), "has no endpoint"),
         (|f| f.primaries[0].write = WriteTrial::Paused, "writes hang on valkey-demo-0-0 of shard 0"),
@@ -245,6 +245,10 @@ fn a_healthy_status_is_not_believed() {
                 f.cluster.status.as_mut().unwrap().reason = "Paused".to_owned();
             },
             "only 9 of 16384 slots are assigned",
+        ),
+        (
+            |f| f.eviction = Some(Trial::Refused("The budget valkey-demo needs 1".to_owned())),
+            "a drain would wait",
         ),
         (|f| f.cluster.spec.replicas = 0, "each shard has one copy"),
         (|f| f.cluster.spec.resources = None, "there is no memory limit"),

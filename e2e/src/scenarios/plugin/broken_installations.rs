@@ -58,9 +58,13 @@ async fn run(stage: &Stage) -> Result<()> {
     let cluster = stage.apply_tls(&namespace, "demo", spec("32mb")).await?;
     let plugin = Plugin::new(stage, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, FOUND).await?;
-    let healthy = findings(&plugin)?;
     let is_expected = |f: &Found| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
-    ensure!(healthy.iter().all(is_expected), "a healthy installation: {healthy:?}");
+    eventually("Kubernetes to count the members as Ready", FOUND, async || {
+        let all = findings(&plugin)?;
+        ensure!(all.iter().all(is_expected), "a healthy installation: {all:?}");
+        Ok(())
+    })
+    .await?;
     next_repair(stage, &plugin).await?;
     broken_cluster(stage, sandbox, &plugin, &cluster).await?;
     let result = broken_installation(stage, &plugin).await;
