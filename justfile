@@ -55,6 +55,10 @@ alias lives := simulate
 mutants:
     cargo test --workspace {{ optimised }} --test simulation mutants -- --ignored --nocapture
 
+# Measure failures and changes with the release build, against baselines: all, or those with the given names
+bench-sandbox *args:
+    cargo sandbox bench "$@"
+
 # Measure the cost of one plan, and of one observation of 1,500 nodes
 bench:
     cargo bench --workspace --profile dev {{ optimised }} --bench planner

@@ -60,6 +60,15 @@ pub async fn prepare_contexts(
     Ok(contexts)
 }
 
+/// Like [`prepare_contexts`], for a command that has one sandbox to itself.
+pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<TestContext> {
+    let installation = on_sandbox(name, progress, &mut Vec::new()).await?;
+    let context =
+        TestContext::new(installation.kubernetes, installation.client, Suite::Full, progress.clone());
+    context.sweep().await?;
+    Ok(context)
+}
+
 /// Starts and installs what is missing or outdated, and records the duration of each phase.
 ///
 /// # Errors

@@ -203,12 +203,26 @@ impl Sandbox {
         let cache = Cache::open()?;
         let mut archives = images::third_party_images(&cache, progress)?;
         archives.extend(images::build_own_images(&cache, progress)?);
-        let running = |worker: &Worker| machine::is_running(&self.instance, Machine::Worker(*worker));
-        let workers: Vec<Worker> = self.workers().filter(running).collect();
         let step = progress.step("import into the workers");
-        let count = load_images::import_missing(&self.instance, &workers, &archives)?;
+        let count = self.import_into_running_workers(&archives)?;
         step.done(format_args!("{count} imports"));
         Ok(count)
+    }
+
+    /// Puts another static program into the image of the operator, until the next `up` or `load`.
+    /// Returns the number of imports. Pods that are running keep their program.
+    ///
+    /// # Errors
+    /// If the program cannot be read, or an import fails.
+    pub fn load_operator(&self, program: &std::path::Path) -> Result<usize> {
+        let _lock = self.instance.lock()?;
+        self.import_into_running_workers(&[images::operator_image(program, &Cache::open()?)?])
+    }
+
+    fn import_into_running_workers(&self, archives: &[image_archive::Archive]) -> Result<usize> {
+        let running = |worker: &Worker| machine::is_running(&self.instance, Machine::Worker(*worker));
+        let workers: Vec<Worker> = self.workers().filter(running).collect();
+        load_images::import_missing(&self.instance, &workers, archives)
     }
 
     /// Installs the metrics server, which `kubectl top` and autoscalers need. The first metrics are
@@ -219,9 +233,7 @@ impl Sandbox {
     pub fn install_metrics(&self, progress: &Progress) -> Result<()> {
         let _lock = self.instance.lock()?;
         let archive = images::metrics_server_image(&Cache::open()?, progress)?;
-        let running = |worker: &Worker| machine::is_running(&self.instance, Machine::Worker(*worker));
-        let workers: Vec<Worker> = self.workers().filter(running).collect();
-        load_images::import_missing(&self.instance, &workers, &[archive])?;
+        self.import_into_running_workers(&[archive])?;
         addons::apply_metrics(&self.instance)
     }
 

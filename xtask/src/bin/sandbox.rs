@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Parser, Subcommand};
+use e2e::benchmark::{BenchmarkOptions, Table, run_benchmark};
 use e2e::external_cluster::Options;
 use e2e::scenarios::{self, Count, Suite, Target};
 use sandbox::address::Worker;
@@ -111,6 +112,9 @@ enum Action {
         #[arg(long)]
         round: Option<std::num::NonZeroUsize>,
     },
+    /// Measure failures and changes against baselines of the same run, and print a table. Fails if
+    /// a write is lost, and not if a goal is missed.
+    Bench(BenchmarkOptions),
     /// Check whether the API server code of every supported Kubernetes accepts a
     /// `CustomResourceDefinition`.
     Crd {
@@ -209,6 +213,12 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
             let play = scenarios::ChaosOptions { seed: seed.unwrap_or_else(rand::random), minutes, round };
             let rounds = scenarios::run_chaos(&arguments.name, play, &progress);
             return report_count(new_runtime()?.block_on(rounds));
+        }
+        Action::Bench(options) => {
+            let table = Table::default();
+            let count = new_runtime()?.block_on(run_benchmark(&arguments.name, &options, &table, &progress));
+            print_line(&table)?;
+            return report_count(count);
         }
         Action::Crd { file } => return report_count(ci::validate_crd(&file, &progress)),
         Action::Ci => {

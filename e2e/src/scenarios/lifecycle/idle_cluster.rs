@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::ListParams;
-use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use crate::harness::operator::operator_metrics::pages_by_pod;
+use crate::harness::operator::operator_usage::cpu_seconds;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::installation::permissions::ACCOUNT;
 use crate::scenarios::scenario::Scenario;
@@ -42,8 +40,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     tokio::time::sleep(QUIET).await;
-    let (versions, used) =
-        (resource_versions(context, &cluster).await?, cpu_seconds(context, sandbox).await?);
+    let (versions, used) = (resource_versions(context, &cluster).await?, cpu_seconds(context).await?);
     let from = std::fs::metadata(sandbox.audit_log_path())?.len();
     tokio::time::sleep(WATCHED).await;
     let now = self::resource_versions(context, &cluster).await?;
@@ -52,27 +49,23 @@ async fn run(context: &TestContext) -> Result<()> {
     let writes = operator_writes(sandbox, from, &cluster)?;
     ensure!(writes.is_empty(), "the operator wrote while settled: {}", writes.join("; "));
     let limit = if context.suite == Suite::Full { CPU } else { 2.0 * CPU };
-    for (pod, share) in cpu_shares(context, sandbox, &used).await? {
+    for (pod, share) in cpu_shares(context, &used).await? {
         context.say(format_args!("{pod}: {:.2} % of a core, no write", share * 100.0));
         ensure!(share < limit, "{pod} used {:.2} % of a core", share * 100.0);
     }
-    if context.suite == Suite::Full {
-        measure_many_clusters(context, sandbox, &cluster).await
-    } else {
-        Ok(())
-    }
+    if context.suite == Suite::Full { measure_many_clusters(context, &cluster).await } else { Ok(()) }
 }
 
 /// Measures the operator with many clusters, idle and while Prometheus reads the metrics of all
 /// nodes.
-async fn measure_many_clusters(context: &TestContext, sandbox: &Sandbox, first: &Cluster) -> Result<()> {
+async fn measure_many_clusters(context: &TestContext, first: &Cluster) -> Result<()> {
     for n in 1..CLUSTERS {
         let spec = json!({ "shards": 3 });
         let cluster = context.apply(&first.namespace, &format!("more-{n}"), spec).await?;
         cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     }
     for (what, paths) in [("idle", &[][..]), ("scraped", &["/metrics", "/metrics/nodes"][..])] {
-        let used = cpu_seconds(context, sandbox).await?;
+        let used = cpu_seconds(context).await?;
         let mut bytes = 0;
         for _ in 0..WATCHED.as_secs() / SCRAPES.as_secs() {
             let next = tokio::time::Instant::now() + SCRAPES;
@@ -81,7 +74,7 @@ async fn measure_many_clusters(context: &TestContext, sandbox: &Sandbox, first: 
             }
             tokio::time::sleep_until(next).await;
         }
-        for (pod, share) in cpu_shares(context, sandbox, &used).await? {
+        for (pod, share) in cpu_shares(context, &used).await? {
             let share = share * 100.0;
             context.say(format_args!(
                 "{CLUSTERS} clusters, {what}: {pod} {share:.2} % of a core, {bytes} bytes"
@@ -128,27 +121,10 @@ fn operator_writes(sandbox: &Sandbox, from: u64, cluster: &Cluster) -> Result<Ve
 }
 
 /// Returns the share of a core that each Pod of the operator has used during [`WATCHED`].
-async fn cpu_shares(
-    context: &TestContext,
-    sandbox: &Sandbox,
-    before: &BTreeMap<String, f64>,
-) -> Result<Vec<(String, f64)>> {
-    let now = cpu_seconds(context, sandbox).await?.into_iter().map(|(pod, seconds)| {
+async fn cpu_shares(context: &TestContext, before: &BTreeMap<String, f64>) -> Result<Vec<(String, f64)>> {
+    let now = cpu_seconds(context).await?.into_iter().map(|(pod, seconds)| {
         let before = before.get(&pod).with_context(|| format!("{pod} is new"))?;
         Ok((pod, (seconds - before) / WATCHED.as_secs_f64()))
     });
     now.collect()
-}
-
-/// Returns the processor time of each of the operator's Pods in seconds, as the kernel counts it.
-async fn cpu_seconds(context: &TestContext, sandbox: &Sandbox) -> Result<BTreeMap<String, f64>> {
-    let api: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
-    let mut used = BTreeMap::new();
-    for pod in api.list(&ListParams::default().labels(operator_install::SELECTOR)).await? {
-        let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
-        let worker = pod.spec.and_then(|s| s.node_name).with_context(|| format!("{name} is on no worker"))?;
-        let worker = worker.parse().map_err(anyhow::Error::msg)?;
-        used.insert(name, sandbox.pod_cpu_seconds(worker, &uid)?);
-    }
-    Ok(used)
 }

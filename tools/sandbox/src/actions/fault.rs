@@ -80,6 +80,23 @@ pub struct Running {
     id: String,
 }
 
+impl Running {
+    /// Returns the resident memory of its init process in KiB.
+    ///
+    /// # Errors
+    /// If the container is no longer running.
+    pub fn resident_kibibytes(&self) -> Result<u32> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.init_process()?))?;
+        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+        Ok(resident.context("the process has no memory")?.trim().parse()?)
+    }
+
+    fn init_process(&self) -> Result<i32> {
+        let found = procfs::first_in_container(&self.id);
+        found.with_context(|| format!("container {} does not run any more", self.id))
+    }
+}
+
 /// Finds a container on its worker.
 ///
 /// # Errors
@@ -102,9 +119,7 @@ pub(crate) async fn find_container(client: Client, container: &Container<'_>) ->
 /// # Errors
 /// If the container is no longer running.
 pub(crate) fn signal_container(container: &Running, signal: Signal) -> Result<()> {
-    let found = procfs::first_in_container(&container.id);
-    let first = found.with_context(|| format!("container {} does not run any more", container.id))?;
-    nix::sys::signal::kill(Pid::from_raw(first), signal)
+    nix::sys::signal::kill(Pid::from_raw(container.init_process()?), signal)
         .with_context(|| format!("container {} does not take {signal}", container.id))
 }
 

@@ -85,10 +85,42 @@ pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archiv
     let messages = cargo_build(&[], &step)?;
     let operator = executable_path(&messages, "valkey-cluster-operator")?;
     let ledger = executable_path(&messages, "ledger")?;
-    let operator = static_image("valkey-cluster-operator", &operator, OPERATOR, NONROOT, cache)?;
+    let operator = operator_image(&operator, cache)?;
     let ledger = static_image("ledger", &ledger, LEDGER, NONROOT, cache)?;
     step.done("");
     Ok(vec![operator, ledger])
+}
+
+/// A profile of cargo.
+#[derive(Clone, Copy, Debug)]
+pub enum Profile {
+    /// The build that tests and scenarios use.
+    Dev,
+    /// The build of the published image.
+    Release,
+}
+
+/// Builds the operator and returns the path of its program.
+///
+/// # Errors
+/// If it does not compile. The error contains the output of the compiler.
+pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> {
+    const NAME: &str = "valkey-cluster-operator";
+    let step = progress.step("build the operator to measure");
+    let messages = match profile {
+        Profile::Dev => cargo_build(&[], &step)?,
+        // As in the `Dockerfile`.
+        Profile::Release => {
+            run_cargo(&["build", "--locked", "--release", "--package", NAME, "--bin", NAME], &step)?
+        }
+    };
+    step.done("");
+    executable_path(&messages, NAME)
+}
+
+/// Returns the image of the operator with this static program.
+pub(crate) fn operator_image(program: &Path, cache: &Cache) -> Result<Archive> {
+    static_image("valkey-cluster-operator", program, OPERATOR, NONROOT, cache)
 }
 
 /// Builds the operator, into `target` if it is set, and returns the digest of its image. Does not
@@ -102,7 +134,7 @@ pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<Str
     let more: Vec<&str> = target.iter().flat_map(|dir| ["--target-dir", dir]).collect();
     let operator = executable_path(&cargo_build(&more, &step)?, "valkey-cluster-operator")?;
     let dir = std::env::temp_dir().join(format!("operator-image-{}", std::process::id()));
-    let made = static_image("valkey-cluster-operator", &operator, OPERATOR, NONROOT, &Cache::at(&dir)?);
+    let made = operator_image(&operator, &Cache::at(&dir)?);
     fs::remove_dir_all(&dir)?;
     let digest = made?.digest;
     step.done(&digest);
@@ -259,8 +291,13 @@ fn cached(
 fn cargo_build(more: &[&str], step: &Step) -> Result<String> {
     let packages = ["build", "--package", "valkey-cluster-operator", "--package", "e2e"];
     let programs = ["--bin", "valkey-cluster-operator", "--bin", "ledger"];
-    let mut build = cargo_command(packages.into_iter().chain(programs));
-    build.arg("--message-format=json-render-diagnostics").args(more);
+    run_cargo(&[&packages, programs.as_slice(), more].concat(), step)
+}
+
+/// Runs a build and returns the messages of cargo.
+fn run_cargo(arguments: &[&str], step: &Step) -> Result<String> {
+    let mut build = cargo_command(arguments.iter().copied());
+    build.arg("--message-format=json-render-diagnostics");
     let result = run_for_output(&mut build, CARGO, Some(step))?;
     if !result.status.success() {
         // The messages for users are on standard error; standard output is for this program.

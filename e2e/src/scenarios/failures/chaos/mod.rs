@@ -25,12 +25,10 @@ use futures::FutureExt;
 
 use super::chaos::act::FaultInjector;
 use super::chaos::schedule::{Round, Schedule, Size};
-use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use crate::harness::results::Count;
-use crate::harness::setup;
-use crate::harness::setup::Target;
+use crate::harness::setup::prepare_sandbox;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::failures::chaos::act::spec_of_size;
 use crate::scenarios::scenario::Scenario;
@@ -91,12 +89,8 @@ impl fmt::Display for ChaosOptions {
 /// # Errors
 /// If the sandbox or the operator cannot be prepared.
 pub async fn run_chaos(name: &str, play: ChaosOptions, progress: &Progress) -> Result<Count> {
-    let installation =
-        setup::prepare_target(&Target::Sandbox(name.to_owned()), progress, &mut Vec::new()).await?;
-    let context =
-        TestContext::new(installation.kubernetes, installation.client, Suite::Full, progress.clone());
+    let context = prepare_sandbox(name, progress).await?;
     context.begin(SCENARIO.name());
-    context.sweep().await?;
     let result = run_rounds(&context, play).await;
     if result.is_err() {
         progress.line(context.what_happened());

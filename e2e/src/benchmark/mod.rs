@@ -1,0 +1,144 @@
+//! `cargo sandbox bench`: measures what failures and changes cost, each against a baseline of the
+//! same run. A goal that is missed shows in the table, and does not fail the command.
+
+mod idle;
+mod measurement;
+mod table;
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use sandbox::images::{self, Profile};
+use sandbox::progress::Progress;
+
+use crate::benchmark::measurement::{Measurement, Run};
+pub use crate::benchmark::table::Table;
+use crate::harness::context::TestContext;
+use crate::harness::operator::operator_install::restart_operator;
+use crate::harness::results::Count;
+use crate::harness::setup::prepare_sandbox;
+
+/// All measurements, in the order of the table.
+const MEASUREMENTS: &[Measurement] = &[
+    // Failures
+    // Changes
+    // The operator itself
+    idle::MEASUREMENT,
+];
+
+/// The longest that one measurement may take: a bound, not an expectation.
+const LIMIT: Duration = Duration::from_mins(15);
+
+/// The command line of the benchmark.
+#[derive(Clone, Debug, clap::Args)]
+pub struct BenchmarkOptions {
+    /// Names of measurements; a wrong name lists all of them.
+    #[arg(value_name = "MEASUREMENT")]
+    names: Vec<String>,
+    /// Measure the build that the scenarios use, instead of compiling the release build.
+    #[arg(long)]
+    dev: bool,
+    /// Measure this static program of the operator, instead of compiling the release build.
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "dev")]
+    operator: Option<PathBuf>,
+}
+
+impl BenchmarkOptions {
+    fn selected_measurements(&self) -> Result<Vec<&'static Measurement>> {
+        let known: Vec<&str> = MEASUREMENTS.iter().map(|measurement| measurement.name).collect();
+        if let Some(wrong) = self.names.iter().find(|name| !known.contains(&name.as_str())) {
+            bail!("there is no measurement {wrong:?}; there are: {}", known.join(", "));
+        }
+        let is_selected = |name| self.names.is_empty() || self.names.iter().any(|given| given == name);
+        Ok(MEASUREMENTS.iter().filter(|measurement| is_selected(measurement.name)).collect())
+    }
+
+    fn operator_program(&self, progress: &Progress) -> Result<PathBuf> {
+        let Some(given) = &self.operator else {
+            return images::build_operator(if self.dev { Profile::Dev } else { Profile::Release }, progress);
+        };
+        ensure!(given.is_file(), "--operator {} is no program", given.display());
+        Ok(std::path::absolute(given)?)
+    }
+}
+
+/// Runs the measurements, and adds their rows to the table. One that fails does not stop the
+/// others. The sandbox of this name is started if one of them needs it, and keeps running.
+///
+/// # Errors
+/// If a name is unknown, or if the operator or the sandbox cannot be prepared.
+pub async fn run_benchmark(
+    name: &str,
+    options: &BenchmarkOptions,
+    table: &Table,
+    progress: &Progress,
+) -> Result<Count> {
+    let selected = options.selected_measurements()?;
+    let program = tokio::task::block_in_place(|| options.operator_program(progress))?;
+    let (mut count, mut prepared) = (Count::default(), None);
+    for Measurement { name: measurement, run } in selected {
+        progress.line(format_args!("measurement {measurement}"));
+        let began = Instant::now();
+        let result = match run {
+            Run::WithProgram(run) => within_limit(run(&program, table)).await,
+            Run::OnSandbox(run) => {
+                let context = match &prepared {
+                    Some(context) => context,
+                    None => prepared.insert(sandbox_with_operator(name, &program, progress).await?),
+                };
+                context.begin(measurement);
+                let result = within_limit(run(context, table)).await;
+                if result.is_err() {
+                    progress.line(context.what_happened());
+                }
+                result.and(context.clean().await)
+            }
+        };
+        let outcome = if result.is_ok() { "ok" } else { "FAILED" };
+        progress.line(format_args!("measurement {measurement} {outcome} ({} s)", began.elapsed().as_secs()));
+        count.add(
+            result.map_or_else(|why| Count::failed(format!("{measurement}: {why:#}")), |()| Count::passed()),
+        );
+    }
+    Ok(count)
+}
+
+async fn within_limit(measurement: impl Future<Output = Result<()>>) -> Result<()> {
+    let ended = tokio::time::timeout(LIMIT, measurement).await;
+    ended.with_context(|| format!("it did not end within {} s", LIMIT.as_secs()))?
+}
+
+/// Prepares the sandbox, and runs this program in the Pods of the operator.
+async fn sandbox_with_operator(name: &str, program: &Path, progress: &Progress) -> Result<TestContext> {
+    let context = prepare_sandbox(name, progress).await?;
+    let sandbox = context.sandbox("loads an image")?;
+    if tokio::task::block_in_place(|| sandbox.load_operator(program))? > 0 {
+        restart_operator(sandbox, &context.client).await?;
+    }
+    Ok(context)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected_by(names: &[&str]) -> Result<Vec<&'static str>> {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        let selected = BenchmarkOptions { names, dev: false, operator: None }.selected_measurements()?;
+        Ok(selected.iter().map(|measurement| measurement.name).collect())
+    }
+
+    #[test]
+    fn a_name_selects_only_its_measurement() {
+        for name in selected_by(&[]).unwrap() {
+            assert_eq!(selected_by(&[name]).unwrap(), [name]);
+        }
+    }
+
+    #[test]
+    fn an_unknown_name_is_refused_with_the_list_of_measurements() {
+        let error = selected_by(&["idle", "lost"]).unwrap_err().to_string();
+        assert!(error.starts_with("there is no measurement \"lost\"") && error.contains("idle"), "{error}");
+    }
+}

@@ -1,0 +1,162 @@
+//! The result of the benchmark: figures with their baselines and goals, as a Markdown table.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::time::Duration;
+
+/// A measured quantity.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Figure {
+    value: f64,
+    unit: &'static str,
+}
+
+impl Figure {
+    /// Returns a quantity with a unit, such as `MB/s`, or with the name of what was counted.
+    pub(crate) fn new(value: f64, unit: &'static str) -> Self {
+        Self { value, unit }
+    }
+}
+
+impl From<Duration> for Figure {
+    fn from(time: Duration) -> Self {
+        Self::new(time.as_secs_f64(), "s")
+    }
+}
+
+impl fmt::Display for Figure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let decimals = match self.value {
+            value if value >= 100.0 || value.fract() == 0.0 => 0,
+            10.0.. => 1,
+            0.1.. => 2,
+            _ => 3,
+        };
+        write!(f, "{:.decimals$} {}", self.value, self.unit)
+    }
+}
+
+/// What a row should reach.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Goal {
+    /// The figure is at most this many times its baseline.
+    RatioAtMost(f64),
+    /// The figure is at least this many times its baseline.
+    RatioAtLeast(f64),
+    /// The figure is at most this, in its own unit.
+    AtMost(f64),
+    /// The figure is at least this, in its own unit.
+    AtLeast(f64),
+}
+
+/// One line of the table.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    work: String,
+    figure: Figure,
+    /// What the figure is compared with, and its value in the same run and the same unit.
+    baseline: Option<(String, Figure)>,
+    goal: Option<Goal>,
+}
+
+impl Row {
+    /// Returns a row without a baseline and without a goal.
+    pub(crate) fn new(work: impl Into<String>, figure: impl Into<Figure>) -> Self {
+        Self { work: work.into(), figure: figure.into(), baseline: None, goal: None }
+    }
+
+    /// Adds the baseline, which has the unit of the figure.
+    pub(crate) fn against(self, what: impl Into<String>, baseline: impl Into<Figure>) -> Self {
+        Self { baseline: Some((what.into(), baseline.into())), ..self }
+    }
+
+    /// Adds the goal.
+    pub(crate) fn with_goal(self, goal: Goal) -> Self {
+        Self { goal: Some(goal), ..self }
+    }
+
+    fn ratio(&self) -> Option<f64> {
+        let (_, baseline) = self.baseline.as_ref()?;
+        Some(self.figure.value / baseline.value).filter(|ratio| ratio.is_finite())
+    }
+
+    fn has_reached(&self, goal: Goal) -> bool {
+        match goal {
+            Goal::RatioAtMost(most) => self.ratio().is_some_and(|ratio| ratio <= most),
+            Goal::RatioAtLeast(least) => self.ratio().is_some_and(|ratio| ratio >= least),
+            Goal::AtMost(most) => self.figure.value <= most,
+            Goal::AtLeast(least) => self.figure.value >= least,
+        }
+    }
+
+    fn goal_text(&self, goal: Goal) -> String {
+        match goal {
+            Goal::RatioAtMost(most) => format!("ratio ≤ {most}"),
+            Goal::RatioAtLeast(least) => format!("ratio ≥ {least}"),
+            Goal::AtMost(most) => format!("≤ {most} {}", self.figure.unit),
+            Goal::AtLeast(least) => format!("≥ {least} {}", self.figure.unit),
+        }
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let optional = [
+            self.baseline.as_ref().map(|(what, figure)| format!("{figure} ({what})")),
+            self.ratio().map(|ratio| format!("{ratio:.2}")),
+            self.goal.map(|goal| self.goal_text(goal)),
+            self.goal.map(|goal| if self.has_reached(goal) { "yes" } else { "no" }.to_owned()),
+        ];
+        let cells = optional.map(Option::unwrap_or_default).join(" | ");
+        write!(f, "| {} | {} | {cells} |", self.work, self.figure)
+    }
+}
+
+/// The rows so far. A measurement adds each one as soon as it has it, so that a later failure does
+/// not cost it.
+#[derive(Default)]
+pub struct Table {
+    rows: RefCell<Vec<Row>>,
+}
+
+impl Table {
+    /// Appends a row.
+    pub(crate) fn add(&self, row: Row) {
+        self.rows.borrow_mut().push(row);
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "| Work | Figure | Baseline | Ratio | Goal | Reached |\n|---|---|---|---|---|---|")?;
+        self.rows.borrow().iter().try_for_each(|row| writeln!(f, "{row}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_is_judged_by_its_ratio_or_by_its_figure() {
+        let gap = Row::new("gap", Duration::from_millis(1200)).against("alone", Duration::from_secs(3));
+        let judged = |goal| gap.clone().with_goal(goal).to_string();
+        assert_eq!(
+            judged(Goal::RatioAtMost(0.5)),
+            "| gap | 1.20 s | 3 s (alone) | 0.40 | ratio ≤ 0.5 | yes |"
+        );
+        assert_eq!(
+            judged(Goal::RatioAtLeast(0.9)),
+            "| gap | 1.20 s | 3 s (alone) | 0.40 | ratio ≥ 0.9 | no |"
+        );
+        assert_eq!(judged(Goal::AtMost(1.0)), "| gap | 1.20 s | 3 s (alone) | 0.40 | ≤ 1 s | no |");
+        assert_eq!(judged(Goal::AtLeast(1.0)), "| gap | 1.20 s | 3 s (alone) | 0.40 | ≥ 1 s | yes |");
+    }
+
+    #[test]
+    fn a_baseline_of_zero_reaches_no_ratio() {
+        let row = Row::new("speed", Figure::new(12.34, "MB/s")).against("other", Figure::new(0.0, "MB/s"));
+        let text = row.with_goal(Goal::RatioAtLeast(2.0)).to_string();
+        assert_eq!(text, "| speed | 12.3 MB/s | 0 MB/s (other) |  | ratio ≥ 2 | no |");
+    }
+}
