@@ -77,6 +77,25 @@ pub(crate) fn power_off(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     Ok(mend)
 }
 
+/// How a worker is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WorkerLoss {
+    /// See [`power_off`].
+    Power,
+    /// See [`cut_worker`].
+    Cable,
+}
+
+impl WorkerLoss {
+    /// Takes the power or the cable of this worker.
+    pub(crate) fn cause(self, sandbox: &Sandbox, worker: &str) -> Result<FaultGuard> {
+        match self {
+            Self::Power => power_off(sandbox, worker),
+            Self::Cable => cut_worker(sandbox, worker),
+        }
+    }
+}
+
 /// Taints a worker. The taint is written as for kubectl: `key=value:Effect`.
 ///
 /// # Errors

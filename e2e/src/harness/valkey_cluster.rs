@@ -15,9 +15,10 @@ use ledger::cluster_check::{ClusterCheck, Expected, Prober};
 use ledger::resp::{Access, Credentials};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
-use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::api::{ValkeyCluster, desired};
 use valkey_cluster_operator::model::Desired;
 use valkey_cluster_operator::resources::labels;
+use valkey_cluster_operator::resources::pod::memory_limit::node_size;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
 use crate::harness::certificates::Pki;
@@ -287,20 +288,23 @@ impl Cluster {
     /// # Errors
     /// If that does not happen in time, with what is wrong.
     pub async fn whole(&self, shards: usize, replicas: usize, limit: Duration) -> Result<ClusterCheck> {
-        let size =
-            Desired { shards: shards.try_into()?, replicas: replicas.try_into()?, ..Desired::default() };
-        let expected = Expected {
-            shards: Some(shards),
-            replicas: Some(replicas),
-            node_timeout_ms: Some(u64::from(size.node_timeout_ms())),
-        };
         eventually("the nodes to be one whole cluster", limit, async || {
+            let node_timeout_ms = Some(self.node_timeout_ms(shards, replicas).await?.into());
+            let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms };
             let check = self.check().await?;
             let problems = check.problems_against(&expected);
             ensure!(problems.is_empty(), "{}", problems.join("; "));
             Ok(check)
         })
         .await
+    }
+
+    /// Returns the node timeout in milliseconds that its spec asks for at this size.
+    async fn node_timeout_ms(&self, shards: usize, replicas: usize) -> Result<u32> {
+        let spec = desired(&self.get().await?).unwrap_or_default();
+        let node_size = node_size(&spec, &BTreeMap::new(), |_| None);
+        Ok(Desired { shards: shards.try_into()?, replicas: replicas.try_into()?, node_size, ..spec }
+            .node_timeout_ms())
     }
 
     /// Returns the Pod that is the primary of a shard now, as the nodes report it.

@@ -8,6 +8,7 @@ use futures::FutureExt;
 use kube::ResourceExt;
 use sandbox::Sandbox;
 use serde_json::json;
+use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Suite;
@@ -30,8 +31,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const GAP: Duration = Duration::from_millis(250);
 /// The longest gap if the standby has to act: it leaves 0.3 s to the leader.
 const BY_THE_STANDBY: Duration = Duration::from_millis(700);
-/// The longest gap with Valkey's own election, which takes two and a half node timeouts.
-const ELECTED: Duration = Duration::from_secs(5);
+/// The longest gap with Valkey's own election, which begins after the node timeout.
+const ELECTED: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
 /// The lease has expired after this time; the servers fail afterwards.
 const LEASE: Duration = Duration::from_secs(14);
 /// Interval between two failures.

@@ -15,12 +15,14 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::{FaultGuard, cut_worker, power_off};
+use crate::harness::fault_guard::{FaultGuard, WorkerLoss, cut_worker};
 use crate::harness::load::bulk_data::fill_one_shard;
-use crate::harness::load::outage_report::{self, LIMIT, median, wait_for_new_primary};
+use crate::harness::load::outage_report::{self, LIMIT, wait_for_new_primary};
 use crate::harness::load::write_load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::failures::workers::{formed_cluster, primary_on, wait_for_worker, worker_of_leader};
+use crate::scenarios::failures::workers::{
+    formed_cluster, primary_on, wait_for_worker, worker_of_leader, workers_without_leader,
+};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -29,78 +31,62 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The longest gap: two node timeouts until a majority suspects the primary, and the failover.
+/// The longest gap. The operator needs about a second, and Valkey's own election more than the node
+/// timeout.
 const GAP: Duration = Duration::from_secs(3);
-/// Limit until every shard has all its copies in sync again: 12 s until a member counts as lost,
-/// and 15 s for new Pods and their syncs.
+/// Limit until every shard has all its copies in sync again: 2 s until a member of a small shard is
+/// replaced, and 15 s for new Pods and their syncs.
 ///
 /// The ids of the lost nodes stay listed until Kubernetes gives the worker up, or until it is back:
 /// they may still run.
-const REDUNDANT: Duration = Duration::from_secs(27);
+const REDUNDANT: Duration = Duration::from_secs(17);
 /// Like `REDUNDANT`, if the leading operator is lost as well. The lease of 15 s has to expire
 /// first, and the standby asks for it every 2 s. It already knows how long the members have been
 /// unreachable.
 const TAKEN_OVER: Duration = Duration::from_secs(32);
-/// An outage of this length replaces no replica.
+/// An outage that ends before the Pods of the worker are deleted.
 const BLINK: Duration = Duration::from_secs(10);
 /// How long the majority of the workers is cut off.
 const APART: Duration = Duration::from_secs(20);
 /// How long nothing may change after the return of a worker.
 const WATCHED: Duration = Duration::from_secs(10);
 
-/// How a worker fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Loss {
-    Power,
-    Cable,
-}
-
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("takes power and cables from workers")?;
     if let Some(times) = returns::asked_for()? {
         return returns::check_returns(context, sandbox, times).await;
     }
-    // The loss of the leading operator is one of power, too.
-    let losses = [Loss::Cable, Loss::Power];
-    for loss in losses.into_iter().take(context.times(1, losses.len())) {
-        let (mut gaps, mut below) = (Vec::new(), Vec::new());
-        for _ in 0..context.times(1, 5) {
-            let lost = lose(context, sandbox, 1, (loss, false)).await.with_context(|| format!("{loss:?}"))?;
-            gaps.push(lost.0);
-            below.push(lost.1);
-        }
-        let (gap, below) = (median(gaps), median(below));
-        context.say(format_args!(
-            "{loss:?}: median of the longest gaps {gap:?}, of the times without a copy {below:?}"
-        ));
-        ensure!(gap <= context.bound(GAP), "{loss:?}: a gap of {gap:?}");
-        ensure!(below <= context.bound(REDUNDANT), "{loss:?}: a copy was missing for {below:?}");
-    }
+    check_loss(context, sandbox, 1, WorkerLoss::Cable).await?;
     let (gap, below) =
-        lose(context, sandbox, 1, (Loss::Power, true)).await.context("with the leading operator")?;
+        lose(context, sandbox, 1, (WorkerLoss::Power, true)).await.context("with the leading operator")?;
     ensure!(gap <= context.bound(GAP), "with the leading operator: a gap of {gap:?}");
     ensure!(
         below <= context.bound(TAKEN_OVER),
         "with the leading operator: a copy was missing for {below:?}"
     );
-    outage(context, sandbox, "the majority of the workers is away", APART, 2).await?;
+    majority_away(context, sandbox).await?;
     if context.suite == Suite::Full {
-        outage(context, sandbox, "one worker blinks", BLINK, 1).await?;
-        with_two_replicas(context, sandbox).await.context("3x2")?;
+        // Each failure takes most of a minute.
+        for (replicas, loss) in [(1, WorkerLoss::Power), (2, WorkerLoss::Power), (2, WorkerLoss::Cable)] {
+            check_loss(context, sandbox, replicas, loss).await?;
+        }
+        blink(context, sandbox).await?;
         returns::check_returns(context, sandbox, 10).await?;
     }
     Ok(())
 }
 
-/// Tests the failures with two replicas in each shard. Only the full suite does this, because each
-/// failure takes most of a minute.
-async fn with_two_replicas(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
-    for loss in [Loss::Power, Loss::Cable] {
-        let (gap, below) =
-            lose(context, sandbox, 2, (loss, false)).await.with_context(|| format!("{loss:?}"))?;
-        ensure!(gap <= context.bound(GAP), "{loss:?}: a gap of {gap:?}");
-        ensure!(below <= context.bound(REDUNDANT), "{loss:?}: a copy was missing for {below:?}");
-    }
+/// Tests the loss of a worker without the leading operator.
+async fn check_loss(
+    context: &TestContext,
+    sandbox: &Sandbox,
+    replicas: usize,
+    loss: WorkerLoss,
+) -> Result<()> {
+    let what = format!("{loss:?}, 3x{replicas}");
+    let (gap, below) = lose(context, sandbox, replicas, (loss, false)).await.with_context(|| what.clone())?;
+    ensure!(gap <= context.bound(GAP), "{what}: a gap of {gap:?}");
+    ensure!(below <= context.bound(REDUNDANT), "{what}: a copy was missing for {below:?}");
     Ok(())
 }
 
@@ -110,7 +96,7 @@ async fn lose(
     context: &TestContext,
     sandbox: &Sandbox,
     replicas: usize,
-    (loss, with_leader): (Loss, bool),
+    (loss, with_leader): (WorkerLoss, bool),
 ) -> Result<(Duration, Duration)> {
     let cluster = formed_cluster(context, replicas).await?;
     let leader = worker_of_leader(context).await?;
@@ -122,7 +108,7 @@ async fn lose(
     );
     let mut mend = None;
     let after = outage_report::measure_fault(context, &cluster, (3, replicas), &what, async |_| {
-        mend = Some(break_it(sandbox, loss, &worker)?);
+        mend = Some(loss.cause(sandbox, &worker)?);
         wait_for_new_primary(&cluster, shard, &primary).await?;
         Ok(())
     })
@@ -144,52 +130,48 @@ async fn lose(
     Ok((after.gap(), after.below))
 }
 
-/// Cuts off this many workers without the leading operator for a while, and checks that no Pod is
-/// created or deleted but to replace a primary that was deposed meanwhile.
-async fn outage(
-    context: &TestContext,
-    sandbox: &Sandbox,
-    what: &str,
-    how_long: Duration,
-    many: usize,
-) -> Result<()> {
+/// Cuts off both workers without the leading operator, and checks that no Pod is created or deleted
+/// while they are away.
+///
+/// They come back one after another, and the last one may count as lost for a moment. Valkey may
+/// also elect the replica of the remaining primary then, which has acknowledged writes for a node
+/// timeout. The writes that this loses are only reported.
+async fn majority_away(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+    let what = "the majority of the workers is away";
     let cluster = formed_cluster(context, 1).await?;
-    let leader = worker_of_leader(context).await?;
-    let others = context.workers().await?.into_iter().filter(|w| *w != leader).take(many);
-    let others: Vec<String> = others.collect();
+    let others = workers_without_leader(context).await?;
     let before = staying_pods(&cluster).await?;
-    let mut primaries = Vec::new();
-    for shard in 0..3 {
-        primaries.push(cluster.primary_of(shard).await?);
-    }
+    outage_report::measure_fault(context, &cluster, (3, 1), what, async |_| {
+        let cuts: Vec<FaultGuard> =
+            others.iter().take(2).map(|w| cut_worker(sandbox, w)).collect::<Result<_>>()?;
+        tokio::time::sleep(APART).await;
+        let changed = unexplained_changes(&before, &staying_pods(&cluster).await?);
+        ensure!(changed.is_empty(), "{what}: Pods were replaced: {}", changed.join(", "));
+        cuts.into_iter().try_for_each(FaultGuard::repair)
+    })
+    .await?;
+    context.clean().await
+}
+
+/// Cuts off one worker for a short time. Its members come back beside their replacements, and
+/// clients do not notice that.
+async fn blink(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+    let what = "one worker blinks";
+    let cluster = formed_cluster(context, 1).await?;
+    let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
     let after = outage_report::measure_fault(context, &cluster, (3, 1), what, async |load| {
-        let cuts: Vec<FaultGuard> = others.iter().map(|w| cut_worker(sandbox, w)).collect::<Result<_>>()?;
-        tokio::time::sleep(how_long).await;
-        cuts.into_iter().try_for_each(FaultGuard::repair)?;
+        let cable = cut_worker(sandbox, &worker)?;
+        tokio::time::sleep(BLINK).await;
+        cable.repair()?;
         load.mark(returns::BACK);
         Ok(())
     })
     .await?;
-    let (before, now) = without_replaced(before, staying_pods(&cluster).await?, &primaries);
-    let changed = unexplained_changes(&before, &now);
-    ensure!(changed.is_empty(), "{what}: Pods were replaced: {}", changed.join(", "));
-    // If the majority was cut off, the remaining primary acknowledged writes for a moment longer,
-    // and Valkey may elect its replica when the workers are connected again. The writes that this
-    // has lost are reported above.
-    if many == 1 {
-        after.nothing_lost_but_last_writes()?;
-        let gap = returns::gap_since(&after.report)?;
-        context.say(format_args!("{what}: longest gap {gap:?} after its return"));
-        ensure!(gap <= context.bound(write_load::GAP), "{what}: a gap of {gap:?} after its return");
-    }
+    after.nothing_lost_but_last_writes()?;
+    let gap = returns::gap_since(&after.report)?;
+    context.say(format_args!("{what}: longest gap {gap:?} after its return"));
+    ensure!(gap <= context.bound(write_load::GAP), "{what}: a gap of {gap:?} after its return");
     context.clean().await
-}
-
-fn break_it(sandbox: &Sandbox, loss: Loss, worker: &str) -> Result<FaultGuard> {
-    match loss {
-        Loss::Power => power_off(sandbox, worker),
-        Loss::Cable => cut_worker(sandbox, worker),
-    }
 }
 
 /// A Pod that is not terminating.
@@ -208,24 +190,6 @@ async fn staying_pods(cluster: &Cluster) -> Result<BTreeMap<String, StayingPod>>
         Some((p.uid()?, StayingPod { name, instead_of }))
     };
     Ok(staying.filter_map(kept).collect())
-}
-
-/// Leaves out those of these Pods that are gone, and one new Pod of the same shard for each.
-fn without_replaced(
-    mut before: BTreeMap<String, StayingPod>,
-    mut after: BTreeMap<String, StayingPod>,
-    names: &[String],
-) -> (BTreeMap<String, StayingPod>, BTreeMap<String, StayingPod>) {
-    let shard = |pod: &StayingPod| pod.name.rsplit_once('-').map(|(shard, _)| shard.to_owned());
-    let gone: Vec<_> =
-        before.extract_if(.., |uid, pod| names.contains(&pod.name) && !after.contains_key(uid)).collect();
-    for (_, old) in gone {
-        let new = after.iter().find(|(uid, pod)| !before.contains_key(*uid) && shard(pod) == shard(&old));
-        if let Some(uid) = new.map(|(uid, _)| uid.clone()) {
-            after.remove(&uid);
-        }
-    }
-    (before, after)
 }
 
 /// Returns the Pods that were created or deleted, except for moves to a better worker.

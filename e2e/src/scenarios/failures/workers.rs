@@ -56,3 +56,9 @@ pub(crate) async fn worker_of_leader(context: &TestContext) -> Result<String> {
     })
     .await
 }
+
+/// Returns the workers on which the leading operator does not run.
+pub(crate) async fn workers_without_leader(context: &TestContext) -> Result<Vec<String>> {
+    let leader = worker_of_leader(context).await?;
+    Ok(context.workers().await?.into_iter().filter(|worker| *worker != leader).collect())
+}

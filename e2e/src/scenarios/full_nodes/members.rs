@@ -90,7 +90,8 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
         return server.call('INCR', KEYS[1])";
     /// A key of shard 0.
     const KEY: &str = "b";
-    let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
+    let config = json!({ "cluster-node-timeout": "2000" });
+    let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
     fill_one_shard(&cluster, 0).await?;
     let mut primary = Server::primary(&cluster, 0).await?;
     primary.call(&["SET", KEY, "1"]).await?;

@@ -23,8 +23,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 /// Grace period in seconds. A Pod that no operator releases waits until 15 s before its end.
 const SHORT_GRACE: u16 = 20;
-/// Limit for Valkey's own election after a crash, with the default node timeout of 2 s (measured:
-/// at most twice that).
+/// The node timeout in milliseconds.
+const NODE_TIMEOUT: &str = "2000";
+/// Limit for Valkey's own election after a crash (measured: at most twice the node timeout).
 const ELECTED: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -36,8 +37,8 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn evicted(context: &TestContext, image: &str, hands_over: bool) -> Result<()> {
-    let spec =
-        json!({ "shards": 3, "replicas": 1, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE });
+    let spec = json!({ "shards": 3, "replicas": 1, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE,
+        "config": { "cluster-node-timeout": NODE_TIMEOUT } });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;

@@ -36,7 +36,8 @@ const SHARE: usize = 4096;
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("stops a server where it stands")?;
-    let cluster = context.cluster(json!({ "shards": 3, "replicas": 0 })).await?;
+    let config = json!({ "cluster-node-timeout": "2000" });
+    let cluster = context.cluster(json!({ "shards": 3, "replicas": 0, "config": config })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let hung = cluster.primary_of(HUNG).await?;
     let uid = uid(&cluster, &hung).await?;

@@ -13,7 +13,9 @@ use crate::harness::fault_guard::cut_worker;
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::write_load::GAP;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::failures::workers::{formed_cluster, primary_on, wait_for_worker, worker_of_leader};
+use crate::scenarios::failures::workers::{
+    formed_cluster, primary_on, wait_for_worker, workers_without_leader,
+};
 use ledger::WriteReport;
 use sandbox::Sandbox;
 
@@ -69,9 +71,7 @@ async fn measure_return(
     sandbox: &Sandbox,
     clusters: &[Cluster],
 ) -> Result<Vec<Duration>> {
-    let leader = worker_of_leader(context).await?;
-    let worker =
-        context.workers().await?.into_iter().find(|w| *w != leader).context("there is one worker alone")?;
+    let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
     let mut checkers: Vec<Box<dyn RunningChecker>> = Vec::new();
     for cluster in clusters {
         primary_on(cluster, |w| w == worker).await?;
