@@ -111,6 +111,9 @@ enum Action {
         /// Repeat only this round; the first is 1.
         #[arg(long)]
         round: Option<std::num::NonZeroUsize>,
+        /// Fill the nodes to their memory limit, and overwrite their keys as fast as possible.
+        #[arg(long)]
+        full: bool,
     },
     /// Measure failures and changes against baselines of the same run, and print a table. Fails if
     /// a write is lost, and not if a goal is missed.
@@ -209,8 +212,9 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
                 new_runtime()?.block_on(ci::test_scenarios(&targets, &names, suite, tls, &progress)),
             );
         }
-        Action::Chaos { seed, minutes, round } => {
-            let play = scenarios::ChaosOptions { seed: seed.unwrap_or_else(rand::random), minutes, round };
+        Action::Chaos { seed, minutes, round, full } => {
+            let seed = seed.unwrap_or_else(rand::random);
+            let play = scenarios::ChaosOptions { seed, minutes, round, is_full: full };
             let rounds = scenarios::run_chaos(&arguments.name, play, &progress);
             return report_count(new_runtime()?.block_on(rounds));
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use ledger::cluster_check::{History, Sampler, SamplerHandle};
 use ledger::resp::Access;
-use ledger::{LaneKind, Totals, WriteReport};
+use ledger::{LaneKind, Options, Totals, WriteReport};
 use valkey_cluster_operator::model::Slots;
 
 use crate::harness::context::Suite;
@@ -29,6 +29,8 @@ const BUSY_BLINK: Duration = Duration::from_secs(2);
 /// Writes a second of each connection beside another scenario. Two loads at the usual 250 take most
 /// of a core.
 const SHARED_RATE: f64 = 100.0;
+/// Writes a second of each connection of a light load, which measures gaps to 20 ms.
+const LIGHT_RATE: f64 = 50.0;
 /// Further time for a reply to the sampler beside another scenario. After a time-out it connects
 /// again, and with TLS that delays the next replies as well.
 const SHARED_SLACK: Duration = Duration::from_millis(500);
@@ -147,6 +149,13 @@ impl Load {
         ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);
         Ok((report, history))
     }
+}
+
+/// Returns the options of a write checker on the sandbox that leaves the processor to others. A
+/// write counts when `copies` replicas have it as well.
+pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Options> {
+    let nodes = cluster.addresses().await?.values().map(ToString::to_string).collect();
+    Ok(Options { access: cluster.open_access(), copies, rate: LIGHT_RATE, ..Options::new(nodes) })
 }
 
 /// Returns the figures of the lanes with a client library. They are reported, and only lost writes

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::{DeleteParams, ListParams};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use sandbox::Sandbox;
 use serde_json::json;
@@ -19,11 +19,14 @@ use super::survivable::{keeps_a_copy_of_every_shard, near_side_decides};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{self, FaultGuard};
 use crate::harness::operator::operator_install;
+use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// Limit until the workers are Ready and the API server replies after a repair.
 const MENDED: Duration = Duration::from_mins(2);
+/// Computes for as many seconds as its argument says. `TIME` stands still during a script.
+const BUSY: &str = "local start = os.clock() while os.clock() - start < tonumber(ARGV[1]) do end";
 
 /// Causes faults in one cluster.
 pub(crate) struct FaultInjector<'a> {
@@ -45,6 +48,8 @@ enum Mending {
     /// The API server hangs. Nothing else can be repaired until it replies.
     Api(FaultGuard),
     Cordon(String),
+    /// A script ends by itself.
+    Nothing,
 }
 
 /// The state of a round.
@@ -107,6 +112,7 @@ impl<'a> FaultInjector<'a> {
                 match scene.broken.remove(at).mend {
                     Mending::Machine(mend) | Mending::Api(mend) => mend.repair()?,
                     Mending::Cordon(worker) => drop(self.context.kubectl(&["uncordon", &worker]).await?),
+                    Mending::Nothing => {}
                 }
             }
             if Instant::now() >= end {
@@ -139,6 +145,14 @@ impl<'a> FaultInjector<'a> {
                 };
                 scene.break_for(time, Mending::Machine(mend));
             }
+            Fault::Busy(target, time) => {
+                let Some((_, pod)) = self.find(target).await? else { return Ok(Some(not_found(target))) };
+                let (mut server, seconds) =
+                    (Server::at(self.cluster, pod.addr).await?, time.as_secs_f64().to_string());
+                // The reply does not matter: a primary that is deposed may never send it.
+                tokio::spawn(async move { server.attempt(&["EVAL", BUSY, "0", &seconds]).await });
+                scene.break_for(time, Mending::Nothing);
+            }
             Fault::PowerOff(at, time) | Fault::Cut(at, time) => {
                 let worker = self.worker(at)?;
                 let here = self.pods().await?.into_values().filter(|p| p.worker.as_ref() == Some(&worker));
@@ -170,7 +184,13 @@ impl<'a> FaultInjector<'a> {
                     Mending::Api(fault_guard::suspend_component(self.sandbox, "kube-apiserver")?),
                 );
             }
-            Fault::Resize(_) | Fault::Restart => self.change(fault).await?,
+            Fault::Resize(Size { shards, replicas }) => {
+                self.change(json!({ "shards": shards, "replicas": replicas })).await?;
+            }
+            Fault::Restart => {
+                self.restarts += 1;
+                self.change(json!({ "restartedAt": self.restarts.to_string() })).await?;
+            }
         }
         Ok(None)
     }
@@ -194,16 +214,11 @@ impl<'a> FaultInjector<'a> {
         Ok(None)
     }
 
-    async fn change(&mut self, fault: Fault) -> Result<()> {
-        let live = self.cluster.get().await?.spec;
-        let size = match fault {
-            Fault::Resize(size) => size,
-            _ => Size { shards: u16::try_from(live.shards)?, replicas: u16::try_from(live.replicas)? },
-        };
-        if fault == Fault::Restart {
-            self.restarts += 1;
-        }
-        self.cluster.change(spec_of_size(size, self.restarts)).await
+    /// Changes only these fields of the spec.
+    async fn change(&self, fields: serde_json::Value) -> Result<()> {
+        let patch = Patch::Merge(json!({ "spec": fields }));
+        self.cluster.api().patch(&self.cluster.name, &PatchParams::default(), &patch).await?;
+        Ok(())
     }
 
     async fn kill_operators(&self, both: bool) -> Result<()> {
@@ -297,14 +312,4 @@ impl RoundState {
 
 fn not_found(target: Who) -> String {
     format!("{target} cannot be found now")
-}
-
-/// Returns the spec of a size. A new value of `restart` requests the replacement of all members.
-pub(super) fn spec_of_size(size: Size, restart: u64) -> serde_json::Value {
-    let mut spec = json!({ "shards": size.shards, "replicas": size.replicas });
-    if let Some(fields) = spec.as_object_mut().filter(|_| restart > 0) {
-        let at = format!("2026-01-01T00:{:02}:{:02}Z", restart / 60 % 60, restart % 60);
-        fields.insert("restartedAt".to_owned(), json!(at));
-    }
-    spec
 }

@@ -16,24 +16,25 @@ mod survivable;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
+use serde_json::json;
 
 use super::chaos::act::FaultInjector;
 use super::chaos::schedule::{Round, Schedule, Size};
 use crate::harness::context::TestContext;
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::overwrites::Overwrites;
+use crate::harness::load::write_load::light_options;
 use crate::harness::operator::operator_install;
 use crate::harness::results::Count;
 use crate::harness::setup::prepare_sandbox;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::failures::chaos::act::spec_of_size;
 use crate::scenarios::scenario::Scenario;
 use ledger::{LaneKind, Options, WriteChecker, WriteCheckerHandle, WriteReport};
-use sandbox::Sandbox;
 use sandbox::progress::Progress;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -48,11 +49,15 @@ const MINUTES: (usize, usize) = (2, 5);
 const WHOLE: Duration = Duration::from_mins(3);
 /// Limit for reading back the writes at the end.
 const READ_BACK: Duration = Duration::from_secs(30);
+/// The memory limit of full nodes. A round may have twice twelve of them.
+const MEMORY_LIMIT: &str = "128Mi";
+/// The values of full nodes.
+const VALUES: Values = Values::Strings(4000);
 
 async fn from_the_environment(context: &TestContext) -> Result<()> {
     let seed = context.seed()?;
     let minutes = u64::try_from(context.times(MINUTES.0, MINUTES.1))?;
-    run_rounds(context, ChaosOptions { seed, minutes, round: None }).await.map(drop)
+    run_rounds(context, ChaosOptions { seed, minutes, round: None, is_full: false }).await.map(drop)
 }
 
 /// The parameters of a run.
@@ -64,6 +69,8 @@ pub struct ChaosOptions {
     pub minutes: u64,
     /// Repeats only this round.
     pub round: Option<NonZeroUsize>,
+    /// Whether the nodes are at their `maxmemory`, under a client that writes as fast as it can.
+    pub is_full: bool,
 }
 
 impl ChaosOptions {
@@ -79,6 +86,7 @@ impl ChaosOptions {
 impl fmt::Display for ChaosOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cargo sandbox chaos --seed {} --minutes {}", self.seed, self.minutes)?;
+        f.write_str(if self.is_full { " --full" } else { "" })?;
         self.round.map_or(Ok(()), |round| write!(f, " --round {round}"))
     }
 }
@@ -103,9 +111,10 @@ pub async fn run_chaos(name: &str, play: ChaosOptions, progress: &Progress) -> R
 async fn run_rounds(context: &TestContext, play: ChaosOptions) -> Result<usize> {
     let sandbox = context.sandbox("takes power and cables from workers")?;
     context.say(format_args!("to tell it again: {play}"));
-    let cluster = context.cluster(spec_of_size(Size::FIRST, 0)).await?;
+    let cluster = context.cluster(first_spec(play.is_full)).await?;
     cluster.ready(cluster.applied, WHOLE).await?;
-    let checker = start_confirmed_writes(sandbox, &cluster).await?;
+    let overwrites = if play.is_full { Some(fill_and_overwrite(&cluster).await?) } else { None };
+    let checker = start_confirmed_writes(&cluster).await?;
     let mut actor = FaultInjector::new(context, sandbox, &cluster).await?;
     let (began, mut rounds) = (Instant::now(), 0);
     for round in play.rounds(actor.workers()) {
@@ -130,6 +139,9 @@ async fn run_rounds(context: &TestContext, play: ChaosOptions) -> Result<usize> 
             break;
         }
     }
+    if let Some(overwrites) = overwrites {
+        context.say(format_args!("{} overwrites/s", overwrites.stop().await?));
+    }
     let report = checker.stop().await?;
     judge(context, &report).with_context(|| format!("{play}, {rounds} rounds"))?;
     context.say(format_args!(
@@ -141,14 +153,28 @@ async fn run_rounds(context: &TestContext, play: ChaosOptions) -> Result<usize> 
     Ok(rounds)
 }
 
+/// Returns the spec of the first round. Full nodes evict only keys with a time to live, which those
+/// of the write checker do not have.
+fn first_spec(is_full: bool) -> serde_json::Value {
+    let Size { shards, replicas } = Size::FIRST;
+    if is_full {
+        json!({ "shards": shards, "replicas": replicas, "config": { "maxmemory-policy": "volatile-lru" },
+            "resources": { "limits": { "memory": MEMORY_LIMIT } } })
+    } else {
+        json!({ "shards": shards, "replicas": replicas })
+    }
+}
+
+/// Fills all nodes, and starts a client that keeps them full, also with more shards.
+async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
+    let mut data = BulkData::of(VALUES).with_ttl(true).fill(cluster, Level::Full).await?;
+    data.count *= 2;
+    Overwrites::start(cluster, &data).await
+}
+
 /// Starts a write checker whose writes count only when a replica has them as well.
-async fn start_confirmed_writes(sandbox: &Sandbox, cluster: &Cluster) -> Result<WriteCheckerHandle> {
-    let nodes: BTreeSet<SocketAddr> = cluster.addresses().await?.into_values().collect();
-    let mut options = Options::new(nodes.iter().map(ToString::to_string).collect());
-    options.access = ledger::resp::Access::through(crate::harness::environment::sandbox_connector(sandbox));
-    options.copies = 1;
-    options.rate = 50.0;
-    options.read_back_within = READ_BACK;
+async fn start_confirmed_writes(cluster: &Cluster) -> Result<WriteCheckerHandle> {
+    let options = Options { read_back_within: READ_BACK, ..light_options(cluster, 1).await? };
     let checker = WriteChecker::start(options).await?;
     checker.wait_flowing().await?;
     Ok(checker)

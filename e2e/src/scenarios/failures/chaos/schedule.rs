@@ -43,6 +43,8 @@ pub(crate) enum Fault {
     Kill(Who),
     /// SIGSTOP of the server.
     Pause(Who, Duration),
+    /// A script that takes this much processor time.
+    Busy(Who, Duration),
     /// Drops all packets from and to the Pod.
     Isolate(Who, Duration),
     /// Switches a worker off.
@@ -66,7 +68,12 @@ impl Fault {
     pub(crate) fn is_about_a_member(self) -> bool {
         matches!(
             self,
-            Self::Delete(_) | Self::ForceDelete(_) | Self::Kill(_) | Self::Pause(..) | Self::Isolate(..)
+            Self::Delete(_)
+                | Self::ForceDelete(_)
+                | Self::Kill(_)
+                | Self::Pause(..)
+                | Self::Busy(..)
+                | Self::Isolate(..)
         )
     }
 }
@@ -106,7 +113,7 @@ impl Schedule {
 
     fn fault(&mut self) -> Fault {
         let worker = self.rng.random_range(0..self.workers);
-        match self.rng.random_range(0..20) {
+        match self.rng.random_range(0..26) {
             0..=2 => Fault::Delete(self.member()),
             3 | 4 => Fault::ForceDelete(self.member()),
             5..=7 => Fault::Kill(self.member()),
@@ -121,6 +128,12 @@ impl Schedule {
                 let (shards, replicas) = (self.rng.random_range(2..=4), self.rng.random_range(1..=2));
                 self.size = Size { shards, replicas };
                 Fault::Resize(self.size)
+            }
+            // Around the time after which a worker counts as lost.
+            19..=21 => Fault::Cut(worker, Duration::from_millis(self.rng.random_range(300..=3000))),
+            // Below and above the node timeout.
+            22..=24 => {
+                Fault::Busy(Who::Primary(self.rng.random_range(0..self.size.shards)), self.seconds(1, 10))
             }
             _ => Fault::Restart,
         }
@@ -155,6 +168,7 @@ impl fmt::Display for Fault {
             Self::ForceDelete(member) => write!(f, "delete {member} by force"),
             Self::Kill(member) => write!(f, "kill {member}"),
             Self::Pause(member, d) => write!(f, "stop {member} for {:.1} s", s(d)),
+            Self::Busy(member, d) => write!(f, "keep {member} busy for {:.1} s", s(d)),
             Self::Isolate(member, d) => write!(f, "isolate {member} for {:.1} s", s(d)),
             Self::PowerOff(at, d) => write!(f, "worker {} without power for {:.1} s", at + 1, s(d)),
             Self::Cut(at, d) => write!(f, "worker {} cut off for {:.1} s", at + 1, s(d)),
@@ -196,6 +210,8 @@ mod tests {
             |is: fn(&Fault) -> bool| rounds.iter().flat_map(|r| &r.faults).filter(|(_, f)| is(f)).count();
         assert!(all(|f| matches!(f, Fault::PowerOff(..))) > 10);
         assert!(all(|f| matches!(f, Fault::KillOperator { both: true })) > 0);
+        assert!(all(|f| matches!(f, Fault::Cut(_, time) if time.as_secs() == 0)) > 0);
+        assert!(all(|f| matches!(f, Fault::Busy(Who::Primary(_), _))) > 10);
         assert!(all(|f| *f == Fault::Restart) > 0);
         for pair in rounds.windows(2) {
             let last = pair[1].faults.iter().rev().find_map(|(_, f)| match f {
