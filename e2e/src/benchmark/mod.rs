@@ -1,9 +1,12 @@
 //! `cargo sandbox bench`: measures what failures and changes cost, each against a baseline of the
 //! same run. A goal that is missed shows in the table, and does not fail the command.
 
+mod failures;
 mod idle;
 mod measurement;
+mod slots;
 mod table;
+mod upgrades;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -22,7 +25,16 @@ use crate::harness::setup::prepare_sandbox;
 /// All measurements, in the order of the table.
 const MEASUREMENTS: &[Measurement] = &[
     // Failures
+    failures::lost_worker::WITH_OPERATOR,
+    failures::short_absence::MEASUREMENT,
+    failures::busy_primary::MEASUREMENT,
+    failures::lost_worker::NODE_TIMEOUT,
     // Changes
+    upgrades::EMPTY,
+    upgrades::WITH_DATA,
+    slots::EMPTY,
+    slots::BY_KEY,
+    slots::WHOLE,
     // The operator itself
     idle::MEASUREMENT,
 ];

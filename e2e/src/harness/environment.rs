@@ -14,8 +14,8 @@ use crate::external_cluster::{ExternalCluster, WriteCheckerPod};
 use crate::harness::results::Skipped;
 use ledger::resp::{Access, plain_socket};
 use ledger::{Options, WriteChecker, WriteCheckerHandle, WriteReport, client_lanes};
-use sandbox::Sandbox;
 use sandbox::command::{run_for_output, stdout_of_success};
+use sandbox::{Sandbox, Worker};
 
 /// Limit for a kubectl command of a scenario.
 const KUBECTL: Duration = Duration::from_mins(5);
@@ -189,5 +189,16 @@ pub(crate) fn sandbox_connector(sandbox: &Sandbox) -> ledger::resp::Connector {
     std::sync::Arc::new(move |addr| {
         let sandbox = sandbox.clone();
         Box::pin(async move { sandbox.connect(addr).await.map(plain_socket).map_err(std::io::Error::other) })
+    })
+}
+
+/// Returns a connector for a client on a worker, which is cut off together with that worker.
+pub(crate) fn worker_connector(sandbox: &Sandbox, worker: Worker) -> ledger::resp::Connector {
+    let sandbox = sandbox.clone();
+    Arc::new(move |addr| {
+        let sandbox = sandbox.clone();
+        Box::pin(async move {
+            sandbox.connect_from(worker, addr).await.map(plain_socket).map_err(std::io::Error::other)
+        })
     })
 }

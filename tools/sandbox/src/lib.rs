@@ -182,7 +182,16 @@ impl Sandbox {
     /// # Errors
     /// If the address does not answer within five seconds.
     pub async fn connect(&self, address: SocketAddr) -> Result<tokio::net::TcpStream> {
-        relay::connect_inside(self.instance.clone(), address, CONNECT).await
+        relay::connect_inside(self.instance.clone(), Machine::Control, address, CONNECT).await
+    }
+
+    /// As [`Sandbox::connect`], from a worker. Its own Pods stay reachable while it is cut off.
+    ///
+    /// # Errors
+    /// If there is no such worker, or the address does not answer within five seconds.
+    pub async fn connect_from(&self, worker: Worker, address: SocketAddr) -> Result<tokio::net::TcpStream> {
+        let machine = Machine::Worker(self.known(worker)?);
+        relay::connect_inside(self.instance.clone(), machine, address, CONNECT).await
     }
 
     /// Assigns this address to the next Pod of the worker, if it is free.

@@ -95,19 +95,20 @@ pub(crate) fn forward_connections(instance: &Instance) -> Result<()> {
     })
 }
 
-/// Opens a connection from inside the control plane, which reaches every Pod.
+/// Opens a connection from inside a machine.
 ///
 /// # Errors
 /// If the address does not answer within `limit`.
 pub(crate) async fn connect_inside(
     instance: Instance,
+    machine: Machine,
     address: SocketAddr,
     limit: Duration,
 ) -> Result<tokio::net::TcpStream> {
     // A socket stays in the network in which it was created. No thread waits for the connection:
     // attempts to reach deleted Pods would use up all of them.
     let create = if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
-    let inside = move || network::on_thread_inside(&instance, Machine::Control, create);
+    let inside = move || network::on_thread_inside(&instance, machine, create);
     let socket = tokio::task::spawn_blocking(inside).await???;
     let stream =
         tokio::time::timeout(limit, socket.connect(address)).await.unwrap_or_else(|late| Err(late.into()));

@@ -1,0 +1,106 @@
+//! Measures for how long a primary that does not reply keeps its role, while its worker is well.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use futures::future::try_join_all;
+
+use super::contender::{Contender, SHARDS, SHORT_TIMEOUT_MS, finish_writes, start_writes};
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{running_server, suspend_server};
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::TICK;
+
+pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
+    name: "busy_primary",
+    run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
+};
+
+/// How long the primary is busy.
+const BUSY: Duration = Duration::from_secs(10);
+/// An election that has begun while the primary was busy ends within this time.
+const ELECTION: Duration = Duration::from_secs(2);
+/// The node timeout of Valkey itself, in milliseconds.
+const LONG_TIMEOUT_MS: u32 = 15_000;
+
+/// What keeps a primary from replying.
+#[derive(Clone, Copy, Debug)]
+enum Work {
+    /// A script that only computes.
+    Script,
+    /// A stopped process, which stands for a fork or for a command such as `KEYS`.
+    Stopped,
+}
+
+async fn run(context: &TestContext, table: &Table) -> Result<()> {
+    let contenders = [Some(SHORT_TIMEOUT_MS), None, Some(LONG_TIMEOUT_MS)]
+        .map(|node_timeout_ms| Contender { node_timeout_ms, is_alone: false });
+    let clusters = try_join_all(contenders.map(|contender| contender.create(context))).await?;
+    for (shard, work, what) in [(0, Work::Script, "runs a script"), (1, Work::Stopped, "stands still")] {
+        let kept =
+            try_join_all(clusters.iter().map(|cluster| keeps_role(context, cluster, shard, work))).await?;
+        let [baseline, default, long] = kept[..] else { anyhow::bail!("three clusters give three times") };
+        for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long)] {
+            let work = format!("a primary that {what} for {} s keeps its role, {timeout}", BUSY.as_secs());
+            let row = Row::new(work, figure).against("node timeout 2 s", baseline);
+            table.add(row.with_goal(Goal::AtLeast(BUSY.as_secs_f64())));
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the primary of a shard busy, and returns for how long it has kept its role: [`BUSY`] only
+/// if it was not deposed at all.
+async fn keeps_role(context: &TestContext, cluster: &Cluster, shard: u16, work: Work) -> Result<Duration> {
+    let primary = cluster.primary_of(shard).await?;
+    let mut replica = Server::of_pod(cluster, &cluster.replica_of(shard, &primary).await?).await?;
+    let checker = start_writes(cluster, 1).await?;
+    let ((), promoted) =
+        tokio::try_join!(keep_busy(context, cluster, &primary, work), promoted_after(&mut replica))?;
+    cluster.whole(SHARDS.into(), 1, LIMIT).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    finish_writes(checker, 0).await?;
+    Ok(promoted.map_or(BUSY, |after| after.min(BUSY.saturating_sub(TICK))))
+}
+
+async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Work) -> Result<()> {
+    match work {
+        Work::Stopped => {
+            let server = running_server(context, cluster, pod).await?;
+            let stopped = suspend_server(context.sandbox("stops a process")?, server)?;
+            tokio::time::sleep(BUSY).await;
+            stopped.repair()
+        }
+        Work::Script => {
+            let (mut runs, mut ends) =
+                (Server::of_pod(cluster, pod).await?, Server::of_pod(cluster, pod).await?);
+            let script = runs.attempt(&["EVAL", "while true do end", "0"]);
+            // A primary that is deposed may close the connections of its clients, or be deleted.
+            if let Ok(Ok(reply)) = tokio::time::timeout(BUSY, script).await {
+                anyhow::bail!("{pod} ends the script with {reply:?}");
+            }
+            if let Ok(reply) = ends.attempt(&["SCRIPT", "KILL"]).await {
+                ensure!(reply.error().is_none(), "{pod} answers SCRIPT KILL with {reply:?}");
+            }
+            Ok(())
+        }
+    }
+}
+
+/// Returns when a replica has become a primary, if it has while its primary was busy.
+async fn promoted_after(replica: &mut Server) -> Result<Option<Duration>> {
+    let began = Instant::now();
+    while began.elapsed() < BUSY + ELECTION {
+        let role = replica.call(&["ROLE"]).await?;
+        if role.items().and_then(|items| items.first()?.text()) == Some("master") {
+            return Ok(Some(began.elapsed()));
+        }
+        tokio::time::sleep(TICK).await;
+    }
+    Ok(None)
+}

@@ -1,0 +1,74 @@
+//! One of several clusters that meet the same fault at the same moment, so that a figure and its
+//! baseline share the noise of the machine.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use ledger::{WriteChecker, WriteCheckerHandle, WriteReport};
+use serde_json::{Value, json};
+
+use crate::harness::context::TestContext;
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::load::write_load::light_options;
+use crate::harness::valkey_cluster::Cluster;
+
+/// The node timeout of the baselines, in milliseconds.
+pub(super) const SHORT_TIMEOUT_MS: u32 = 2000;
+/// The number of shards. Each has one replica.
+pub(super) const SHARDS: u16 = 3;
+
+/// How a cluster differs from the default.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Contender {
+    /// Its `cluster-node-timeout` in milliseconds. With [`SHORT_TIMEOUT_MS`] its nodes also ping
+    /// each other as seldom as Valkey does by default.
+    pub(super) node_timeout_ms: Option<u32>,
+    /// Whether it is paused once it is whole, so that the operator leaves a failure to Valkey.
+    pub(super) is_alone: bool,
+}
+
+impl Contender {
+    /// Creates the cluster, and waits until it is whole.
+    pub(super) async fn create(self, context: &TestContext) -> Result<Cluster> {
+        let cluster = context.cluster(self.spec(false)).await?;
+        cluster.ready(cluster.applied, LIMIT).await?;
+        cluster.whole(SHARDS.into(), 1, LIMIT).await?;
+        cluster.ready(Instant::now(), LIMIT).await?;
+        if self.is_alone {
+            cluster.change(self.spec(true)).await?;
+            let has_seen = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+                cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
+            };
+            cluster.says("the operator to notice the pause", LIMIT, has_seen).await?;
+        }
+        Ok(cluster)
+    }
+
+    fn spec(self, paused: bool) -> Value {
+        let config = match self.node_timeout_ms {
+            None => json!({}),
+            Some(ms @ SHORT_TIMEOUT_MS) => {
+                json!({ "cluster-node-timeout": ms.to_string(), "cluster-ping-interval": (ms / 2).to_string() })
+            }
+            Some(ms) => json!({ "cluster-node-timeout": ms.to_string() }),
+        };
+        json!({ "shards": SHARDS, "replicas": 1, "config": config, "paused": paused })
+    }
+}
+
+/// Starts a write checker whose writes count when this many replicas have them as well.
+pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<WriteCheckerHandle> {
+    let checker = WriteChecker::start(light_options(cluster, copies).await?).await?;
+    checker.wait_flowing().await?;
+    Ok(checker)
+}
+
+/// Stops a write checker as soon as all its lanes write again, and fails if a lane has lost more
+/// writes than this.
+pub(super) async fn finish_writes(checker: WriteCheckerHandle, may_lose: u64) -> Result<WriteReport> {
+    checker.wait_flowing().await.context("after the fault")?;
+    let report = checker.stop().await?;
+    let is_kept = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= may_lose);
+    ensure!(is_kept, "acknowledged writes are lost or cannot be read: {}", report.summary());
+    Ok(report)
+}

@@ -1,0 +1,194 @@
+//! Measures the loss of a worker that has a primary and a replica, but not the active operator. The
+//! baseline is a second cluster on the same workers, which has only Valkey's own election.
+//!
+//! The write checker adds a few milliseconds to a gap: while a lane waits, it asks the other nodes
+//! for the owners every 4 ms, and gives up the old owner as soon as they name another.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use ledger::cluster_check::Shard;
+use ledger::resp::{Access, Connection, tag_for};
+use valkey_cluster_operator::model::Slots;
+
+use super::contender::{Contender, SHARDS, SHORT_TIMEOUT_MS, finish_writes, start_writes};
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::environment::worker_connector;
+use crate::harness::fault_guard::{WorkerLoss, parse_worker};
+use crate::harness::load::outage_report::{LIMIT, median};
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::{TICK, eventually};
+use crate::scenarios::failures::workers::{primary_on, wait_for_worker, workers_without_leader};
+
+pub(in crate::benchmark) const WITH_OPERATOR: Measurement = Measurement {
+    name: "lost_worker",
+    run: Run::OnSandbox(|context, table| with_operator(context, table).boxed_local()),
+};
+
+pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
+    name: "node_timeout",
+    run: Run::OnSandbox(|context, table| costs_of_node_timeout(context, table).boxed_local()),
+};
+
+/// Each figure is the median of this many losses, each with new clusters.
+const ROUNDS: usize = 3;
+/// The cluster that the others are compared with.
+const BASELINE: Contender = Contender { node_timeout_ms: Some(SHORT_TIMEOUT_MS), is_alone: true };
+/// Limit for a reply of a node on the same worker.
+const ANSWER: Duration = Duration::from_secs(5);
+
+async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
+    for (loss, what) in [(WorkerLoss::Power, "power"), (WorkerLoss::Cable, "network")] {
+        let [ours, baseline] = median_outcomes(context, loss, Contender::default()).await?;
+        table.add(
+            Row::new(format!("a worker loses its {what}: longest gap"), ours.gap)
+                .against("Valkey's election, node timeout 2 s", baseline.gap)
+                .with_goal(Goal::RatioAtMost(0.5)),
+        );
+        let work = format!("a worker loses its {what}: all copies in sync again, small nodes");
+        table.add(Row::new(work, ours.copies_again).with_goal(Goal::AtMost(8.0)));
+    }
+    Ok(())
+}
+
+/// Measures what the default node timeout costs where the operator cannot help.
+async fn costs_of_node_timeout(context: &TestContext, table: &Table) -> Result<()> {
+    let alone = Contender { is_alone: true, ..Contender::default() };
+    let [ours, baseline] = median_outcomes(context, WorkerLoss::Cable, alone).await?;
+    for (work, figure, baseline) in [
+        ("a worker is lost while no operator acts: longest gap", ours.gap, baseline.gap),
+        (
+            "a primary that is cut off with a client accepts writes",
+            ours.accepts_writes,
+            baseline.accepts_writes,
+        ),
+    ] {
+        table.add(
+            Row::new(work, figure).against("node timeout 2 s", baseline).with_goal(Goal::RatioAtMost(3.0)),
+        );
+    }
+    Ok(())
+}
+
+/// What a loss has cost one cluster.
+#[derive(Clone, Copy, Debug)]
+struct Outcome {
+    /// The longest time without an acknowledged write, for clients on the other workers.
+    gap: Duration,
+    /// Until every shard had two copies in sync on the other workers; zero without the operator.
+    copies_again: Duration,
+    /// Until the primary refused a client on its own worker; zero after a loss of power.
+    accepts_writes: Duration,
+}
+
+/// Returns the medians of a contender and of the baseline.
+async fn median_outcomes(context: &TestContext, loss: WorkerLoss, ours: Contender) -> Result<[Outcome; 2]> {
+    let mut rounds = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        let outcomes = lose_worker(context, loss, ours).await?;
+        context.say(format_args!("{loss:?}: {:.2?}, baseline {:.2?}", outcomes.0, outcomes.1));
+        rounds.extend([outcomes]);
+        context.clean().await?;
+    }
+    Ok([rounds.0, rounds.1].map(|all: Vec<Outcome>| Outcome {
+        gap: median(all.iter().map(|one| one.gap).collect()),
+        copies_again: median(all.iter().map(|one| one.copies_again).collect()),
+        accepts_writes: median(all.iter().map(|one| one.accepts_writes).collect()),
+    }))
+}
+
+/// Takes one worker from a contender and from the baseline, and gives it back.
+async fn lose_worker(context: &TestContext, loss: WorkerLoss, ours: Contender) -> Result<(Outcome, Outcome)> {
+    let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
+    let (first, second) = tokio::try_join!(
+        Victim::prepare(context, ours, &worker),
+        Victim::prepare(context, BASELINE, &worker)
+    )?;
+    let writes = tokio::try_join!(start_writes(&first.cluster, 0), start_writes(&second.cluster, 0))?;
+    let lost_at = Instant::now();
+    let fault = loss.cause(context.sandbox("takes power and cables from workers")?, &worker)?;
+    let outcomes =
+        tokio::try_join!(first.observe(writes.0, loss, lost_at), second.observe(writes.1, loss, lost_at));
+    fault.repair()?;
+    wait_for_worker(context, &worker).await?;
+    outcomes
+}
+
+/// A cluster with a primary on the worker that is lost.
+struct Victim<'a> {
+    cluster: Cluster,
+    is_alone: bool,
+    worker: &'a str,
+    /// A client of that primary on the same worker.
+    neighbour: Connection,
+    /// A key of that primary.
+    key: String,
+}
+
+impl<'a> Victim<'a> {
+    async fn prepare(context: &TestContext, contender: Contender, worker: &'a str) -> Result<Self> {
+        let cluster = contender.create(context).await?;
+        let (shard, primary, _) = primary_on(&cluster, |w| w == worker).await?;
+        let slot = Slots::share(shard, SHARDS).iter().next().context("a shard without slots")?;
+        let beside = worker_connector(context.sandbox("connects from a worker")?, parse_worker(worker)?);
+        let address = cluster.address(&primary).await?;
+        let neighbour = Connection::open(&Access::through(beside), address, ANSWER).await?;
+        Ok(Self { cluster, is_alone: contender.is_alone, worker, neighbour, key: tag_for(slot) })
+    }
+
+    async fn observe(
+        mut self,
+        checker: ledger::WriteCheckerHandle,
+        loss: WorkerLoss,
+        lost_at: Instant,
+    ) -> Result<Outcome> {
+        let copies_again = async {
+            if self.is_alone {
+                return Ok(Duration::ZERO);
+            }
+            wait_for_copies_elsewhere(&self.cluster, self.worker).await.map(|()| lost_at.elapsed())
+        };
+        let accepts_writes = async {
+            if loss == WorkerLoss::Power {
+                return Ok(Duration::ZERO);
+            }
+            write_until_refused(&mut self.neighbour, &self.key).await.map(|()| lost_at.elapsed())
+        };
+        let (copies_again, accepts_writes) = tokio::try_join!(copies_again, accepts_writes)?;
+        // A primary can acknowledge one write of a lane whose copy no longer leaves its worker.
+        let report = finish_writes(checker, 1).await?;
+        Ok(Outcome { gap: report.longest_gap(), copies_again, accepts_writes })
+    }
+}
+
+/// Waits until every shard has two copies in sync without this worker. Its nodes are not asked,
+/// since each look would wait for them.
+async fn wait_for_copies_elsewhere(cluster: &Cluster, lost: &str) -> Result<()> {
+    eventually("copies on the other workers", LIMIT, async || {
+        let (workers, addresses) = tokio::try_join!(cluster.workers(), cluster.addresses())?;
+        let elsewhere =
+            addresses.into_iter().filter(|(pod, _)| workers.get(pod).is_some_and(|on| on != lost));
+        let nodes: Vec<SocketAddr> = elsewhere.map(|(_, address)| address).collect();
+        let copies: Vec<usize> = cluster.look(&nodes).await?.shards().iter().map(Shard::copies).collect();
+        ensure!(copies == [2; SHARDS as usize], "the shards have {copies:?} copies in sync");
+        Ok(())
+    })
+    .await
+}
+
+/// Writes until the node notices that it has no majority.
+async fn write_until_refused(node: &mut Connection, key: &str) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        if let Some(error) = node.call(&["SET", key, "1"], ANSWER).await?.error() {
+            ensure!(error.starts_with("CLUSTERDOWN"), "the primary that is cut off replies {error}");
+            return Ok(());
+        }
+        ensure!(began.elapsed() < LIMIT, "the primary that is cut off accepts writes after {LIMIT:?}");
+        tokio::time::sleep(TICK).await;
+    }
+}

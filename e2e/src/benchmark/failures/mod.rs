@@ -1,0 +1,6 @@
+//! What a lost worker and a busy primary cost.
+
+pub(super) mod busy_primary;
+mod contender;
+pub(super) mod lost_worker;
+pub(super) mod short_absence;

@@ -1,0 +1,65 @@
+//! Counts the full syncs that a large primary makes because the worker of its replica is away for a
+//! short time.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use futures::FutureExt;
+use serde_json::json;
+
+use super::contender::{SHARDS, finish_writes, start_writes};
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Figure, Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::cut_worker;
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::failures::workers::{wait_for_worker, worker_of_leader};
+
+pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
+    name: "short_absence",
+    run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
+};
+
+/// How long the worker is cut off.
+const AWAY: Duration = Duration::from_secs(10);
+/// Megabytes in the shard: more than the 256 MiB up to which a missing copy is replaced at once.
+const MEGABYTES: usize = 300;
+
+async fn run(context: &TestContext, table: &Table) -> Result<()> {
+    let spec = json!({ "shards": SHARDS, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } } });
+    let cluster = context.cluster(spec).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let (shard, worker) = replica_apart_from(&cluster, &worker_of_leader(context).await?).await?;
+    let data = BulkData::of(Values::Strings(20_000)).in_shard(&cluster, shard).await?;
+    data.fill(&cluster, Level::Bytes(MEGABYTES * 1_000_000)).await?;
+    let mut primary = Server::primary(&cluster, shard).await?;
+    let [before] = primary.info(["sync_full"]).await?;
+    let checker = start_writes(&cluster, 1).await?;
+
+    let cable = cut_worker(context.sandbox("takes cables from workers")?, &worker)?;
+    tokio::time::sleep(AWAY).await;
+    cable.repair()?;
+    wait_for_worker(context, &worker).await?;
+    cluster.whole(SHARDS.into(), 1, LIMIT).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+
+    let [after] = primary.info(["sync_full"]).await?;
+    let syncs = Figure::new(u32::try_from(after - before)?.into(), "full syncs");
+    let work = format!("the worker of a replica with {MEGABYTES} MB is back after {} s", AWAY.as_secs());
+    table.add(Row::new(work, syncs).with_goal(Goal::AtMost(0.0)));
+    finish_writes(checker, 0).await.map(drop)
+}
+
+/// Returns a shard whose replica is on another worker than this one, and that worker.
+async fn replica_apart_from(cluster: &Cluster, spared: &str) -> Result<(u16, String)> {
+    let mut workers = cluster.workers().await?;
+    let mut found = None;
+    for shard in 0..SHARDS {
+        let replica = cluster.replica_of(shard, &cluster.primary_of(shard).await?).await?;
+        found = found.or(workers.remove(&replica).filter(|on| on != spared).map(|on| (shard, on)));
+    }
+    found.with_context(|| format!("all replicas are on {spared}"))
+}
