@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, CustomResourceExt as _, Resource as _, ResourceExt as _};
@@ -93,7 +93,10 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
         (asked, _) => {
             let kinds: Api<CustomResourceDefinition> = Api::all(client.clone());
             may_own(kinds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(), external.context())?;
-            let manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
+            let mut manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
+            if is_sandbox(&client).await {
+                manifest = manifest.replace(DEFAULT_IMAGE, SANDBOX_IMAGE);
+            }
             let manifest =
                 asked.map_or_else(|| manifest.clone(), |image| manifest.replace(images::OPERATOR, image));
             let file =
@@ -108,6 +111,14 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
     }
     wait_until_available(external, &api).await?;
     Ok(new)
+}
+
+/// Whether a kubeconfig leads to a sandbox: only its workers have its own pause image. A user who
+/// may not list the workers is not on a sandbox.
+async fn is_sandbox(client: &Client) -> bool {
+    let workers = Api::<Node>::all(client.clone()).list(&ListParams::default().limit(1)).await;
+    let images = workers.into_iter().flatten().filter_map(|worker| worker.status?.images).flatten();
+    images.filter_map(|image| image.names).flatten().any(|name| name == images::PAUSE)
 }
 
 /// Checks that the CRD may be written. `there` is the existing one of the same name, in the cluster
