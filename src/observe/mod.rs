@@ -117,6 +117,7 @@ async fn observe_members(
 fn history_with_monitors(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> ObservationHistory {
     ObservationHistory {
         slow: ctx.monitors.slow(&spec.key),
+        unacknowledged: ctx.monitors.unacknowledged(&spec.key),
         guards: memory.connections.guards.states(),
         ..memory.history.observations.clone()
     }

@@ -36,10 +36,15 @@ pub(super) async fn probe_members(
     let Some(access) = memory.access() else { return Reports::new() };
     let PassHistory { observations: past, sampler, .. } = &mut memory.history;
     let running = running_pods_by_address(pods);
+    // The loss of a primary's worker is known first. Its failover must not wait for the other
+    // members there.
+    let unacknowledged = ctx.monitors.unacknowledged(&spec.key);
+    let lost = pods.values().filter(|pod| unacknowledged.contains(&pod.uid));
+    let lost_workers: BTreeSet<_> = lost.map(|pod| &pod.worker).collect();
     let probes = running.iter().map(|(ip, pod)| Probe {
         uid: pod.uid.clone(),
         addr: SocketAddr::new(*ip, ctx.ports.client),
-        silent: past.unreachable_since.contains_key(&pod.uid),
+        silent: past.unreachable_since.contains_key(&pod.uid) || lost_workers.contains(&pod.worker),
     });
     let options = ProbeOptions {
         settings: &valkey_config::settings_to_read(spec, pods.values()),
@@ -52,7 +57,6 @@ pub(super) async fn probe_members(
             above: if recorded.formation_complete { ctx.sampling.above } else { usize::MAX },
             ..ctx.sampling
         },
-        memory: recorded.shards_with_slots.len() != usize::from(spec.shards) || spec.balance.is_some(),
     };
     let long_silent =
         past.unreachable_since.keys().filter(|uid| past.silent_for_ms(uid, now) >= UNREACHABLE_MS);

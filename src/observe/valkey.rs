@@ -68,7 +68,7 @@ pub struct Probe {
     pub uid: PodUid,
     /// Its address and client port.
     pub addr: SocketAddr,
-    /// Whether it did not reply the last time.
+    /// Whether no reply is expected: there was none the last time, or its worker seems lost.
     pub silent: bool,
 }
 

@@ -43,8 +43,8 @@ pub trait Connection: Send + Sync {
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>>;
 
     /// Completes when the connection is closed, within milliseconds after the end of the other
-    /// process.
-    fn closed(&self) -> BoxFuture<'_, ()>;
+    /// process. The reason is `Unreachable` after [`ConnectOptions::ack_timeout`], else `Reset`.
+    fn closed(&self) -> BoxFuture<'_, ValkeyError>;
 }
 
 /// Opens connections.
@@ -73,6 +73,9 @@ pub struct ConnectOptions {
     pub former: Option<String>,
     /// The time limits.
     pub limits: CommandTimeouts,
+    /// How long the kernel retransmits what the other host does not acknowledge, before it closes
+    /// the connection (`TCP_USER_TIMEOUT`). `None` is the kernel's default of about 15 minutes.
+    pub ack_timeout: Option<Duration>,
 }
 
 /// Addresses that need another transport than all others.

@@ -29,9 +29,9 @@ use ::fred::types::config::{
     Config, Options, Server, ServerConfig, TlsConfig, TlsConnector, UnresponsiveConfig,
 };
 use ::fred::types::{Builder, ClusterHash, CustomCommand, RespVersion, Value};
-use futures::future::BoxFuture;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use tokio::task::AbortHandle;
-use tokio_util::sync::CancellationToken;
 
 use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
 use super::protocol::error::ValkeyError;
@@ -83,8 +83,8 @@ struct FredNode {
     limits: CommandTimeouts,
     /// The task of fred that owns the socket.
     task: AbortHandle,
-    /// Cancelled when that task has ended.
-    ended: CancellationToken,
+    /// Completes when that task has ended, with the reason.
+    ended: Shared<BoxFuture<'static, ValkeyError>>,
     /// Whether a reply was overdue.
     given_up: AtomicBool,
 }
@@ -103,28 +103,19 @@ impl FredNode {
         // The first poll starts to listen; there is no event yet.
         let _ = futures::poll!(&mut open);
         // Owned before the first await, so that a cancelled connect frees the socket.
-        let task = client.connect();
-        let ended = CancellationToken::new();
-        let this = Self {
-            client,
-            limits: access.limits,
-            task: task.abort_handle(),
-            ended: ended.clone(),
-            given_up: AtomicBool::new(false),
+        let running = client.connect();
+        let task = running.abort_handle();
+        let why_ended = |end| match end {
+            Ok(Err(error)) => from_fred(&error),
+            Ok(Ok(())) | Err(_) => ValkeyError::Reset,
         };
-        let outcome = tokio::spawn(async move {
-            let outcome = task.await;
-            ended.cancel();
-            outcome
-        });
+        let ended = running.map(why_ended).boxed().shared();
+        let this = Self { client, limits: access.limits, task, ended, given_up: AtomicBool::new(false) };
         // Once for the socket, once for the greeting.
         with_timeout(access.limits.connect * 2, async {
             tokio::select! {
                 open = open => open.map_err(|e| from_fred(&e)),
-                end = outcome => match end {
-                    Ok(Ok(Err(e))) => Err(from_fred(&e)),
-                    Ok(Ok(Ok(())) | Err(_)) | Err(_) => Err(ValkeyError::Reset),
-                },
+                why = this.ended.clone() => Err(why),
             }
         })
         .await?;
@@ -206,8 +197,11 @@ impl Connection for FredNode {
         })
     }
 
-    fn closed(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.ended.cancelled())
+    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
+        Box::pin(self.ended.clone().map(|why| match why {
+            ValkeyError::Unreachable => why,
+            _ => ValkeyError::Reset,
+        }))
     }
 }
 
@@ -241,6 +235,7 @@ fn build_client(addr: SocketAddr, access: &ConnectOptions) -> Result<Client, Err
             // Disabled: it would close the connection during a long command.
             c.unresponsive = UnresponsiveConfig::default();
             c.tcp.nodelay = Some(true);
+            c.tcp.user_timeout = access.ack_timeout;
         })
         .with_performance_config(|p| p.default_command_timeout = access.limits.reply)
         .build()
@@ -306,8 +301,10 @@ fn from_fred(error: &Error) -> ValkeyError {
         ErrorKind::Timeout => ValkeyError::Timeout,
         ErrorKind::Auth => ValkeyError::Auth(text.to_owned()),
         ErrorKind::IO if text.contains("ConnectionRefused") => ValkeyError::Refused,
-        ErrorKind::IO if text.contains("Unreachable") => ValkeyError::Unreachable,
-        ErrorKind::IO if text.contains("TimedOut") => ValkeyError::Timeout,
+        // `TimedOut` comes from the kernel: the other host has acknowledged nothing.
+        ErrorKind::IO if text.contains("Unreachable") || text.contains("TimedOut") => {
+            ValkeyError::Unreachable
+        }
         ErrorKind::IO | ErrorKind::Canceled => ValkeyError::Reset,
         _ => ValkeyError::Protocol(format!("{error}")),
     }

@@ -159,10 +159,10 @@ impl Connection for PooledConnection {
         })
     }
 
-    fn closed(&self) -> BoxFuture<'_, ()> {
+    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
         match self.node() {
             Ok(node) => node.closed(),
-            Err(_) => Box::pin(std::future::ready(())),
+            Err(why) => Box::pin(std::future::ready(why)),
         }
     }
 }

@@ -87,7 +87,7 @@ fn a_budget_that_sinks_lets_evictions_take_a_shard() {
 #[test]
 fn a_deposed_primary_that_is_not_replaced_differs_from_its_copies() {
     assert_found(Protection(DEPOSED), "the copies differ", |load, script| {
-        let blocks = has(script, |a| matches!(a, Action::Script(Who::Primary(_), 5..)));
+        let blocks = has(script, |a| matches!(a, Action::Script(Who::Primary(_), 9..)));
         load.writes == 0 && script.start.shards > 2 && blocks
     });
 }

@@ -281,10 +281,11 @@ impl Desired {
     }
 }
 
-/// Lowest default of `cluster-node-timeout` in milliseconds. With it, Valkey itself replaces a lost
-/// primary within 2–4 s. Measured on Valkey 9.1.2: 3.1 s from SIGKILL to the next acknowledged
-/// write.
-pub const NODE_TIMEOUT_MS: u32 = 2000;
+/// Lowest default of `cluster-node-timeout` in milliseconds: for so long a busy primary keeps its
+/// role. It exceeds the `busy-reply-threshold` of 5 s, after which a node that runs a script
+/// answers pings again. It is no higher because a primary that is cut off accepts writes for as
+/// long, and a failover without an operator takes as long.
+pub const NODE_TIMEOUT_MS: u32 = 6000;
 
 /// Highest default of `cluster-node-timeout` in milliseconds: that of Valkey.
 const LONGEST_DEFAULT_TIMEOUT_MS: u32 = 15_000;

@@ -21,8 +21,8 @@ pub const FORCED_FAILOVER_MS: i64 = 1000;
 /// How long a hand-over may run without being visible, in milliseconds.
 pub const HAND_OVER_MS: i64 = 5_000;
 
-/// How long a member has to be unreachable before it is replaced, in milliseconds. An interruption
-/// of ten seconds must not cause a replacement.
+/// How long a member has to be unreachable before it is given up, in milliseconds. An interruption
+/// of ten seconds must not cost a large shard a full sync.
 pub const UNREACHABLE_MS: i64 = 12_000;
 
 /// How long clients may use the address of a Pod that is gone, in milliseconds: up to 30 s in
@@ -53,6 +53,9 @@ pub struct ObservationHistory {
     pub cluster_down_since: BTreeMap<PodUid, Moment>,
     /// Pods whose nodes reply slowly while most others do not.
     pub slow: BTreeSet<PodUid>,
+    /// Pods whose hosts have stopped acknowledging the operator's packets. The kernel of a busy
+    /// node still does, so their workers are lost or cut off, at least from the operator.
+    pub unacknowledged: BTreeSet<PodUid>,
     /// Pods whose nodes refuse writes because their memory is full.
     pub full: BTreeSet<PodUid>,
     /// Since when slots are listed for a node that does not reply.
@@ -63,6 +66,8 @@ pub struct ObservationHistory {
     pub progress: Progress,
     /// Workers that the scheduler did not give to a member that was to move there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
+    /// When a prestarted Pod was last seen without room, or ending before it was in service.
+    pub prestart_given_up: Option<Moment>,
     /// Pod name → when a Pod last had it. Clients may still have its address in a DNS cache.
     pub pod_names: BTreeMap<PodName, Moment>,
     /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
@@ -101,6 +106,8 @@ impl RefusedWorker {
     const FIRST_MS: i64 = 600_000;
     /// The longest such time, in milliseconds: 640 minutes, from the seventh refusal on.
     const LONGEST_MS: i64 = 64 * Self::FIRST_MS;
+    /// How long no other worker is tried after the first refusal, in milliseconds.
+    const CLUSTER_PAUSE_MS: i64 = 60_000;
 
     fn pause_ms(&self) -> i64 {
         doubled_delay(Self::FIRST_MS, self.times.saturating_sub(1), Self::LONGEST_MS)
@@ -175,9 +182,11 @@ impl ObservationHistory {
         });
     }
 
-    /// Whether a failover was forced so recently that its result cannot be visible yet.
-    pub fn was_just_forced(&self, now: Moment) -> bool {
-        self.role_changes.iter().any(|c| c.dead.is_some() && now < c.at.plus_ms(FORCED_FAILOVER_MS))
+    /// Returns the dead primaries whose failover was forced so recently that its election may still
+    /// run.
+    pub fn just_forced(&self, now: Moment) -> impl Iterator<Item = &NodeId> {
+        let recent = self.role_changes.iter().filter(move |c| now < c.at.plus_ms(FORCED_FAILOVER_MS));
+        recent.filter_map(|c| c.dead.as_ref())
     }
 
     /// Records that the scheduler did not give this worker to a Pod that was created for it at this
@@ -193,6 +202,15 @@ impl ObservationHistory {
     /// Whether members should not move to this worker now, because the scheduler refused it.
     pub fn is_refused(&self, worker: &WorkerName, now: Moment) -> bool {
         self.refused_workers.get(worker).is_some_and(|r| now < r.since.plus_ms(r.pause_ms()))
+    }
+
+    /// Whether no member should move now, because the scheduler has refused a move. The pause
+    /// doubles with each refusal that is remembered, of whichever worker.
+    pub fn rests_after_refusal(&self, now: Moment) -> bool {
+        let refusals = self.refused_workers.values();
+        let further = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
+        let pause = doubled_delay(RefusedWorker::CLUSTER_PAUSE_MS, further, RefusedWorker::LONGEST_MS);
+        refusals.map(|refused| refused.since).max().is_some_and(|last| now < last.plus_ms(pause))
     }
 
     /// Returns when a failover was last forced for this dead primary.

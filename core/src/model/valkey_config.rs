@@ -25,9 +25,20 @@ pub const FORMING_TIMEOUT_LARGE_MS: u32 = 1000;
 
 /// Milliseconds after which the old primary of a hand-over accepts writes again. If the replica has
 /// won by then and the message is late, these writes are lost: 468 of them in 8 hand-overs on 9.1.2
-/// with 1000 ms and messages that were 1.6 s late. So it is the default node timeout, after which a
-/// silent node counts as failed anyway. A hand-over that fails holds the writes for as long.
+/// with 1000 ms and messages that were 1.6 s late. A hand-over that fails holds the writes for as
+/// long.
 pub const MANUAL_FAILOVER_TIMEOUT_MS: u32 = 2000;
+
+/// Setting with the milliseconds between two pings to each other node. It is hidden: `CONFIG GET`
+/// shows it only by its full name.
+pub const PING_INTERVAL: &str = "cluster-ping-interval";
+
+/// Shortest default of [`PING_INTERVAL`] in milliseconds. The other nodes then wait for a lost
+/// primary by the time the operator has noticed its loss.
+const SHORTEST_PING_INTERVAL_MS: usize = 250;
+
+/// Milliseconds of [`PING_INTERVAL`] for each node, so that a node sends at most 40 pings a second.
+const PING_INTERVAL_MS_A_NODE: usize = 25;
 
 /// First version with slot migration (`CLUSTER MIGRATESLOTS`).
 pub const SLOT_MIGRATION_SINCE: Version = Version::new(9, 0, 0);
@@ -164,6 +175,7 @@ pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
 pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item = &'a Pod>) -> Vec<String> {
     let managed = [
         "cluster-node-timeout",
+        PING_INTERVAL,
         "cluster-replica-no-failover",
         "cluster-manual-failover-timeout",
         NODENAME,
@@ -199,9 +211,23 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
     keys
 }
 
+/// Returns the default of [`PING_INTERVAL`] in milliseconds. It is at most Valkey's own, which is
+/// half of the node timeout.
+pub fn ping_interval_ms(desired: &Desired, node_timeout_ms: u32) -> usize {
+    let affordable = (desired.members() * PING_INTERVAL_MS_A_NODE).max(SHORTEST_PING_INTERVAL_MS);
+    affordable.min(node_timeout_ms as usize / 2)
+}
+
 /// Returns the settings that the operator itself requires on a node of this version.
-pub fn managed_settings(version: Version, node_timeout_ms: u32) -> BTreeMap<String, String> {
+pub fn managed_settings(
+    desired: &Desired,
+    version: Version,
+    node_timeout_ms: u32,
+) -> BTreeMap<String, String> {
     let mut out = BTreeMap::from([("cluster-node-timeout".to_owned(), node_timeout_ms.to_string())]);
+    if !desired.config.contains_key(PING_INTERVAL) {
+        out.insert(PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string());
+    }
     if version >= Version::new(8, 1, 0) {
         out.insert("cluster-manual-failover-timeout".to_owned(), MANUAL_FAILOVER_TIMEOUT_MS.to_string());
     }
@@ -277,15 +303,17 @@ mod tests {
 
     #[test]
     fn newer_settings_are_not_sent_to_older_servers() {
-        assert!(
-            !managed_settings(Version::new(8, 0, 1), 2000).contains_key("cluster-manual-failover-timeout")
-        );
-        assert!(
-            managed_settings(Version::new(8, 1, 1), 2000).contains_key("cluster-manual-failover-timeout")
-        );
-        assert_eq!(
-            managed_settings(Version::new(9, 1, 2), 2000).get("shutdown-on-sigterm").unwrap(),
-            "failover"
-        );
+        let on = |version| managed_settings(&Desired::default(), version, 2000);
+        assert!(!on(Version::new(8, 0, 1)).contains_key("cluster-manual-failover-timeout"));
+        assert!(on(Version::new(8, 1, 1)).contains_key("cluster-manual-failover-timeout"));
+        assert_eq!(on(Version::new(9, 1, 2))["shutdown-on-sigterm"], "failover");
+    }
+
+    #[test]
+    fn pings_become_rarer_with_the_nodes_but_not_rarer_than_in_valkey() {
+        let of = |shards, node_timeout_ms| {
+            ping_interval_ms(&Desired { shards, replicas: 1, ..Desired::default() }, node_timeout_ms)
+        };
+        assert_eq!([of(3, 6000), of(15, 6000), of(15, 500), of(500, 15_000)], [250, 750, 250, 7500]);
     }
 }

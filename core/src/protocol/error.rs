@@ -11,7 +11,8 @@ pub enum ValkeyError {
     /// No process listens at the address.
     #[error("connection refused")]
     Refused,
-    /// There is no route to the address, for example because its worker is gone.
+    /// There is no route to the address, or its host acknowledges nothing: its worker is gone or
+    /// cut off.
     #[error("address unreachable")]
     Unreachable,
     /// The other end has closed the connection.

@@ -43,6 +43,7 @@ pub fn valkey_conf(desired: &Desired) -> String {
     let replica_buffer =
         budget.map_or("512mb 256mb 60".to_owned(), |budget| format!("{} 0 0", budget.replica_buffer));
     let timeout = desired.node_timeout_ms();
+    let ping_interval = valkey_config::ping_interval_ms(desired, timeout);
     let mut text = format!(
         r#"# Written by {operator}. Changes made here are overwritten: set spec.config instead.
 {ports}
@@ -56,6 +57,7 @@ tcp-keepalive 60
 cluster-enabled yes
 cluster-config-file /dev/shm/nodes.conf
 cluster-node-timeout {timeout}
+cluster-ping-interval {ping_interval}
 cluster-require-full-coverage no
 cluster-allow-replica-migration no
 cluster-replica-validity-factor 10

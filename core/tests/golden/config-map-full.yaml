@@ -13,6 +13,7 @@ data:
     cluster-enabled yes
     cluster-config-file /dev/shm/nodes.conf
     cluster-node-timeout 5000
+    cluster-ping-interval 250
     cluster-require-full-coverage no
     cluster-allow-replica-migration no
     cluster-replica-validity-factor 10

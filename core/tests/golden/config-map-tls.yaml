@@ -17,7 +17,8 @@ data:
     # Membership. The operator decides who leads and who follows; a replica that never held the data is never elected.
     cluster-enabled yes
     cluster-config-file /dev/shm/nodes.conf
-    cluster-node-timeout 2000
+    cluster-node-timeout 6000
+    cluster-ping-interval 250
     cluster-require-full-coverage no
     cluster-allow-replica-migration no
     cluster-replica-validity-factor 10

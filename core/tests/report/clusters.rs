@@ -139,7 +139,8 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
         users: Some([("default".to_owned(), "on nopass ~* &* +@all".to_owned())].into()),
         primary_password: None,
         config: [
-            ("cluster-node-timeout", "2000"),
+            ("cluster-node-timeout", "6000"),
+            ("cluster-ping-interval", "250"),
             ("cluster-manual-failover-timeout", "2000"),
             ("cluster-replica-no-failover", "no"),
             ("shutdown-on-sigterm", "failover"),

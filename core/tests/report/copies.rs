@@ -161,6 +161,6 @@ fn the_node_timeout_allows_for_the_size_and_the_number_of_nodes() {
         let desired = testkit::defaults::desired(shards, 1);
         valkey_cluster_core::model::Desired { node_size: gib << 30, ..desired }.node_timeout_ms()
     };
-    assert_eq!([timeout(3, 0), timeout(20, 16), timeout(3, 64), timeout(50, 1)], [2000, 2000, 8000, 5000]);
+    assert_eq!([timeout(3, 0), timeout(20, 16), timeout(3, 64), timeout(100, 1)], [6000, 6000, 8000, 10_000]);
     assert_eq!([timeout(500, 1), timeout(1, 1 << 20)], [15_000, 15_000]);
 }

@@ -43,6 +43,10 @@ const CONFIRMATIONS: u32 = 3;
 /// refuse.
 const FIRST_LIMIT: Duration = Duration::from_millis(300);
 
+/// Time limit for a host to accept a connection after it has stopped acknowledging. Its clients
+/// wait for all of it.
+const LOST_HOST_LIMIT: Duration = Duration::from_millis(50);
+
 /// Time limit from the third attempt on.
 const LONGEST_LIMIT: Duration = Duration::from_millis(1200);
 
@@ -61,7 +65,9 @@ impl ValkeyExecutor {
         claim: FailoverRequest<'_>,
     ) -> Done {
         let (kind, needed) = match claim.by {
-            FailoverBasis::ConnectionRefused | FailoverBasis::MajoritySuspects => (Failover::Force, 1),
+            FailoverBasis::ConnectionRefused
+            | FailoverBasis::MajoritySuspects
+            | FailoverBasis::HostUnreachable => (Failover::Force, 1),
             FailoverBasis::WithoutVotes(DeathEvidence::Refused)
             | FailoverBasis::WithoutData(DeathEvidence::Refused) => (Failover::Takeover, CONFIRMATIONS),
             FailoverBasis::WithoutVotes(_) | FailoverBasis::WithoutData(_) => (Failover::Takeover, 1),
@@ -71,7 +77,7 @@ impl ValkeyExecutor {
             if attempt > 0 {
                 sleep(BETWEEN).await;
             }
-            let evidence = self.evidence(on, witnesses, at, claim.dead, reply_limit(attempt)).await?;
+            let evidence = self.evidence(on, witnesses, at, claim, reply_limit(attempt)).await?;
             match check_forced_failover(&evidence, claim) {
                 Ok(None) => return Ok(()),
                 Ok(Some(())) => agreed += 1,
@@ -97,7 +103,7 @@ impl ValkeyExecutor {
         on: &Target,
         witnesses: &[Target],
         at: Option<IpAddr>,
-        dead: &NodeId,
+        claim: FailoverRequest<'_>,
         reply_limit: Duration,
     ) -> Result<FailoverFacts, StepError> {
         let mut reads: Vec<BoxFuture<'_, Option<Witness>>> = Vec::with_capacity(witnesses.len());
@@ -107,7 +113,7 @@ impl ValkeyExecutor {
         let (candidate, others, there) = tokio::join!(
             self.with_link(on),
             parallel::join_limited(reads, PARALLEL),
-            self.probe_address(at, dead)
+            self.probe_address(at, claim)
         );
         let (candidate, link) = candidate?;
         let (asked, others) = (witnesses.len(), others.into_iter().flatten().collect());
@@ -131,9 +137,10 @@ impl ValkeyExecutor {
 
     /// Opens a new connection to the address: an existing one does not show whether the address
     /// accepts connections now.
-    async fn probe_address(&self, at: Option<IpAddr>, dead: &NodeId) -> AddressOwner {
+    async fn probe_address(&self, at: Option<IpAddr>, claim: FailoverRequest<'_>) -> AddressOwner {
         let Some(ip) = at else { return AddressOwner::Free };
-        let limits = CommandTimeouts { connect: FIRST_LIMIT, reply: FIRST_LIMIT, ..self.access.limits };
+        let connect = if claim.by == FailoverBasis::HostUnreachable { LOST_HOST_LIMIT } else { FIRST_LIMIT };
+        let limits = CommandTimeouts { connect, reply: FIRST_LIMIT, ..self.access.limits };
         let access = ConnectOptions { limits, ..self.access.clone() };
         let addr = SocketAddr::new(ip, self.ports.client);
         let answer = match self.connector.connect(addr, &access).await {
@@ -141,7 +148,7 @@ impl ValkeyExecutor {
             Err(error) => Err(error),
         };
         match answer {
-            Ok(id) if id == *dead => AddressOwner::Itself,
+            Ok(id) if id == *claim.dead => AddressOwner::Itself,
             Ok(_) | Err(ValkeyError::Auth(_)) => AddressOwner::Another,
             Err(ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout) => AddressOwner::Free,
             Err(_) => AddressOwner::Unclear,

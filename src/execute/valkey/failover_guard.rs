@@ -73,6 +73,7 @@ pub fn check_forced_failover(s: &FailoverFacts, claim: FailoverRequest<'_>) -> R
     }
     match claim.by {
         FailoverBasis::MajoritySuspects => check_suspected(s, dead),
+        FailoverBasis::HostUnreachable => check_unanswered(s, dead),
         FailoverBasis::ConnectionRefused
         | FailoverBasis::WithoutVotes(DeathEvidence::Refused)
         | FailoverBasis::WithoutData(DeathEvidence::Refused) => lost_by_all(s, link, dead),
@@ -116,18 +117,32 @@ pub(crate) fn is_unreachable_for_all(s: &FailoverFacts, dead: &NodeId) -> Result
     }
 }
 
-pub(crate) fn check_suspected(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
+/// Checks that the majority of the slot owners suspects the primary.
+fn check_suspected(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
+    check_majority(s, &format!("suspect {dead}"), |f| {
+        listed_node(f, dead).is_some_and(|n| n.has_flag(Flag::Suspected) || n.has_flag(Flag::Failed))
+    })
+}
+
+/// Checks that all replicas of the primary and the majority of the slot owners wait for its reply.
+fn check_unanswered(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
+    let waits = |f: &NodeFacts| listed_node(f, dead).is_some_and(|n| !f.reaches(n));
+    let nodes = s.others.iter().map(|(f, _)| f).chain([&s.candidate]);
+    if let Some(replica) = nodes.filter(|f| f.own.primary.as_ref() == Some(dead)).find(|f| !waits(f)) {
+        return Err(format!("{dead} still answers its replica {}", replica.own.id));
+    }
+    check_majority(s, &format!("wait for {dead}"), waits)
+}
+
+/// Checks that a condition holds for the majority of the slot owners. `what` says what they do.
+fn check_majority(s: &FailoverFacts, what: &str, holds: impl Fn(&NodeFacts) -> bool) -> Result<(), String> {
     let listed = s.candidate.others.iter().filter(|n| !n.has_flag(Flag::Handshake) && !n.slots.is_empty());
     let quorum = listed.count() / 2 + 1;
-    let owners = s.others.iter().filter(|(f, _)| !f.own.slots.is_empty());
-    let suspects = owners.filter(|(f, _)| {
-        listed_node(f, dead).is_some_and(|n| n.has_flag(Flag::Suspected) || n.has_flag(Flag::Failed))
-    });
-    let suspects = suspects.count();
-    if suspects >= quorum {
+    let count = s.others.iter().filter(|(f, _)| !f.own.slots.is_empty() && holds(f)).count();
+    if count >= quorum {
         return Ok(());
     }
-    Err(format!("{suspects} slot owners suspect {dead}, {quorum} are required"))
+    Err(format!("{count} slot owners {what}, {quorum} are required"))
 }
 
 pub(crate) fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {

@@ -64,7 +64,7 @@ impl NodeFacts {
     }
 
     /// Whether messages to this other node arrive without delay.
-    fn reaches(&self, other: &NodeLine) -> bool {
+    pub(super) fn reaches(&self, other: &NodeLine) -> bool {
         let suspects = other.has_flag(Flag::Failed) || other.has_flag(Flag::Suspected);
         other.connected && !suspects && other.answers_pings(self.now_ms)
     }

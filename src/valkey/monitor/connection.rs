@@ -1,15 +1,17 @@
 //! Monitors one node over a connection that sends `PING` and a short `INFO`. It detects the end of
-//! a process within milliseconds (the socket closes), that of a worker within seconds (no reply),
-//! and within a second that a node forks, waits for a sync, refuses writes, or was changed by hand.
+//! a process within milliseconds (the socket closes), the loss of a primary's worker within a
+//! second (its kernel acknowledges nothing), and within a second that a node forks, waits for a
+//! sync, refuses writes, or was changed by hand.
 //!
 //! It decides nothing: a report is a reason to observe the cluster, never a fact about it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use crate::model::backoff::doubled_delay;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
@@ -18,8 +20,13 @@ use crate::valkey::protocol::error::ValkeyError;
 /// Intervals and time limits of a monitor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkSettings {
-    /// Between two `PING`s.
+    /// Between two `PING`s with `INFO`.
     pub interval: Duration,
+    /// Between two further `PING`s to a primary that has a replica to take over.
+    pub heartbeat: Duration,
+    /// See [`ConnectOptions::ack_timeout`]. It counts from the first retransmission, which Linux
+    /// makes after up to 0.42 s (measured). The kernel of a busy process still acknowledges.
+    pub ack_timeout: Duration,
     /// Time limit for connecting, and for each reply.
     pub timeout: Duration,
     /// Replies that take at least this long count as slow. A `PING` during a 500 ms command waits
@@ -39,6 +46,8 @@ impl Default for LinkSettings {
     fn default() -> Self {
         Self {
             interval: Duration::from_secs(1),
+            heartbeat: Duration::from_millis(250),
+            ack_timeout: Duration::from_millis(250),
             timeout: Duration::from_secs(2),
             slow: Duration::from_millis(250),
             retry_first: Duration::from_millis(20),
@@ -161,6 +170,7 @@ impl HealthMonitor {
             reply: self.settings.timeout,
             ..self.access.limits
         };
+        self.access.ack_timeout = Some(self.settings.ack_timeout);
         loop {
             let node = self.open().await;
             report(Change::Up);
@@ -189,6 +199,40 @@ impl HealthMonitor {
 
     /// Returns the reason when the node does not reply any more. `LOADING` and `BUSY` are replies.
     async fn watch(&self, node: &dyn Connection, report: &mut impl FnMut(Change)) -> ValkeyError {
+        let has_replicas = AtomicBool::new(false);
+        let why = tokio::select! {
+            why = node.closed() => return why,
+            why = self.read_changes(node, &has_replicas, report) => why,
+            why = self.send_heartbeats(node, &has_replicas) => why,
+        };
+        // A command learns only that its connection is closed, and not why.
+        match why {
+            ValkeyError::Reset => timeout(self.settings.heartbeat, node.closed()).await.unwrap_or(why),
+            _ => why,
+        }
+    }
+
+    /// Gives the host of a primary something to acknowledge, until the connection fails.
+    async fn send_heartbeats(&self, node: &dyn Connection, has_replicas: &AtomicBool) -> ValkeyError {
+        loop {
+            if !has_replicas.load(Ordering::Relaxed) {
+                sleep(self.settings.interval).await;
+                continue;
+            }
+            sleep(self.settings.heartbeat).await;
+            if let Some(why) = node.call(&["PING"]).await.err().filter(ValkeyError::is_connection) {
+                return why;
+            }
+        }
+    }
+
+    /// Reports the changes that `INFO` shows, until the connection fails.
+    async fn read_changes(
+        &self,
+        node: &dyn Connection,
+        has_replicas: &AtomicBool,
+        report: &mut impl FnMut(Change),
+    ) -> ValkeyError {
         let mut tick = interval(self.settings.interval);
         let mut pace = LatencyWindow::default();
         let mut signs = UNSETTLED.map(|_| false);
@@ -197,15 +241,9 @@ impl HealthMonitor {
         let mut watched: Option<String> = None;
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            tokio::select! {
-                () = node.closed() => return ValkeyError::Reset,
-                _ = tick.tick() => {}
-            }
+            tick.tick().await;
             let asked = Instant::now();
-            let answers = tokio::select! {
-                () = node.closed() => return ValkeyError::Reset,
-                answers = node.call_many(&burst) => answers,
-            };
+            let answers = node.call_many(&burst).await;
             if let Some(why) =
                 answers.iter().find_map(|answer| answer.as_ref().err().filter(|why| why.is_connection()))
             {
@@ -213,6 +251,7 @@ impl HealthMonitor {
             }
             let info =
                 answers.last().and_then(|info| info.as_ref().ok()?.lossy_text().ok()).unwrap_or_default();
+            has_replicas.store(info.contains("slave0:"), Ordering::Relaxed);
             let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| info.contains(sign)));
             let has_changed = watched.replace(watched_lines(&info)).is_some_and(|last| Some(last) != watched);
             if has_changed || signs.iter().zip(before).any(|(now, before)| *now && !before) {

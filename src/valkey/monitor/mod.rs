@@ -12,6 +12,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::connection::{ConnectOptions, Connector};
+use super::protocol::error::ValkeyError;
 use crate::util::mutex::lock;
 use connection::{Change, Event, HealthMonitor, LinkSettings};
 
@@ -42,20 +43,29 @@ struct Kept {
 }
 
 /// The current state of a monitored connection.
-#[derive(Clone, Copy, Default)]
-struct State {
-    up: bool,
-    slow: bool,
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum State {
+    #[default]
+    Down,
+    /// The connection was lost because the host acknowledged nothing, and there is no new one.
+    Unacknowledged,
+    Up,
+    Slow,
 }
 
 impl State {
     fn after(self, change: &Change) -> Self {
         match change {
-            Change::Up => Self { up: true, slow: false },
-            Change::Lost(_) => Self { up: false, slow: false },
-            Change::Slow(slow) => Self { slow: *slow, ..self },
+            Change::Up | Change::Slow(false) => Self::Up,
+            Change::Slow(true) => Self::Slow,
+            Change::Lost(ValkeyError::Unreachable) => Self::Unacknowledged,
+            Change::Lost(_) => Self::Down,
             Change::Unsettled => self,
         }
+    }
+
+    fn is_up(self) -> bool {
+        matches!(self, Self::Up | Self::Slow)
     }
 }
 
@@ -72,7 +82,7 @@ pub struct LinkCounts {
     pub wanted: usize,
     /// Connections that are up now.
     pub up: usize,
-    /// Connections lost since the start, by [`super::ValkeyError::code`].
+    /// Connections lost since the start, by [`ValkeyError::code`].
     pub lost: BTreeMap<&'static str, u64>,
 }
 
@@ -142,7 +152,7 @@ where
         lock(&self.kept)
             .get(cluster)
             .and_then(|links| links.get(member))
-            .is_some_and(|kept| lock(&kept.state).up)
+            .is_some_and(|kept| lock(&kept.state).is_up())
     }
 
     /// Returns the members of this cluster that reply slowly while most do not. If half of them or
@@ -151,9 +161,18 @@ where
     pub fn slow(&self, cluster: &C) -> BTreeSet<M> {
         let all = lock(&self.kept);
         let Some(links) = all.get(cluster) else { return BTreeSet::new() };
-        let slow = links.iter().filter(|(_, kept)| lock(&kept.state).slow);
+        let slow = links.iter().filter(|(_, kept)| *lock(&kept.state) == State::Slow);
         let slow: BTreeSet<M> = slow.map(|(member, _)| member.clone()).collect();
         if 2 * slow.len() < links.len() { slow } else { BTreeSet::new() }
+    }
+
+    /// Returns the members of this cluster whose hosts have stopped acknowledging what is sent to
+    /// them. A busy node is not among them.
+    pub fn unacknowledged(&self, cluster: &C) -> BTreeSet<M> {
+        let all = lock(&self.kept);
+        let links = all.get(cluster).into_iter().flatten();
+        let lost = links.filter(|(_, kept)| *lock(&kept.state) == State::Unacknowledged);
+        lost.map(|(member, _)| member.clone()).collect()
     }
 
     /// Returns the current numbers.
@@ -161,7 +180,11 @@ where
         let all = lock(&self.kept);
         let links = || all.values().flat_map(BTreeMap::values);
         let lost = lock(&self.counts).lost.clone();
-        LinkCounts { wanted: links().count(), up: links().filter(|kept| lock(&kept.state).up).count(), lost }
+        LinkCounts {
+            wanted: links().count(),
+            up: links().filter(|kept| lock(&kept.state).is_up()).count(),
+            lost,
+        }
     }
 
     fn start(&self, cluster: &C, member: &M, addr: SocketAddr, access: &ConnectOptions) -> Kept {

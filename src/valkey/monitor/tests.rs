@@ -67,8 +67,38 @@ async fn a_node_that_stops_answering_is_lost_after_the_time_out() {
     let stuck = Instant::now();
     let lost = next(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Timeout));
+    assert!(links.unacknowledged(&"a").is_empty(), "its kernel has acknowledged the command");
     let after = lost.at - stuck;
     assert!(after >= Duration::from_millis(150) && after < Duration::from_secs(1), "{after:?}");
+}
+
+#[tokio::test]
+async fn a_primary_with_a_replica_gets_heartbeats() {
+    let (sender, _events) = mpsc::unbounded_channel();
+    let (interval, heartbeat) = (Duration::from_millis(500), Duration::from_millis(1));
+    let settings = LinkSettings { interval, heartbeat, ..LinkSettings::default() };
+    let links = HealthMonitors::new(Arc::new(FredConnector), settings, sender);
+    let (commands, mut received) = mpsc::unbounded_channel();
+    let primary = move |argv: &[String]| {
+        let _ = commands.send(argv[0].clone());
+        argv.contains(&"replication".to_owned()).then(|| bulk("slave0:ip=10.0.0.2,state=online\r\n"))
+    };
+    let server = TinyServer::start(primary).await;
+    links.keep(&"a", &[(1, server.addr)], &access());
+    let three_pings_in_a_row = async {
+        let mut pings = 0;
+        while pings < 3 {
+            pings = if received.recv().await.unwrap() == "PING" { pings + 1 } else { 0 };
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), three_pings_in_a_row).await.unwrap();
+}
+
+#[test]
+fn a_host_counts_as_lost_until_it_is_connected_again() {
+    let lost = State::Up.after(&Change::Lost(ValkeyError::Unreachable));
+    assert!(lost == State::Unacknowledged && !lost.is_up());
+    assert!(lost.after(&Change::Up).is_up());
 }
 
 #[tokio::test]

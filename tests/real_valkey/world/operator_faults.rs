@@ -12,13 +12,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use simulation::api_server::{Call, Fault};
+use simulation::pod_server::with_host_paths;
 use testkit::valkey::server_dir;
 use valkey_cluster_operator::util::mutex::lock;
 use valkey_cluster_operator::valkey::{
     ConnectOptions, Connection, Connector, FredConnector, Reply, ValkeyError,
 };
-
-use crate::world::workers::pod_server::with_host_paths;
 
 /// Delay before each effect of a slow operator: one tick of the simulated world.
 const SLOW: Duration = Duration::from_millis(100);
@@ -281,7 +280,7 @@ impl Connection for FaultyConnection {
         })
     }
 
-    fn closed(&self) -> BoxFuture<'_, ()> {
+    fn closed(&self) -> BoxFuture<'_, ValkeyError> {
         self.node.closed()
     }
 }

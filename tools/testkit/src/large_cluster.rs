@@ -217,7 +217,7 @@ fn member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
 /// Returns the report of a member in sync, with an empty peer list.
 pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
     let version = Version::new(9, 1, 2);
-    let mut config = valkey_config::managed_settings(version, s.desired.node_timeout_ms());
+    let mut config = valkey_config::managed_settings(&s.desired, version, s.desired.node_timeout_ms());
     config.insert("cluster-replica-no-failover".into(), "no".into());
     NodeReport {
         id: id(shard, index),

@@ -70,11 +70,16 @@ impl Step {
         }
     }
 
+    /// Whether the step creates a replacement before its turn. That only saves time, so it is no
+    /// problem of the cluster if the step is refused.
+    pub fn is_prestart(&self) -> bool {
+        matches!(self, Self::Api(ApiStep::CreatePod { constraints, .. }) if constraints.prestarted)
+    }
+
     /// Whether the step depends only on reports of the nodes and succeeds only with the votes of
     /// other primaries. Such a step is safe even without a valid leader election lease.
     pub fn is_decided_by_votes(&self) -> bool {
-        use FailoverBasis::{ConnectionRefused, MajoritySuspects};
-        matches!(self, Self::Node(NodeStep::ForceFailover { by: ConnectionRefused | MajoritySuspects, .. }))
+        matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())
     }
 }
 

@@ -10,11 +10,21 @@ pub enum FailoverBasis {
     /// The primary is unreachable, and the majority of the slot owners suspects that it failed.
     /// They vote.
     MajoritySuspects,
+    /// The primary's host acknowledges nothing, and its replicas and the majority of the slot owners
+    /// wait for its reply to a ping. They vote.
+    HostUnreachable,
     /// The primary is proven dead, and too few slot owners are left to vote, or they refuse their
     /// votes.
     WithoutVotes(DeathEvidence),
     /// The primary is proven dead, and no copy of its data is left: the replica never had the data.
     WithoutData(DeathEvidence),
+}
+
+impl FailoverBasis {
+    /// Whether the other primaries vote.
+    pub fn needs_votes(self) -> bool {
+        matches!(self, Self::ConnectionRefused | Self::MajoritySuspects | Self::HostUnreachable)
+    }
 }
 
 /// Proof that a process is dead. An unreachable node, a worker that is not Ready and a deleted Pod

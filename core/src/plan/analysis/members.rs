@@ -1,13 +1,20 @@
 //! State of the members: which stay, which leave, and which hold obsolete data.
 
 use crate::model::history::UNREACHABLE_MS;
-use crate::model::{NodeId, NodeReport, Observed, Phase, ProbeFailure, Role, Shard, WorkerName};
+use crate::model::{NodeId, NodeReport, Observed, Peer, Phase, ProbeFailure, Role, Shard, WorkerName};
 use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::plan::analysis::shards::{self, has_slots};
 use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
+
+/// The most data of a shard whose members on a lost worker are replaced early, in bytes. Its full
+/// sync takes a few seconds at most.
+const SMALL_SHARD_BYTES: u64 = 256 << 20;
+
+/// How long such a member has to be unreachable, in milliseconds.
+const SMALL_SHARD_PATIENCE_MS: i64 = 1000;
 
 /// Returns the copies that a shard has or will have: members that stay, and are neither missing nor
 /// stale.
@@ -30,20 +37,26 @@ pub(crate) fn workers_with_missing_members<'a>(v: &ClusterView<'a>) -> impl Iter
     v.all_members().filter(|m| m.is_staying() && is_missing(v, m)).filter_map(|m| m.pod.worker.as_ref())
 }
 
-/// Whether the node has been unreachable for long, both for this operator and for the majority of
-/// the slot owners.
+/// Whether the member needs a replacement because it is unreachable, both for this operator and for
+/// the majority of the slot owners. That takes long, unless its worker is lost and a needless full
+/// sync would cost little.
 pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    v.snapshot.recorded.formation_complete
-        && m.pod.phase == Phase::Running
-        && is_silent(v, m)
-        && v.primary(m.pod.shard).is_some()
-        && {
-            let lists = |list: &PeerList<'_>| list.lines().any(|(_, p)| p.ip == m.pod.ip && !p.failed);
-            v.peer_lists().iter().filter(|list| !lists(list)).map(PeerList::witnesses).sum::<usize>()
-                >= election_quorum(v)
-        }
+    let has_no_reply = *m.observed == Observed::Unreachable(ProbeFailure::Timeout);
+    if !(has_no_reply && v.snapshot.recorded.formation_complete && m.pod.phase == Phase::Running) {
+        return false;
+    }
+    let Some((_, primary)) = v.primary(m.pod.shard) else { return false };
+    let history = &v.snapshot.history;
+    let is_host_lost = history.unacknowledged.contains(&m.pod.uid);
+    let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
+    let patience = if is_host_lost && is_small { SMALL_SHARD_PATIENCE_MS } else { UNREACHABLE_MS };
+    let counts_on = |p: &Peer| p.ip == m.pod.ip && if is_host_lost { p.is_reached() } else { !p.failed };
+    let without_it = v.peer_lists().iter().filter(|list| !list.lines().any(|(_, p)| counts_on(p)));
+    history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= patience
+        && without_it.map(PeerList::witnesses).sum::<usize>() >= election_quorum(v)
 }
 
+/// Whether the node has not replied to this operator for long.
 pub(crate) fn is_silent(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
         && v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS

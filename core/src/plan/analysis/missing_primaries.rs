@@ -125,6 +125,16 @@ impl<'a> MissingPrimary<'_, 'a> {
         v.peer_lists().count_owners_if(self.id, suspects) >= election_quorum(v)
     }
 
+    /// Whether its host acknowledges nothing to the operator, and all its replicas and the majority
+    /// of the slot owners wait for its reply, too. Neither is enough alone: the operator may be cut
+    /// off itself, and the nodes also wait for a primary that is only busy.
+    pub(crate) fn is_host_unreachable(&self, v: &ClusterView<'_>) -> bool {
+        let waits = |p: Option<&Peer>| p.is_some_and(|p| !p.is_reached());
+        self.pod.is_some_and(|m| v.snapshot.history.unacknowledged.contains(&m.pod.uid))
+            && self.replicas.iter().filter_map(|m| m.node()).all(|n| waits(n.peers.get(self.id)))
+            && v.peer_lists().count_owners_if(self.id, waits) >= election_quorum(v)
+    }
+
     /// Returns the proof that it is dead, if there is one.
     pub(crate) fn proof_of_death(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
         if let Some(proof) = self.external_proof(v) {

@@ -14,9 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLogin};
 use crate::model::valkey_config::{
-    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, SLOT_STATISTICS, is_in_effect, managed_settings,
+    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, PING_INTERVAL, SLOT_STATISTICS, is_in_effect,
+    managed_settings,
 };
-use crate::model::{ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Version};
+use crate::model::{
+    ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Version,
+};
 use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::settings::{self, SettingChange};
 use crate::plan::analysis::statistics::wants_statistics;
@@ -86,7 +89,7 @@ pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool
 }
 
 /// Whether some nodes of a young cluster do not list the present state of this node yet. With the
-/// low node-timeout all nodes receive it within 250 ms, with the final one within 1 s.
+/// low node-timeout all nodes receive it within 250 ms, with the final one within the ping interval.
 fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let young = || {
         v.all_members().map(|m| m.pod.created).max().is_some_and(|last| v.snapshot.now.since(last) < YOUNG_MS)
@@ -113,8 +116,9 @@ fn apply_managed_settings(
     plan: &mut Plan,
 ) {
     let timeout = node_timeout(v, node, forming);
-    let wanted =
-        known.entry((node.version, timeout)).or_insert_with(|| managed_settings(node.version, timeout));
+    let wanted = known
+        .entry((node.version, timeout))
+        .or_insert_with(|| managed_settings(&v.snapshot.desired, node.version, timeout));
     let differs = |(k, value): &(&String, &String)| !is_in_effect(node, k, value, &v.snapshot.valkey.applied);
     let differ: BTreeMap<String, String> =
         wanted.iter().filter(differs).map(|(k, value)| (k.clone(), value.clone())).collect();
@@ -187,12 +191,7 @@ fn apply_spec_settings(
         // This step comes first in its lane: a key that is set before its original value is
         // recorded can never be restored.
         if let Some(before) = node.config.get(key).filter(|_| !member.pod.original_config.contains_key(key)) {
-            plan.steps.push(save_original_step(
-                member,
-                key,
-                Some(before),
-                "saved before spec.config sets it",
-            ));
+            save_original(plan, member, key, Some(before), "saved before spec.config sets it");
         }
         plan.steps.push(Proposal::new(
             NodeStep::Configure {
@@ -221,11 +220,12 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
         member.pod.original_config.iter().filter(|(key, _)| !still.contains_key(key.as_str()))
     {
         if ours.contains_key(key)
+            || key == PING_INTERVAL
             || settings::is_overridden(v, member, key)
             || !node.config.contains_key(key)
             || is_in_effect(node, key, before, &v.snapshot.valkey.applied)
         {
-            plan.steps.push(save_original_step(member, key, None, "spec.config no longer sets it"));
+            save_original(plan, member, key, None, "spec.config no longer sets it");
         } else if let Some(on) = member.target() {
             let settings = BTreeMap::from([(key.clone(), before.clone())]);
             plan.steps.push(Proposal::new(
@@ -237,13 +237,18 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
     }
 }
 
-fn save_original_step(member: &Member<'_>, key: &str, before: Option<&String>, why: &str) -> Proposal {
-    let step = ApiStep::SaveOriginalSetting {
-        pod: member.pod.reference(),
-        key: key.to_owned(),
-        before: before.cloned(),
-    };
-    Proposal::new(step, Reason::Settings, why)
+/// Adds the original value of a key to the one step that records all of them on this Pod.
+fn save_original(plan: &mut Plan, member: &Member<'_>, key: &str, value: Option<&String>, why: &str) {
+    let (pod, note) = (member.pod.reference(), (key.to_owned(), value.cloned()));
+    let is_of_member = |p: &&mut Proposal| p.step.member().is_some_and(|(name, _)| *name == pod.name);
+    for earlier in plan.steps.iter_mut().rev().take_while(is_of_member) {
+        if let Step::Api(ApiStep::SaveOriginalSetting { before, .. }) = &mut earlier.step {
+            before.extend([note]);
+            return;
+        }
+    }
+    let step = ApiStep::SaveOriginalSetting { pod, before: [note].into() };
+    plan.steps.push(Proposal::new(step, Reason::Settings, why));
 }
 
 /// Makes a node load the published certificates. The node refuses until the kubelet has updated the

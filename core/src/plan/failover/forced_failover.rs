@@ -1,9 +1,11 @@
 //! Forced failover: the replica of a dead primary takes over at once, instead of after Valkey's own
-//! election (2–4 s).
+//! election, which begins after the node timeout.
 //!
 //! A failover is forced only if the primary cannot be both alive and reachable:
 //!
 //! - its address refuses connections, and every replica and another node have lost it; or
+//! - its host acknowledges nothing, and its replicas and the majority of the slot owners wait for
+//!   it; or
 //! - it does not reply, and the majority of the slot owners suspects it.
 //!
 //! The replica must have been observed in sync with this very primary. Without this record, or
@@ -24,8 +26,7 @@ use std::collections::BTreeSet;
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis};
 use crate::model::{
-    BlockReason, Blocked, Moment, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Slots, Stage, Target,
-    Waiting,
+    BlockReason, Blocked, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Slots, Stage, Target, Waiting,
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
@@ -38,9 +39,9 @@ use crate::view::{ClusterView, Member};
 /// forced.
 const WITNESSES: usize = 8;
 
-/// The number of node-timeouts after which an election is overdue. Valkey tries one every four
-/// node-timeouts, and a successful one ends within two (measured).
-const ELECTIONS: i64 = 5;
+/// Milliseconds that elections get at least. On Valkey 8.0, a replica that has lost one tries again
+/// only after four node timeouts.
+const ELECTION_MS: i64 = 10_000;
 
 /// Milliseconds that a node must have been unreachable before a user is asked to act.
 const PATIENCE_MS: i64 = 5_000;
@@ -58,7 +59,10 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
     let ready = decisions.iter().filter(|(decision, _)| matches!(decision, Decision::Promote { .. }));
     let longest_ago =
         ready.map(|(_, primary)| primary.id).min_by_key(|id| v.snapshot.history.last_forced_at(id));
-    let next = longest_ago.filter(|_| !v.snapshot.history.was_just_forced(v.snapshot.now)).cloned();
+    // An election is over when no node lists slots for the dead primary any more.
+    let mut just_forced = v.snapshot.history.just_forced(v.snapshot.now);
+    let is_electing = just_forced.any(|dead| !v.listed_slots(dead).is_empty());
+    let next = longest_ago.filter(|_| !is_electing).cloned();
     for (decision, primary) in decisions {
         let blocked = |message| Blocked::new(BlockReason::Unproven, primary.shard(), message);
         match decision {
@@ -129,9 +133,9 @@ fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
         return if timed_out { decide_unproven(v, primary) } else { Decision::Nothing };
     }
     let proof = primary.proof_of_death(v);
-    let suspected = timed_out && primary.is_suspected(v);
+    let majority = timed_out.then(|| lost_by_majority(v, primary)).flatten();
     // The link to a worker without power stays open until its own timeout.
-    let ignore_links = suspected || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
+    let ignore_links = majority.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
     let candidates = takeover_candidates(v, primary, ignore_links);
     let Some(synced) = candidate_with_most_data(&candidates, |c| c.last_synced_offset.is_some()) else {
         return match proof {
@@ -157,8 +161,8 @@ fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
         _ => {}
     }
     // From here on, the other primaries vote.
-    if suspected {
-        return promote(FailoverBasis::MajoritySuspects);
+    if let Some(basis) = majority {
+        return promote(basis);
     }
     if timed_out {
         return Decision::Wait("no response; waiting until a majority reports it as failing");
@@ -170,6 +174,14 @@ fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
         return Decision::Wait("waiting until another node loses the connection to it");
     }
     promote(FailoverBasis::ConnectionRefused)
+}
+
+/// Returns the evidence that the majority of the slot owners has lost a primary that does not reply.
+fn lost_by_majority(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<FailoverBasis> {
+    if primary.is_suspected(v) {
+        return Some(FailoverBasis::MajoritySuspects);
+    }
+    primary.is_host_unreachable(v).then_some(FailoverBasis::HostUnreachable)
 }
 
 /// Decides where the primary is proven dead and no replica is known to have been in sync.
@@ -201,7 +213,7 @@ fn decide_without_synced_replica(
     };
     // A former primary whose new primary died before they were in sync has the data and is never
     // elected: for Valkey it has never replicated anything.
-    if replicas.iter().any(has_voters) && !is_election_overdue(v, v.snapshot.history.primary_missing_since) {
+    if replicas.iter().any(has_voters) && !is_election_overdue(v) {
         return Decision::Wait("waiting for the replicas to elect a new primary");
     }
     match candidate_with_most_data(candidates, |c| c.node.keys > 0).and_then(|c| c.member.target()) {
@@ -259,15 +271,16 @@ fn candidate_with_most_data<'c, 'v, 'a>(
     })
 }
 
-/// Whether elections have been possible since this moment and none has succeeded.
-fn is_election_overdue(v: &ClusterView<'_>, since: Option<Moment>) -> bool {
-    let patience = ELECTIONS * i64::from(v.snapshot.desired.node_timeout_ms());
-    since.is_some_and(|since| v.snapshot.now.since(since) > patience)
+/// Whether Valkey has had time for its own election. One that succeeds ends within two node
+/// timeouts (measured).
+fn is_election_overdue(v: &ClusterView<'_>) -> bool {
+    let patience = ELECTION_MS.max(2 * i64::from(v.snapshot.desired.node_timeout_ms()));
+    v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > patience)
 }
 
 /// Whether the slot owners are asked for their votes again and again, and refuse them.
 fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
-    is_election_overdue(v, v.snapshot.history.forced_since(primary.id))
+    v.snapshot.history.forced_since(primary.id).is_some_and(|since| v.snapshot.now.since(since) > ELECTION_MS)
 }
 
 /// Returns why the replica takes over, for logs and events.
@@ -278,6 +291,9 @@ fn failover_note(primary: &MissingPrimary<'_, '_>, by: FailoverBasis) -> String 
         }
         FailoverBasis::MajoritySuspects => {
             "unavailable: no response, and a majority reports it as failing".to_owned()
+        }
+        FailoverBasis::HostUnreachable => {
+            "unavailable: its worker does not respond, and a majority has lost it, too".to_owned()
         }
         FailoverBasis::WithoutVotes(proof) => {
             format!("dead ({}), and no replica was elected", describe_proof(proof))
@@ -312,7 +328,8 @@ fn failover_witnesses(
         n.id != *promoted && !n.is_isolated() && m.link().is_none_or(|(of, _)| of != primary.id)
     });
     let (owning, rest): (Vec<_>, Vec<_>) = others.partition(|(_, n)| !n.slots().is_empty());
-    let most = if by == FailoverBasis::MajoritySuspects { owning.len() } else { WITNESSES };
+    let by_majority = matches!(by, FailoverBasis::MajoritySuspects | FailoverBasis::HostUnreachable);
+    let most = if by_majority { owning.len() } else { WITNESSES };
     let others = owning.into_iter().chain(rest).take(most).filter_map(|(m, _)| m.target());
     siblings.chain(others).collect()
 }

@@ -1,10 +1,9 @@
-//! Unreachable members: another copy is created elsewhere after a bounded delay, because no data is
-//! on a disk. The unreachable member is deleted when its shard is complete without it.
+//! Unreachable members: another copy is created elsewhere, because no data is on a disk. The
+//! unreachable member is deleted when it has not replied for long and its shard is complete without
+//! it.
 //!
 //! Creating a copy destroys nothing, so that it does not wait until Kubernetes gives up the worker
-//! (40 s and more). It is enough that the member has been unreachable for long, and that the
-//! majority of the slot owners is not connected to the node either. A member that comes back
-//! meanwhile is one copy more than wanted.
+//! (40 s and more). A member that comes back meanwhile is one copy more than wanted.
 //!
 //! Nothing happens here while a shard has no primary, which is the task of the forced failover. The
 //! same applies while the operator reaches only a minority of the slot owners: then the operator
@@ -40,7 +39,7 @@ fn delete_if_unreachable(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal
         {
             (DeletionPrecondition::Unreachable, "its worker is unreachable, and other nodes have its data")
         }
-        Phase::Running if m.is_staying() && is_missing(v, m) && is_whole_without(v, m) => {
+        Phase::Running if m.is_staying() && is_silent(v, m) && is_missing(v, m) && is_whole_without(v, m) => {
             (DeletionPrecondition::Unresponsive, "no node reaches it, and its shard is complete without it")
         }
         Phase::Pending

@@ -127,6 +127,33 @@ fn unreachable_primary_needs_suspicion_by_a_majority() {
 }
 
 #[test]
+fn unreachable_host_needs_unanswered_pings_of_the_replicas_and_a_majority() {
+    let dead = id('a');
+    let go = |s: &FailoverFacts| check_forced_failover(s, claim(&dead, FailoverBasis::HostUnreachable));
+    let waiting = |view: &[&str], ms: i64| {
+        let mut facts = NodeFacts { now_ms: 1 + ms, ..facts(9, view) };
+        facts.others[0].ping_sent = 1;
+        facts
+    };
+    let with_waits = |[candidate, sibling, d, e]: [i64; 4]| FailoverFacts {
+        candidate: waiting(&["b2 slave:a", "a1 master 0-9", "d4 master 10-19", "e5 master 20-29"], candidate),
+        link: Some(UP),
+        others: vec![
+            (waiting(&["c3 slave:a", "a1 master 0-9"], sibling), Some(UP)),
+            (waiting(ALIVE, d), None),
+            (waiting(&["e5 master 20-29", "a1 master 0-9"], e), None),
+        ],
+        ..scene(&[])
+    };
+    assert_eq!(go(&with_waits([500; 4])), Ok(Some(())));
+    assert!(go(&with_waits([5, 500, 500, 500])).unwrap_err().contains("still answers its replica b"));
+    assert!(go(&with_waits([500, 5, 500, 500])).unwrap_err().contains("still answers its replica c"));
+    assert!(go(&with_waits([500, 500, 5, 500])).unwrap_err().starts_with("1 slot owners wait"));
+    let is_back = FailoverFacts { there: AddressOwner::Itself, ..with_waits([500; 4]) };
+    assert!(go(&is_back).unwrap_err().ends_with("it is alive"));
+}
+
+#[test]
 fn evidence_of_kubernetes_needs_no_witness_and_empty_replicas_hold_no_keys() {
     let dead = id('a');
     let alone = scene(&[]);

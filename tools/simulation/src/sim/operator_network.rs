@@ -5,9 +5,10 @@
 //! operator continues with the last state of its watches until its lease expires; an operator that
 //! starts meanwhile has no state.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use valkey_cluster_operator::model::{LeadershipState, Snapshot};
+use valkey_cluster_operator::model::{LeadershipState, Pod, PodUid, Snapshot};
 
 use crate::sim::run::script::Action;
 use crate::sim::state::operator::{Away, Operator};
@@ -77,6 +78,22 @@ impl World {
     pub(crate) fn leadership(&self) -> LeadershipState {
         let has_expired = self.away.as_ref().is_some_and(|away| self.now - away.since >= ticks(LEASE_MS));
         if has_expired { LeadershipState::LeaseExpired } else { LeadershipState::Leader }
+    }
+
+    /// Returns the Pods whose hosts acknowledge nothing, as the monitors of this operator know
+    /// them. It had a connection only to the nodes that it has seen.
+    pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
+        let past = &operator.history.observations;
+        let is_lost = |pod: &&Pod| {
+            let is_away = |w| {
+                let is_off = self.kube.workers.get(w).is_some_and(|object| object.off);
+                is_off || self.valkey.cut.contains(w) || self.valkey.hidden.contains(w)
+            };
+            let was_connected = |w| past.worker_of_node.values().any(|known| known == w);
+            past.unreachable_since.contains_key(&pod.uid)
+                && pod.worker.as_ref().is_some_and(|w| is_away(w) && was_connected(w))
+        };
+        self.kube.pods.values().map(|o| &o.pod).filter(is_lost).map(|pod| pod.uid.clone()).collect()
     }
 
     /// Returns the process at an address, if the operator can reach it.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
 use valkey_cluster_operator::model::valkey_config::{
-    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, SLOT_STATISTICS,
+    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PING_INTERVAL, SLOT_STATISTICS, ping_interval_ms,
 };
 use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName};
 use valkey_cluster_operator::plan::configuration::users::users_of_acl_file;
@@ -113,7 +113,9 @@ impl World {
         .into_iter()
         .map(|(k, v)| (k.to_owned(), v.to_owned()))
         .collect();
-        config.insert("cluster-node-timeout".into(), desired.node_timeout_ms().to_string());
+        let timeout = desired.node_timeout_ms();
+        config.insert("cluster-node-timeout".into(), timeout.to_string());
+        config.insert(PING_INTERVAL.into(), ping_interval_ms(desired, timeout).to_string());
         config.extend(self.valkey.load.into_iter().flat_map(|load| self.memory_settings(load)));
         config
     }

@@ -12,7 +12,7 @@ use super::certificates::tls;
 use super::functions::functions;
 use super::host_names::names;
 use super::load::{balance, layout, load};
-use super::memory::{past, refused, suspected};
+use super::memory::{change_lines_about, past, refused};
 use super::nodes::{node, silence};
 use super::places::{request, spread};
 use super::transfers;
@@ -39,10 +39,8 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         ["load", what, rest @ ..] => load(s, what, rest),
         ["layout", purpose, rest @ ..] => layout(s, purpose, rest),
         ["names", state] => names(s, state),
-        ["suspected", at] => {
-            suspected(s, place(at)?);
-            Ok(())
-        }
+        ["suspected", at] => place(at).map(|at| change_lines_about(s, at, |line| line.suspected = true)),
+        ["unanswered", at] => place(at).map(|at| change_lines_about(s, at, |line| line.answers = false)),
         ["declared-dead", id] => {
             s.requests.declared_dead.insert(NodeId::new(*id));
             Ok(())
@@ -220,6 +218,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
         "asked" => pod.placement.requested_worker = Some(WorkerName::new(value)),
         "pinned" => pod.placement.pinned = Some(Zone::new(value)),
         "counted" => pod.placement.has_anti_affinity_label = true,
+        "prestarted" => pod.placement.prestarted = true,
         "instead-of" => {
             let (shard, index) = place(value)?;
             pod.placement.replaces = Some(PodUid::new(format!("u{shard}-{index}")));

@@ -171,7 +171,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
     let version = Version::new(9, 1, 2);
     let timeout =
         if state == State::Latched { valkey_config::FORMING_TIMEOUT_MS } else { s.desired.node_timeout_ms() };
-    let mut config = valkey_config::managed_settings(version, timeout);
+    let mut config = valkey_config::managed_settings(&s.desired, version, timeout);
     config.insert("cluster-replica-no-failover".into(), "no".into());
     config.insert("maxmemory-policy".into(), "noeviction".into());
     config.insert("maxmemory".into(), "0".into());

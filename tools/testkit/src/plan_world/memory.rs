@@ -4,21 +4,23 @@ use valkey_cluster_core::model::full_sync::{GuardState, MeasuredSync, SyncAttemp
 use valkey_cluster_core::model::history::RoleChange;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::{
-    Moment, NodeId, ObservationHistory, Observed, PodName, PodUid, Shard, Snapshot, WorkerName, acl,
+    Moment, NodeId, ObservationHistory, Observed, Peer, PodName, PodUid, Shard, Snapshot, WorkerName, acl,
 };
 
 use super::base::{NOW, node_id};
 use super::words::{Done, parse, place};
 
-/// Changes the cluster memory: `lost`, `refused w1`, `home 1-0 w2`, `headless <ms ago>`, `flight
+/// Changes the cluster memory: `lost`, `refused w1 [<ms ago>]`, `home 1-0 w2`,
+/// `headless <ms ago>`, `flight
 /// <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`, `name <pod> <ms ago>`, `sync
 /// <bytes> <ms>`, `deposed 1-0`, `behind 1-1`, `failures 1-0 <count> <ms ago>`, `guard 1-0
-/// <state>`.
+/// <state>`, `unacknowledged 1-0`.
 pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
     let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
     match words {
         ["lost"] => s.history = ObservationHistory::default(),
         ["refused", worker] => s.history.record_refusal(&WorkerName::new(*worker), Moment(NOW)),
+        ["refused", worker, text] => s.history.record_refusal(&WorkerName::new(*worker), ago(text)?),
         ["home", at, worker] => {
             let (shard, index) = place(at)?;
             s.history.worker_of_node.insert(node_id(shard, index), WorkerName::new(*worker));
@@ -33,6 +35,10 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
         ["silent", at, text] => {
             let (shard, index) = place(at)?;
             s.history.unreachable_since.insert(PodUid::new(format!("u{shard}-{index}")), ago(text)?);
+        }
+        ["unacknowledged", at] => {
+            let (shard, index) = place(at)?;
+            s.history.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
         }
         ["sync", bytes, ms] => {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
@@ -83,14 +89,14 @@ pub(super) fn refused(s: &mut Snapshot, (key, value): (&str, &str), says: &str) 
     }
 }
 
-/// Makes all other nodes suspect this one.
-pub(super) fn suspected(s: &mut Snapshot, (shard, index): (Shard, u16)) {
+/// Changes how all other nodes list this one.
+pub(super) fn change_lines_about(s: &mut Snapshot, (shard, index): (Shard, u16), change: fn(&mut Peer)) {
     let id = node_id(shard, index);
     for seen in s.valkey.nodes.values_mut() {
         if let Observed::Reported(n) = seen
             && let Some(p) = n.peers.lines_mut().get_mut(&id)
         {
-            p.suspected = true;
+            change(p);
         }
     }
 }

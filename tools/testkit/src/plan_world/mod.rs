@@ -8,7 +8,7 @@
 //! member 0-2                     # an additional replica, in sync
 //! pod 1-0 terminating            # by shard and index; absent, ip, worker, gate, revision,
 //!                                # failures, trouble, age, asked, pinned, counted, mislabelled,
-//!                                # instead-of=<s>-<i>, memory=<bytes>: its limit
+//!                                # prestarted, instead-of=<s>-<i>, memory=<bytes>: its limit
 //! spread node.shard=Required     # node|zone . shard|primaries|pods; pinned=a,b
 //! refused hz=abc no integer      # the reply of every node to CONFIG SET
 //! worker w4 open zone=a          # closed, cordoned, shunned, karpenter, room=<n>, lost=<ms ago>,
@@ -40,7 +40,9 @@
 //! past lost                      # the operator has just started: the cluster memory is empty
 //! past unowned 3000              # some slots have had no owner for so many ms
 //! past home 1-0 w2               # the last known worker of a node
+//! past unacknowledged 1-0        # its host acknowledges nothing to the operator
 //! suspected 1-0                  # by all other nodes
+//! unanswered 1-0                 # all other nodes wait for its reply to a ping
 //! declared-dead n1-0                   # declared dead by annotation
 //! podless dead ip=10.0.9.9 slots=0-99 seen=Refused by=0-0,1-0    # a podless node
 //! backup refill schedule=@hourly # spec.backup; claim=<name>, request=<annotation>, off

@@ -237,7 +237,8 @@ fn line(id: &NodeId, e: &Entry) -> NodeLine {
         primary: e.replica_of.clone(),
         epoch: e.epoch,
         connected: e.connected,
-        ping_sent: 0,
+        // The clock of the facts stands at 0.
+        ping_sent: if e.answers() { 0 } else { -1000 },
         slots: e.slots.clone(),
         open_slots: Vec::new(),
     }

@@ -53,6 +53,7 @@ impl World {
             return Pass { plan: Plan::default(), results: Vec::new(), crashed: false, fresh: false };
         }
         operator.history.observations.guards = self.guard_states(number);
+        operator.history.observations.unacknowledged = self.unacknowledged(&operator);
         let (mut snapshot, fresh) = self.observe(&mut operator);
         let load = self.renew_load_watch(&snapshot, &mut operator);
         if operator.load.is_some() {

@@ -258,7 +258,7 @@ fn peer(e: &crate::sim::valkey::Entry) -> Peer {
         failed: e.failed,
         suspected: e.suspected && !e.failed,
         connected: e.connected,
-        answers: true,
+        answers: e.answers(),
         has_host_name: false,
     }
 }

@@ -44,7 +44,8 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
     let after = |ticks: i64| When::At(at + ticks);
     match rng.random_range(0..10) {
         0 => vec![(after(0), Action::Image("valkey:10".into()))],
-        1 => vec![(after(0), Action::Script(primary, seconds))],
+        // Some end within the node timeout, and most do not.
+        1 => vec![(after(0), Action::Script(primary, seconds + 2))],
         2 => vec![(after(0), Action::Script(replica, seconds))],
         3 => {
             let kill = (after(rng.random_range(10..100)), Action::Kill(primary.clone()));

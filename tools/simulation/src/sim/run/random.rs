@@ -63,7 +63,7 @@ pub fn random_script(seed: u64) -> Script {
         events = on_full_nodes(&mut full, &start, events, span);
     } else if full.random_bool(0.1) {
         let primary = Who::Primary(full.random_range(0..shards));
-        events.push((When::At(FULL_AT + full.random_range(0..span)), Action::Script(primary, 5)));
+        events.push((When::At(FULL_AT + full.random_range(0..span)), Action::Script(primary, 9)));
     }
     events.sort_by_key(|(when, _)| match when {
         When::At(tick) => *tick,

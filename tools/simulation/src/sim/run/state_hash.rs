@@ -188,7 +188,7 @@ impl<'w> Canon<'w> {
     }
 
     fn entry(&self, id: &NodeId, e: &Entry) -> String {
-        let flags = (e.handshake, e.meets, e.suspected, e.failed, e.connected);
+        let flags = (e.handshake, e.meets, e.suspected, e.failed, e.connected, e.answers());
         let ip = e.ip.and_then(|ip| self.ips.get(&ip));
         let times = (
             self.ago(e.since).min(60),

@@ -105,19 +105,17 @@ impl Valkey {
     /// after the node timeout.
     fn bus_links(&mut self, id: &NodeId) {
         let node = &self.nodes[id];
-        let open = |peer: &NodeId, e: &Entry| match e.ip {
-            None => false,
-            Some(ip) => match self.listening(ip, Some(&node.worker)) {
+        let link = |(peer, e): (&NodeId, &Entry)| {
+            let there = e.ip.and_then(|ip| self.listening(ip, Some(&node.worker)));
+            let is_open = match there {
                 Some(there) => there.id == *peer && there.speaks_tls() == node.speaks_tls(),
-                None => !self.refuses(ip) && !e.suspected && !e.failed,
-            },
+                None => e.ip.is_some_and(|ip| !self.refuses(ip)) && !e.suspected && !e.failed,
+            };
+            (is_open, if there.is_some() { 0 } else { e.silent_ticks + 1 })
         };
-        let links: Vec<(NodeId, bool)> = node.view.iter().map(|(p, e)| (p.clone(), open(p, e))).collect();
-        let node = self.get_mut(id);
-        for (peer, open) in links {
-            if let Some(entry) = node.view.get_mut(&peer) {
-                entry.connected = open;
-            }
+        let links: Vec<(bool, i64)> = node.view.iter().map(link).collect();
+        for (entry, link) in self.get_mut(id).view.values_mut().zip(links) {
+            (entry.connected, entry.silent_ticks) = link;
         }
     }
 
@@ -152,7 +150,8 @@ impl Valkey {
 
     fn pings(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let node = &self.nodes[id];
-        let idle = ticks(node.timeout_ms() / 2);
+        // Rarer than in a real small cluster, so that nodes disagree for longer.
+        let idle = ticks((node.timeout_ms() / 2).min(1000));
         let peers: Vec<NodeId> = node
             .view
             .iter()
@@ -196,10 +195,11 @@ impl Valkey {
         let updates = self.receive(id, &pong, now);
         self.gossip(id, &pong, now);
         self.correct(peer, updates, now);
+        let undo = ticks(2 * self.nodes[id].timeout_ms());
         if let Some(entry) = self.get_mut(id).view.get_mut(peer) {
             entry.heard = now;
             entry.suspected = false;
-            let stays_out = entry.failed && !entry.slots.is_empty() && now - entry.failed_at <= idle_fail();
+            let stays_out = entry.failed && !entry.slots.is_empty() && now - entry.failed_at <= undo;
             entry.failed = stays_out;
         }
     }
@@ -321,12 +321,6 @@ impl Valkey {
         }
         node.state_ok = true;
     }
-}
-
-/// Ticks after which a failed slot owner that replies again is no longer marked as failed: twice
-/// the default node timeout.
-fn idle_fail() -> i64 {
-    ticks(4000)
 }
 
 impl Node {

@@ -51,6 +51,8 @@ pub struct Entry {
     pub(crate) failed_at: i64,
     /// Whether the bus connection is open.
     pub(crate) connected: bool,
+    /// For how many ticks a ping would not have been answered.
+    pub(crate) silent_ticks: i64,
     pub(crate) since: i64,
     pub(crate) heard: i64,
     /// The slot owners that reported the node as failed, and when.
@@ -70,10 +72,16 @@ impl Entry {
             failed: false,
             failed_at: 0,
             connected: true,
+            silent_ticks: 0,
             since: now,
             heard: now,
             reports: BTreeMap::new(),
         }
+    }
+
+    /// Whether no ping has waited long: one is sent within 0.3 s, and is late 0.25 s after that.
+    pub(crate) fn answers(&self) -> bool {
+        self.silent_ticks < crate::sim::ticks(600)
     }
 }
 
