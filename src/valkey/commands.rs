@@ -329,6 +329,13 @@ pub async fn keys_in_slots(
     Ok(Listed { keys: listed.collect::<Result<_, ValkeyError>>()?, leads, databases })
 }
 
+/// `CLUSTER COUNTKEYSINSLOT` for each slot, in one burst: the keys in database 0.
+pub async fn count_keys_in_slots(node: &dyn Connection, slots: &[u16]) -> Result<Vec<u64>, ValkeyError> {
+    let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
+    let burst: Vec<Vec<&str>> = slots.iter().map(|slot| vec!["CLUSTER", "COUNTKEYSINSLOT", slot]).collect();
+    node.call_many(&burst).await.into_iter().map(|count| Ok(count?.int()?.unsigned_abs())).collect()
+}
+
 /// `MEMORY USAGE` of each key of a database in bytes, in one burst. Returns 0 for a key that is
 /// gone; for a slot that is being migrated, the node replies `ASK` in this case.
 pub async fn memory_usage(

@@ -6,23 +6,28 @@
 //! 8.0.1 and 9.1.2).
 //!
 //! Each call works for a limited time and leaves the rest to the next pass. It leaves all of it as
-//! soon as the connection to a member is lost, because the next pass looks for dead nodes. Several
-//! slots are open at the same time, so that equal commands for them go in one burst.
+//! soon as the connection to a member is lost, because the next pass looks for dead nodes. Slots
+//! are opened and closed in groups, so that equal commands for them wait together.
+
+mod batches;
+mod lanes;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::FutureExt;
+use tokio::time::sleep;
 
 use super::outcome::{Done, StepError, refusal_error, stale_error};
-use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard, is_itself};
+use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard};
 use crate::model::valkey_config::CLIENT_MEMORY;
 use crate::model::{NodeId, Slots};
-use crate::util::parallel;
+use crate::valkey::Interrupt;
 use crate::valkey::commands::{self, Key, SlotState};
-use crate::valkey::connection::{Connection, Connector};
+use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
+
+pub(super) use lanes::Lanes;
 
 /// Time within which one call opens further slots.
 const OPEN_LIMIT: Duration = Duration::from_millis(400);
@@ -31,32 +36,27 @@ const OPEN_LIMIT: Duration = Duration::from_millis(400);
 /// pass.
 const WORK_LIMIT: Duration = Duration::from_millis(600);
 
-/// Slots that are open at the same time. Clients may have to repeat commands on several keys of
-/// such a slot.
-const OPEN_SLOTS: usize = 16;
+/// Time between two looks for an interrupt.
+const INTERRUPT_POLL: Duration = Duration::from_millis(10);
 
-/// Connections to each of the two nodes. `CLUSTER SETSLOT` blocks its connection until the replicas
-/// have acknowledged it, and commands on several connections wait for one acknowledgement. The
-/// connections are kept for the next pass, because with TLS each new one takes a handshake.
-const LANES: usize = OPEN_SLOTS;
+/// How long a command may still take after an interrupt. One that waits for the lost member would
+/// take seconds.
+const LAST_REPLY: Duration = Duration::from_millis(50);
 
-/// Most keys in one burst of `MIGRATE`: both nodes are blocked meanwhile (measured: 1.3 ms for 100
-/// keys of 100 bytes, 7 ms for 1000).
-const BATCH_KEYS: usize = 200;
-
-/// Most bytes in one burst, by `MEMORY USAGE`. A larger key is sent alone.
-const BATCH_BYTES: u64 = 2 << 20;
-
-/// Most slots in one burst. Each takes its own `MIGRATE` and gets its share of the time.
-const BATCH_SLOTS: usize = 8;
+/// How long the measured sizes of keys are relied on. Clients may make a key large meanwhile.
+const SIZES_HOLD: Duration = Duration::from_millis(50);
 
 /// Time limit of a burst: below that of the connection, so that the replies arrive.
-const BATCH_TIME: Duration = Duration::from_secs(4);
+const BURST_TIME: Duration = Duration::from_secs(4);
 
 /// Bytes per second that the transfer of one large key can be expected to reach; both nodes are
 /// blocked meanwhile. Measured with Valkey 8.1.1 and lists that do not compress: 38 MB/s on a
 /// machine with four times the load that it can carry, 53 MB/s and more elsewhere.
 const BYTES_A_SECOND: u64 = 32 << 20;
+
+/// Time that one large key may take under a usual node timeout. A failover in another shard waits
+/// for it.
+const LARGE_KEY_TIME: Duration = Duration::from_secs(2);
 
 /// The setting that says how long other nodes wait for a node before they suspect it.
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
@@ -64,23 +64,60 @@ const NODE_TIMEOUT: &str = "cluster-node-timeout";
 /// Longest part of a key's name that a message shows, in bytes.
 const SHOWN: usize = 64;
 
+/// The time of one call.
+struct Turn {
+    begun: Instant,
+    interrupt: Interrupt,
+    /// Held while a large key moves. Its nodes may seem lost meanwhile, and the next pass would
+    /// restore the limit that ends the transfer.
+    large_key: tokio::sync::Mutex<()>,
+}
+
+impl Turn {
+    fn is_within(&self, limit: Duration) -> bool {
+        self.begun.elapsed() < limit && !(self.interrupt)()
+    }
+
+    /// Completes when the call must no longer wait for replies.
+    async fn abandoned(&self) {
+        while !(self.interrupt)() {
+            sleep(INTERRUPT_POLL).await;
+        }
+        sleep(LAST_REPLY).await;
+        drop(self.large_key.lock().await);
+    }
+}
+
 /// The two nodes of a migration.
 struct MigrationPath<'a> {
     on: MigrationEndpoint<'a>,
     to: MigrationEndpoint<'a>,
+    /// Most slots in a group.
+    lanes: usize,
+    /// Mean size of a key of the source, in bytes.
+    key_bytes: u64,
 }
 
-/// A node with several connections to it.
+/// A node, and the connection of this pass to it.
 struct MigrationEndpoint<'a> {
     at: &'a Target,
-    first: Arc<dyn Connection>,
-    others: Vec<Arc<dyn Connection>>,
+    node: Arc<dyn Connection>,
 }
 
 impl ValkeyExecutor {
-    /// Migrates slots, several at a time, until the time is over.
+    /// Migrates slots until the time is over. What it abandons is as after a crash of the operator.
     pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
-        let begun = Instant::now();
+        let interrupt = Arc::clone(&self.interrupt);
+        let turn = Turn { begun: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
+        tokio::select! {
+            biased;
+            done = Box::pin(self.migrate_groups(on, to, slots, &turn)) => done,
+            () = turn.abandoned() => Err(stale_error(on, "a member was lost while its slots moved")),
+        }
+    }
+
+    /// Finishes the open slots, and then opens one group after another.
+    async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, turn: &Turn) -> Done {
         let (node, source) = self.facts(on).await?;
         let (there, target) = self.facts(to).await?;
         let Some(left) =
@@ -89,74 +126,87 @@ impl ValkeyExecutor {
             return Ok(());
         };
         self.copy_all_libraries(to, there.as_ref(), &target, on, node.as_ref()).await?;
-        let lanes = usize::from(left.len()).min(LANES);
-        let path =
-            MigrationPath { on: self.end(on, node, lanes).await?, to: self.end(to, there, lanes).await? };
+        let memory = commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
+        let path = MigrationPath {
+            on: MigrationEndpoint { at: on, node },
+            to: MigrationEndpoint { at: to, node: there },
+            lanes: lanes::lanes_to_each(source.others.len() + 1),
+            key_bytes: memory.count("used_memory_dataset") / source.keys.max(1),
+        };
         let is_open = |slot: &u16| has_open(&source, *slot, &to.node) && has_open(&target, *slot, &on.node);
-        let (open, closed): (Vec<u16>, Vec<u16>) = left.iter().partition(is_open);
-        for some in open.chunks(OPEN_SLOTS) {
-            self.move_and_close(&path, some, begun).await?;
+        let (mut open, mut closed): (Vec<u16>, Vec<u16>) = left.iter().partition(is_open);
+        while !open.is_empty() && turn.is_within(WORK_LIMIT) {
+            let group = path.take_group(&mut open).await?;
+            self.move_and_close(&path, group, turn).await?;
         }
-        for some in closed.chunks(OPEN_SLOTS) {
-            if begun.elapsed() >= OPEN_LIMIT || (self.interrupt)() {
-                break;
-            }
-            path.open(some).await?;
-            self.move_and_close(&path, some, begun).await?;
+        while !closed.is_empty() && turn.is_within(OPEN_LIMIT) {
+            let group = path.take_group(&mut closed).await?;
+            self.open_slots(&path, &group).await?;
+            self.move_and_close(&path, group, turn).await?;
         }
         Ok(())
     }
 
-    /// Opens the other connections to a node, and checks the identity of the node on each.
-    async fn end<'a>(
-        &self,
-        at: &'a Target,
-        first: Arc<dyn Connection>,
-        count: usize,
-    ) -> Result<MigrationEndpoint<'a>, StepError> {
-        let connector = self.migration_pool.connector(self.connector.as_ref());
-        let addr = SocketAddr::new(at.ip, self.ports.client);
-        let open = async || {
-            let node = connector.connect(addr, &self.access).await?;
-            Ok((commands::my_id(node.as_ref()).await?, Arc::from(node)))
-        };
-        let opened = parallel::join_limited((1..count).map(|_| open().boxed()).collect(), LANES).await;
-        let known = opened.into_iter().map(|one| {
-            let (id, node) = one.map_err(|e: ValkeyError| refusal_error(at, &e))?;
-            is_itself(at, &id).map(|()| node)
-        });
-        Ok(MigrationEndpoint { at, first, others: known.collect::<Result<_, StepError>>()? })
+    /// Opens the slots on the target first, then on the source. From then on the source redirects
+    /// clients to the target, which must expect them.
+    async fn open_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
+        let importing = self.set_slots_at_once(to.at, slots, SlotState::Importing(&on.at.node)).await?;
+        importing.map_err(|e| refusal_error(to.at, &e))?;
+        let migrating = self.set_slots_at_once(on.at, slots, SlotState::Migrating(&to.at.node)).await?;
+        migrating.map_err(|e| refusal_error(on.at, &e))
+    }
+
+    /// Assigns the slots on the target first, which claims them with new epochs, then on the
+    /// source. If the target fails before it claims them, the source still owns them.
+    async fn close_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
+        let owner = SlotState::Node(&to.at.node);
+        self.set_slots_at_once(to.at, slots, owner).await?.map_err(|e| refusal_error(to.at, &e))?;
+        match self.set_slots_at_once(on.at, slots, owner).await? {
+            // The source has learned the new owner over the cluster bus already.
+            Err(ValkeyError::Server(_)) => Ok(()),
+            other => other.map_err(|e| refusal_error(on.at, &e)),
+        }
     }
 
     /// Sends the keys of open slots, and closes each slot when it is empty.
-    async fn move_and_close(&self, path: &MigrationPath<'_>, slots: &[u16], begun: Instant) -> Done {
-        let mut open = slots.to_vec();
-        while begun.elapsed() < WORK_LIMIT && !(self.interrupt)() {
+    async fn move_and_close(&self, path: &MigrationPath<'_>, mut open: Vec<u16>, turn: &Turn) -> Done {
+        while turn.is_within(WORK_LIMIT) {
             let Left { empty, database, keys } = path.left(&open).await?;
-            path.close(&empty).await?;
+            if !empty.is_empty() {
+                self.close_slots(path, &empty).await?;
+            }
             if keys.is_empty() {
                 return Ok(());
             }
-            self.send(path, database, &keys).await?;
+            self.send(path, database, keys, turn).await?;
             open.retain(|slot| !empty.contains(slot));
         }
         Ok(())
     }
 
-    /// Sends as many of these keys, listed by slot, as fit into one burst. Large keys wait until no
-    /// others are left.
-    async fn send(&self, path: &MigrationPath<'_>, database: u32, slots: &[Vec<Key>]) -> Done {
+    /// Sends these keys, listed by slot, for as long as their sizes are recent. Large keys wait
+    /// until no others are left.
+    async fn send(&self, path: &MigrationPath<'_>, database: u32, slots: Vec<Vec<Key>>, turn: &Turn) -> Done {
+        let MigrationPath { on: MigrationEndpoint { at, node }, to, .. } = path;
         let keys: Vec<&Key> = slots.iter().flatten().collect();
-        let MigrationPath { on: MigrationEndpoint { at, first, .. }, to } = path;
-        let sizes = commands::memory_usage(first.as_ref(), database, &keys)
+        let sizes = commands::memory_usage(node.as_ref(), database, &keys)
             .await
             .map_err(|e| refusal_error(at, &e))?;
-        let batch = next_batch(slots, &sizes);
-        if let (true, Some(key), Some(bytes)) = (batch.is_empty(), keys.first(), sizes.first()) {
-            return self.send_alone(path, database, key, *bytes).await;
+        let measured = Instant::now();
+        let first = keys.first().map(|key| (*key).clone()).zip(sizes.first().copied());
+        let bursts = batches::into_bursts(slots, &sizes);
+        if let Some((key, bytes)) = first.filter(|_| bursts.is_empty()) {
+            let _uninterrupted = turn.large_key.lock().await;
+            return self.send_alone(path, database, &key, bytes).await;
         }
-        let moved = self.migrate_keys(first.as_ref(), database, &batch, BATCH_TIME, to.at).await;
-        moved.map_err(|e| refusal_error(at, &e))
+        for burst in bursts {
+            let moved = self.migrate_keys(node.as_ref(), database, &burst, BURST_TIME, to.at).await;
+            moved.map_err(|e| refusal_error(at, &e))?;
+            if measured.elapsed() >= SIZES_HOLD || !turn.is_within(WORK_LIMIT) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Sends one large key. Both nodes are blocked until it has arrived, and a node that is blocked
@@ -165,7 +215,7 @@ impl ValkeyExecutor {
     /// before.
     async fn send_alone(
         &self,
-        MigrationPath { on, to }: &MigrationPath<'_>,
+        MigrationPath { on, to, .. }: &MigrationPath<'_>,
         database: u32,
         key: &[u8],
         bytes: u64,
@@ -174,16 +224,16 @@ impl ValkeyExecutor {
         let mut patience = Duration::MAX;
         for end in [on, to] {
             patience =
-                patience.min(node_timeout(end.first.as_ref()).await.map_err(|e| refusal_error(end.at, &e))?);
+                patience.min(node_timeout(end.node.as_ref()).await.map_err(|e| refusal_error(end.at, &e))?);
         }
-        if stands > patience {
+        if stands > time_for_large_key(patience) {
             return Err(StepError::Failed(too_large(on.at, key, bytes, stands, patience)));
         }
         // The target holds the key in the buffer of a client, and would disconnect it. The next
         // pass restores the limit.
         let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
-        commands::config_set(to.first.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.at, &e))?;
-        let limit = patience.max(BATCH_TIME);
+        commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.at, &e))?;
+        let limit = patience.max(BURST_TIME);
         let limits = CommandTimeouts { long_reply: limit + Duration::from_secs(1), ..self.access.limits };
         let access = ConnectOptions { limits, ..self.access.clone() };
         let addr = SocketAddr::new(on.at.ip, self.ports.client);
@@ -227,13 +277,22 @@ struct Left {
 }
 
 impl MigrationPath<'_> {
+    /// Removes the first of these slots, as many as make a group, and returns them.
+    async fn take_group(&self, slots: &mut Vec<u16>) -> Result<Vec<u16>, StepError> {
+        let next = slots.get(..self.lanes).unwrap_or(slots);
+        let counts = commands::count_keys_in_slots(self.on.node.as_ref(), next).await;
+        let counts = counts.map_err(|e| refusal_error(self.on.at, &e))?;
+        let size = batches::group_size(&counts, self.key_bytes).min(slots.len());
+        Ok(slots.drain(..size).collect())
+    }
+
     /// Lists remaining keys, one database after another. An open slot accepts no keys that it does
     /// not have already, so that a slot that was found empty stays empty.
     async fn left(&self, open: &[u16]) -> Result<Left, StepError> {
-        let each = (BATCH_KEYS / open.len().max(1)).max(1);
+        let each = batches::keys_to_list(open.len());
         let mut next = Some(0);
         while let Some(database) = next {
-            let listed = commands::keys_in_slots(self.on.first.as_ref(), database, open, each).await;
+            let listed = commands::keys_in_slots(self.on.node.as_ref(), database, open, each).await;
             let listed = listed.map_err(|e| refusal_error(self.on.at, &e))?;
             if !listed.leads {
                 return Err(stale_error(self.on.at, "it has become a replica"));
@@ -249,71 +308,6 @@ impl MigrationPath<'_> {
         }
         Ok(Left { empty: open.to_vec(), database: 0, keys: Vec::new() })
     }
-
-    /// Opens the slots on the target first, then on the source. From then on the source redirects
-    /// clients to the target, which must expect them.
-    async fn open(&self, slots: &[u16]) -> Done {
-        self.to
-            .set_slots(slots, SlotState::Importing(&self.on.at.node))
-            .await
-            .map_err(|e| refusal_error(self.to.at, &e))?;
-        self.on
-            .set_slots(slots, SlotState::Migrating(&self.to.at.node))
-            .await
-            .map_err(|e| refusal_error(self.on.at, &e))
-    }
-
-    /// Assigns the slots on the target first, which claims them with new epochs, then on the
-    /// source. If the target fails before it claims them, the source still owns them.
-    async fn close(&self, slots: &[u16]) -> Done {
-        let owner = SlotState::Node(&self.to.at.node);
-        self.to.set_slots(slots, owner).await.map_err(|e| refusal_error(self.to.at, &e))?;
-        match self.on.set_slots(slots, owner).await {
-            // The source has learned the new owner over the cluster bus already.
-            Err(ValkeyError::Server(_)) => Ok(()),
-            other => other.map_err(|e| refusal_error(self.on.at, &e)),
-        }
-    }
-}
-
-impl MigrationEndpoint<'_> {
-    /// Runs `CLUSTER SETSLOT` for each slot, spread over all connections. Returns the first error
-    /// after all replies.
-    async fn set_slots(&self, slots: &[u16], state: SlotState<'_>) -> Result<(), ValkeyError> {
-        let shares = slots.chunks(slots.len().div_ceil(self.others.len() + 1).max(1));
-        let share = |(some, node): (&'_ [u16], &'_ Arc<dyn Connection>)| {
-            let (some, node) = (some.to_vec(), Arc::clone(node));
-            async move { commands::set_slots(node.as_ref(), &some, state).await }.boxed()
-        };
-        let lanes = [&self.first].into_iter().chain(&self.others);
-        let answers = parallel::join_limited(shares.zip(lanes).map(share).collect(), LANES).await;
-        answers.into_iter().collect()
-    }
-}
-
-/// Returns those of these keys that fit into one burst, by slot, for at most `BATCH_SLOTS` slots.
-/// Empty if each key is larger than a burst.
-fn next_batch(slots: &[Vec<Key>], sizes: &[u64]) -> Vec<Vec<Key>> {
-    let mut sizes = sizes.iter().copied();
-    let mut free_bytes = BATCH_BYTES;
-    let mut batch = Vec::new();
-    for keys in slots {
-        let mut part = Vec::new();
-        for key in keys {
-            let size = sizes.next().unwrap_or_default();
-            if size <= free_bytes {
-                free_bytes -= size;
-                part.push(key.clone());
-            }
-        }
-        if !part.is_empty() {
-            batch.push(part);
-        }
-        if batch.len() == BATCH_SLOTS {
-            break;
-        }
-    }
-    batch
 }
 
 /// Returns how long other nodes wait for this node before they suspect it.
@@ -324,14 +318,20 @@ async fn node_timeout(node: &dyn Connection) -> Result<Duration, ValkeyError> {
     ms.map(Duration::from_millis).ok_or_else(missing)
 }
 
+/// Returns how long one key may block its nodes: never beyond their node timeout, and beyond
+/// [`LARGE_KEY_TIME`] only for a third of it.
+fn time_for_large_key(node_timeout: Duration) -> Duration {
+    LARGE_KEY_TIME.clamp(node_timeout / 3, node_timeout)
+}
+
 fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, patience: Duration) -> String {
     let name = String::from_utf8_lossy(key.get(..SHOWN).unwrap_or(key));
     format!(
-        "{}: the key {name:?} has {bytes} bytes and is not migrated: Valkey 8 would block both nodes for about {stands:.1?}, and after \
-         {NODE_TIMEOUT} ({patience:.1?}) they count as failed. Set {NODE_TIMEOUT} to {} or more in spec.config during the migration, \
+        "{}: the key {name:?} has {bytes} bytes and is not migrated: Valkey 8 would block both nodes for about {stands:.1?}, which is \
+         too long for their {NODE_TIMEOUT} ({patience:.1?}). Set {NODE_TIMEOUT} to {} or more in spec.config during the migration, \
          make the key smaller, or upgrade to 9.0 first",
         on.pod,
-        stands.as_millis() * 3 / 2
+        stands.as_millis() * 4
     )
 }
 

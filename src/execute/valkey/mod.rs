@@ -76,6 +76,7 @@ pub struct ValkeyExecutor {
     migration_pool: ConnectionPool,
     interrupt: Interrupt,
     guards: ForkGuards,
+    lanes: migrate_keys::Lanes,
     open: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
 }
 
@@ -99,6 +100,7 @@ impl ValkeyExecutor {
             migration_pool: options.migration_pool,
             interrupt: options.interrupt,
             guards: ForkGuards::default(),
+            lanes: migrate_keys::Lanes::default(),
             open: Mutex::default(),
         }
     }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use super::BYTES_A_SECOND;
+use crate::execute::valkey::migrate_keys::BYTES_A_SECOND;
 use crate::execute::valkey::tests::World;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, NodeStep, Outcome, Slots};

@@ -1,20 +1,13 @@
 //! Tests the migration of slots key by key.
 
 mod databases;
+mod interrupt;
 mod kinds;
 
 use super::*;
 
-fn key(name: &str) -> Key {
-    name.as_bytes().to_vec()
-}
-
 #[test]
-fn small_keys_go_together_and_large_ones_wait() {
-    let slots = [vec![key("a"), key("large"), key("b")], vec![key("half"), key("most")], vec![key("c")]];
-    let sizes = [60, BATCH_BYTES + 1, 60, BATCH_BYTES / 2, BATCH_BYTES * 3 / 4, 60];
-    let expected = [vec![key("a"), key("b")], vec![key("half")], vec![key("c")]];
-    assert_eq!(next_batch(&slots, &sizes), expected);
-    assert!(next_batch(&slots[..1], &[BATCH_BYTES + 1; 3]).is_empty(), "each goes alone");
-    assert_eq!(next_batch(&slots[2..], &[BATCH_BYTES]), [vec![key("c")]], "one that just fits");
+fn a_large_key_gets_two_seconds_unless_the_node_timeout_is_short_or_long() {
+    let seconds_with = |timeout| time_for_large_key(Duration::from_secs(timeout)).as_secs();
+    assert_eq!([1, 2, 6, 30].map(seconds_with), [1, 2, 2, 10]);
 }

@@ -15,6 +15,8 @@ use crate::sim::valkey::{Node, Refusal, Transfer, Valkey};
 
 /// Maximum number of slots that one call migrates.
 const STRETCH: usize = 1500;
+/// Maximum number of slots that are opened together.
+const GROUP: usize = 64;
 
 impl Valkey {
     pub(crate) fn migrate_slots(
@@ -142,7 +144,7 @@ impl Valkey {
         }
     }
 
-    /// Runs one step of a key-by-key migration. Open slots are finished first, and a slot with keys
+    /// Runs one step of a key-by-key migration. Slots are opened in groups, and a slot with keys
     /// needs several calls.
     pub(crate) fn migrate_by_key(
         &mut self,
@@ -159,38 +161,42 @@ impl Valkey {
         let mut done = 0;
         let mut closed = Vec::new();
         let cut_short = rng.random_bool(0.02);
-        for slot in slots.iter().take(STRETCH) {
-            let open = self.nodes[on].open.contains_key(&slot) && self.nodes[to].open.contains_key(&slot);
-            if !open {
-                let arriving = Some((false, on.clone()));
-                if cut_short {
-                    // The replicas reply after the operator has disconnected, so that the primary
-                    // does not execute the command.
+        let stretch: Vec<u16> = slots.iter().take(STRETCH).collect();
+        for group in stretch.chunks(GROUP) {
+            let is_open =
+                |slot: &u16| self.nodes[on].open.contains_key(slot) && self.nodes[to].open.contains_key(slot);
+            let (open, new): (Vec<u16>, Vec<u16>) = group.iter().copied().partition(is_open);
+            let arriving = Some((false, on.clone()));
+            if cut_short && !new.is_empty() {
+                // The replicas reply after the operator has disconnected, so that the primary does
+                // not execute the commands.
+                for slot in new {
                     self.pass_on(to, slot, arriving.as_ref());
-                    break;
                 }
+                break;
+            }
+            for slot in new {
                 self.set_slot(to, slot, arriving.as_ref());
-                // The operator may crash between the two commands.
                 self.set_slot(on, slot, Some(&(true, to.clone())));
             }
-            if let Some(value) = self.nodes[on].data.get(&slot).copied() {
+            for &slot in group {
+                let Some(value) = self.nodes[on].data.get(&slot).copied() else {
+                    self.set_slot(on, slot, None);
+                    self.set_slot(to, slot, None);
+                    closed.push(SlotRange { first: slot, last: slot });
+                    continue;
+                };
+                done += 1;
                 if refuses {
                     said = Err("DUMP payload version or checksum are wrong".into());
-                    break;
-                }
-                done += 1;
-                if open && rng.random_bool(0.7) {
+                } else if open.contains(&slot) && rng.random_bool(0.7) {
                     self.get_mut(on).data.remove(&slot);
                     self.get_mut(to).data.insert(slot, value);
                 }
-                if done > 3 {
-                    break;
-                }
-                continue;
             }
-            self.set_slot(on, slot, None);
-            self.set_slot(to, slot, None);
-            closed.push(SlotRange { first: slot, last: slot });
+            if done > 3 || said.is_err() {
+                break;
+            }
         }
         let closed = Slots::from_ranges(closed);
         if closed.is_empty() {

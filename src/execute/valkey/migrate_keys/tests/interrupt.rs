@@ -1,0 +1,61 @@
+//! Tests that a migration gives way to a failure, and that the next one completes what it has left.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use testkit::valkey::real_programs;
+
+use crate::execute::valkey::tests::World;
+use crate::model::{NodeStep, Outcome, Slots};
+use crate::valkey::{ConnectOptions, Connector, FredConnector};
+
+/// A slot has the keys with the hash tag `{b}`, and the others are empty.
+const SLOTS: &str = "3250-3399";
+const KEYS: u64 = 1200;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn an_interrupt_ends_the_wait_for_a_silent_replica_on_real_servers() {
+    for program in real_programs() {
+        let (mut w, _) = World::formed(&program, &[]).await;
+        let source = FredConnector.connect(w.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
+        let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
+        let writes: Vec<Vec<&str>> = names.iter().map(|name| vec!["SET", name, "x"]).collect();
+        assert!(source.call_many(&writes).await.iter().all(Result::is_ok));
+        let slots: Slots = SLOTS.parse().unwrap();
+        let step = NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: slots.clone() };
+        let is_lost = Arc::new(AtomicBool::new(false));
+        let seen = Arc::clone(&is_lost);
+        w.executor.interrupt = Arc::new(move || seen.load(Ordering::Relaxed));
+
+        // The source waits for its replica before it opens a slot. Without the interrupt the step
+        // would fail with the source's own time limit.
+        w.servers[2].signal("STOP");
+        let lose_replica = async {
+            while !source.call(&["CLIENT", "LIST"]).await.unwrap().text().unwrap().contains(" flags=b ") {}
+            is_lost.store(true, Ordering::Relaxed);
+        };
+        let outcome = tokio::select! {
+            outcome = w.executor.run(&step) => outcome,
+            () = async { lose_replica.await; std::future::pending::<()>().await } => unreachable!(),
+        };
+        w.servers[2].signal("CONT");
+        // On a slow machine the time of the step may be over before it has opened a slot.
+        let was_waiting = is_lost.swap(false, Ordering::Relaxed);
+        let has_given_way = matches!(&outcome, Outcome::Stale(why) if why.contains("was lost"));
+        assert!(has_given_way || !was_waiting, "{outcome:?}");
+
+        for _ in 0..100 {
+            if !slots.is_subset(w.until("all answer", |n| n.len() == 4).await[1].slots()) {
+                w.executor.run(&step).await;
+            }
+        }
+        w.until("slots and keys have moved", |n| {
+            n.len() == 4
+                && slots.is_subset(n[1].slots())
+                && n.iter().map(|node| node.keys).eq([0, KEYS, 0, KEYS])
+                && n.iter().all(|node| node.open_slots.is_empty())
+        })
+        .await;
+    }
+}
