@@ -11,11 +11,9 @@ pub const DATA_PERCENT: u64 = 65;
 /// Replication backlog without a memory limit, in bytes.
 pub const USUAL_BACKLOG: u64 = 64 << 20;
 /// Divisor of the limit for the backlog, and for the data of one slot migration.
-///
-/// The source of a migration stands still twice: for the fork (30 to 45 µs for each MB that it has)
-/// and while it deletes the moved keys (600 µs for each MB; both measured on Valkey 9.1.2). With
-/// this share both take about the same time.
 const SMALL_SHARE: u64 = 32;
+/// Number of slot migrations that the replica buffer of their target holds.
+pub const MIGRATIONS_IN_BUFFER: u64 = 3;
 /// Smallest backlog, in bytes.
 const SMALLEST_BACKLOG: u64 = 1 << 20;
 /// Memory of a server without data that the kernel cannot reclaim, in bytes (Valkey 8.0.1 to 9.1.2
@@ -74,7 +72,7 @@ impl MemoryBudget {
             server: server_overhead(limit, data),
             replica_buffer,
             client_buffers: given_clients.map_or(percent_of(free, CLIENT_PERCENT), or_all),
-            migration: share.min(data / 8).min(replica_buffer / 3),
+            migration: share.min(data / 8).min(replica_buffer / MIGRATIONS_IN_BUFFER),
         }
     }
 
@@ -90,6 +88,12 @@ impl MemoryBudget {
     /// also gets what data and buffers leave unused.
     pub fn fork_reserve(&self) -> u64 {
         self.limit.saturating_sub(self.committed())
+    }
+
+    /// Whether a node that uses this many bytes has room for a fork that copies every page, while
+    /// all its buffers are full.
+    pub fn fits_twice(&self, used: u64) -> bool {
+        used.saturating_mul(2) <= self.data.saturating_add(self.fork_reserve())
     }
 
     /// Returns the settings that keep the buffers of a node within this budget, except those that

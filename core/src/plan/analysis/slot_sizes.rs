@@ -2,38 +2,65 @@
 //! slot counts as the average one of its node.
 
 use crate::model::balance::{SlotSize, part_of};
+use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::{NodeReport, Slots};
 use crate::plan::algorithms::room::{bytes_in_slots, can_take};
 use crate::plan::analysis::forks::member_budget;
 use crate::view::{ClusterView, Member};
 
-/// The bytes that one migration moves from a small node without a memory limit. At its end the
-/// source deletes the moved keys, and all its clients wait: 120–130 ms for 200 MB (measured on
-/// Valkey 9.1.2). A quarter of that is far below what clients notice.
-const JOB_BYTES: u64 = 64 << 20;
+/// The bytes that one migration moves from a node whose fork is short. Besides its transfer a
+/// migration takes 0.2 s, and at its end all clients of the source wait while it deletes the moved
+/// keys: 120–130 ms for 200 MB (measured on Valkey 9.1.2). With this size the first is a tenth of
+/// the time, and the second stays far below a second.
+const JOB_BYTES: u64 = 256 << 20;
 
-/// The largest number of keys in that many bytes of a migration: deleting them takes time for each
-/// key, too.
-const JOB_KEYS: u64 = 100_000;
-
-/// Divisor of the data for one migration from a large node without a memory limit. It gives the
-/// size that a memory budget would give.
+/// Divisor of the data for one migration from a node whose fork is long. The fork stops the source
+/// for 30 to 45 µs for each MB that it has, so that it then takes as long as the deletion.
 const JOB_SHARE: u64 = 20;
 
-/// Returns how many bytes one migration between these members moves: what their memory budgets
-/// allow. `data` is that of the source, in bytes.
+/// The largest number of keys in each [`KEYS_BYTES`] of a migration: deleting them takes time for
+/// each key, too.
+const JOB_KEYS: u64 = 100_000;
+
+/// See [`JOB_KEYS`]; in bytes.
+const KEYS_BYTES: u64 = 128 << 20;
+
+/// Returns the bytes for which a migration is worth its fork. `data` is that of the source.
+fn bytes_worth_a_fork(data: u64) -> u64 {
+    (data / JOB_SHARE).max(JOB_BYTES)
+}
+
+/// Returns the bytes of one migration that the smallest memory budget of these members allows.
+fn budgeted_bytes<'m, 'a: 'm>(v: &ClusterView<'_>, ends: impl IntoIterator<Item = &'m Member<'a>>) -> u64 {
+    let budgets = ends.into_iter().filter_map(|end| member_budget(end, &v.snapshot.desired));
+    budgets.map(|budget| budget.migration).min().unwrap_or(u64::MAX)
+}
+
+/// Returns how many bytes one migration between these members moves: what is worth a fork, as far
+/// as their memory budgets allow. `data` is that of the source, in bytes.
 pub(crate) fn migration_bytes<'m, 'a: 'm>(
     v: &ClusterView<'_>,
     ends: impl IntoIterator<Item = &'m Member<'a>>,
     data: u64,
 ) -> u64 {
-    let budgets = ends.into_iter().filter_map(|end| member_budget(end, &v.snapshot.desired));
-    budgets.map(|budget| budget.migration).min().unwrap_or((data / JOB_SHARE).max(JOB_BYTES))
+    budgeted_bytes(v, ends).min(bytes_worth_a_fork(data))
+}
+
+/// Like [`migration_bytes`], for the only source of a target. It may use the shares of other
+/// sources in the replica buffer of the target, unless the longer fork would delay its writers.
+pub(crate) fn only_migration_bytes(v: &ClusterView<'_>, source: &Member<'_>, target: &Member<'_>) -> u64 {
+    let Some((node, there)) = source.node().zip(target.node()) else { return 0 };
+    let worth = bytes_worth_a_fork(data_of(node));
+    let usual = budgeted_bytes(v, [source]).min(budgeted_bytes(v, [target]));
+    let larger = usual.saturating_mul(MIGRATIONS_IN_BUFFER).min(worth);
+    let is_unpaced = member_budget(source, &v.snapshot.desired)
+        .is_none_or(|budget| node.memory.is_some_and(|memory| budget.fits_twice(memory.used)));
+    if is_unpaced && has_room(there, node, larger) { larger } else { usual.min(worth) }
 }
 
 /// Returns the size of a migration of this many bytes.
 pub(crate) fn migration_size(bytes: u64) -> SlotSize {
-    SlotSize { bytes, keys: JOB_KEYS * (bytes / JOB_BYTES).max(1) }
+    SlotSize { bytes, keys: JOB_KEYS * (bytes / KEYS_BYTES).max(1) }
 }
 
 /// Returns the bytes in some slots of a node.

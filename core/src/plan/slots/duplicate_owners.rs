@@ -37,8 +37,14 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
             let settled = [node, there].iter().all(|n| !n.slots().overlaps(&twice));
             if idle && settled && there.state_ok && ClusterView::know_each_other(node, there) {
                 let note = &format!("shard {shard} has two slot owners");
-                let all =
-                    Move { source: member, target: leader, slots: node.slots(), why: Reason::Repair, note };
+                let all = Move {
+                    source: member,
+                    target: leader,
+                    slots: node.slots(),
+                    is_only_one: false,
+                    why: Reason::Repair,
+                    note,
+                };
                 next_migration::propose_migrations(v, &all, 1, &mut plan);
             }
         }

@@ -41,7 +41,13 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str
         let Some((source, owner)) = v.primary(from) else { continue };
         let mut capacity = if source.is_staying() { migration_capacity(source, owner) } else { 0 };
         for m in order.filter(|m| !closing.contains(&m.from) && !closing.contains(&m.to)) {
-            capacity -= begin_move(v, source, m, capacity, note, plan);
+            if capacity == 0 {
+                break;
+            }
+            let is_only_one = !wanted.iter().any(|other| other.to == m.to && other.from != from);
+            let Some(target) = ready_target(v, m.to, plan) else { continue };
+            let m = Move { source, target, slots: &m.slots, is_only_one, why: Reason::Scale, note };
+            capacity -= next_migration::propose_migrations(v, &m, capacity, plan);
         }
     }
 }
@@ -60,34 +66,17 @@ fn migration_capacity(source: &Member<'_>, owner: &NodeReport) -> usize {
     most.saturating_sub(running().count())
 }
 
-/// Begins a move with at most `most` migrations, and returns how much of that it uses. There are
-/// none while the target shard is not complete.
-fn begin_move(
-    v: &ClusterView<'_>,
-    source: &Member<'_>,
-    m: &SlotMove,
-    most: usize,
-    note: &str,
-    plan: &mut Plan,
-) -> usize {
-    if most == 0 {
-        return 0;
-    }
-    if let Some(why) = why_not_ready_for_slots(v, m.to) {
-        let message = format!("Shard {} gets no slots yet: {why}", m.to);
-        let entry = Waiting { shard: Some(m.to), stage: Stage::MovingSlots, message };
+/// Returns the member that takes the slots of a shard, or reports why the shard gets none yet.
+fn ready_target<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard, plan: &mut Plan) -> Option<&'v Member<'a>> {
+    if let Some(why) = why_not_ready_for_slots(v, shard) {
+        let message = format!("Shard {shard} gets no slots yet: {why}");
+        let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };
         if !plan.waiting.contains(&entry) {
             plan.waiting.push(entry);
         }
-        return 0;
+        return None;
     }
-    let Some((target, _)) = primary_or_designated(v, m.to) else { return 0 };
-    next_migration::propose_migrations(
-        v,
-        &Move { source, target, slots: &m.slots, why: Reason::Scale, note },
-        most,
-        plan,
-    )
+    primary_or_designated(v, shard).map(|(target, _)| target)
 }
 
 /// Finishes partly migrated slots towards their target, whatever is wanted now: nothing else

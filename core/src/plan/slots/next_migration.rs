@@ -11,7 +11,7 @@ use crate::plan::algorithms::room::may_evict_for;
 use crate::plan::analysis::forks::{self, GuardPurpose};
 use crate::plan::analysis::slot_ownership::can_import_from;
 use crate::plan::analysis::slot_sizes::{
-    data_of, first_slots_within, has_room, migration_bytes, most_bytes_in,
+    data_of, first_slots_within, has_room, migration_bytes, most_bytes_in, only_migration_bytes,
 };
 use crate::view::{ClusterView, Member};
 
@@ -33,6 +33,8 @@ pub(crate) struct Move<'m, 'a> {
     pub source: &'m Member<'a>,
     pub target: &'m Member<'a>,
     pub slots: &'m Slots,
+    /// Whether no other slots are to move to the target.
+    pub is_only_one: bool,
     pub why: Reason,
     pub note: &'m str,
 }
@@ -52,7 +54,10 @@ pub(crate) fn propose_migrations(
         return 0;
     }
     let failures = failures_in_a_row(node, &to);
-    let bytes = migration_bytes(v, [m.source, m.target], data_of(node)) >> failures.len().min(8);
+    let usual = migration_bytes(v, [m.source, m.target], data_of(node));
+    let is_alone = m.is_only_one && failures.is_empty() && !there.runs_slot_migration();
+    let bytes =
+        if is_alone { only_migration_bytes(v, m.source, m.target) } else { usual >> failures.len().min(8) };
     let next = first_slots_within(v, node, m.slots, bytes);
     if !has_room(there, node, most_bytes_in(v, node, &next)) {
         plan.blocked.push(no_room_problem(&to));
