@@ -61,6 +61,7 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
             pinned: spec.and_then(|s| s.node_selector.as_ref()?.get(ZONE)).map(Zone::new),
             has_anti_affinity_label: p.labels().contains_key(labels::APART),
             replaces: annotation(labels::INSTEAD_OF).map(PodUid::new),
+            prestarted: annotation(labels::PRESTARTED).is_some(),
         },
         applied_metadata: annotation(labels::ADDED_METADATA).unwrap_or_default().to_owned(),
         in_ambient_mesh: ambient_mesh::is_in_mesh(p.labels(), p.annotations()),

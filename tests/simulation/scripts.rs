@@ -1,7 +1,7 @@
 //! Tests scripted runs: `scripts/*.txt` contain the events of a cluster and the resulting log.
 //!
 //! `UPDATE_EXPECTED=1 cargo test --test simulation every_script` rewrites the logs: review the
-//! differences, because they are changes of behaviour.
+//! differences, because they are changes of behaviour. `SCRIPTS=cordon,zombie` runs only these.
 
 use simulation::sim::run::run_script;
 use simulation::sim::run::script::Script;
@@ -16,7 +16,11 @@ const RULER: &str = "----\n";
 
 #[test]
 fn every_script_gives_its_log() {
-    cases::compare_with_generated(FOLDER, |_, text| {
+    let chosen = std::env::var("SCRIPTS").ok().filter(|names| names != "all");
+    cases::compare_with_generated(FOLDER, |name, text| {
+        if chosen.as_ref().is_some_and(|names| names.split(',').all(|chosen| chosen != name)) {
+            return Ok(text.to_owned());
+        }
         let script = text.split_once(RULER).map_or(text, |(script, _)| script);
         let parsed: Script = script.parse()?;
         let end = run_script(&parsed, Trace::on());

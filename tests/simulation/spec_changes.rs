@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use simulation::sim::kubernetes;
+use simulation::sim::operator::mutant::Mutant;
 use simulation::sim::run::CALM;
 use simulation::sim::run::tally::Tally;
 use simulation::sim::state::start::Start;
@@ -233,7 +234,7 @@ const WORLDS: u64 = 6;
 
 /// Returns the duration in ticks of an upgrade of a 6×1 cluster with this budget. The seed
 /// determines how long Pods take to start.
-fn upgrade_ticks(seed: u64, max_disrupted: i32) -> i64 {
+fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
     let spec = ValkeyClusterSpec {
         shards: 6,
         replicas: 1,
@@ -242,6 +243,7 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32) -> i64 {
         ..ValkeyClusterSpec::default()
     };
     let mut w = world(&spec, seed, Trace::default());
+    w.mutant = operator;
     w.rest().unwrap();
     let began = w.now;
     w.resource.desired = desired(&ValkeyClusterSpec { image: "valkey:10".to_owned(), ..spec }, 2);
@@ -251,9 +253,13 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32) -> i64 {
 }
 
 #[test]
-fn a_larger_budget_makes_an_upgrade_faster() {
-    let of = |max| (1..=WORLDS).map(|seed| upgrade_ticks(seed, max)).sum::<i64>();
-    let (one, three) = (of(1), of(3));
-    println!("6x1 upgraded {WORLDS} times in {one} ticks with maxDisruptedShards 1, in {three} with 3");
+fn a_larger_budget_and_prestarted_pods_each_make_an_upgrade_faster() {
+    let of = |max, operator| (1..=WORLDS).map(|seed| upgrade_ticks(seed, max, operator)).sum::<i64>();
+    let in_turn = Mutant::Rule("prestart replacements");
+    let (one, three, prestarted) = (of(1, in_turn), of(3, in_turn), of(1, Mutant::None));
+    println!(
+        "6x1 upgraded {WORLDS} times: {one} ticks, {three} three at a time, {prestarted} with prestarts"
+    );
     assert!(one * 10 >= three * 25, "{one} ticks and {three}: less than 2.5 times");
+    assert!(one * 10 >= prestarted * 12, "{one} ticks and {prestarted}: less than 1.2 times");
 }

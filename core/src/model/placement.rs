@@ -17,6 +17,8 @@ pub struct PlacementConstraints {
     pub zone: Option<Zone>,
     /// The member that the Pod replaces, if that member only moves to a better worker.
     pub replaces: Option<PodUid>,
+    /// Whether the Pod is a replacement that starts before its turn, in room that is free.
+    pub prestarted: bool,
 }
 
 impl fmt::Display for PlacementConstraints {
@@ -27,6 +29,9 @@ impl fmt::Display for PlacementConstraints {
         }
         if self.uncounted {
             write!(f, " uncounted")?;
+        }
+        if self.prestarted {
+            write!(f, " prestarted")?;
         }
         for zone in &self.excluded_zones {
             write!(f, " not-in {zone}")?;

@@ -148,6 +148,8 @@ pub struct PodPlacement {
     pub has_anti_affinity_label: bool,
     /// The member that it replaces, if that member only moves to a better worker.
     pub replaces: Option<PodUid>,
+    /// Whether it was created as a replacement before its turn.
+    pub prestarted: bool,
 }
 
 /// Stage of a Pod's life cycle.

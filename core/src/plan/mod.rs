@@ -59,6 +59,7 @@ const RULES: &[(&str, Rule)] = &[
     ("remove members with obsolete data", members::obsolete::delete_obsolete_members),
     ("remove surplus members", members::surplus::remove_surplus_members),
     ("create missing members", members::missing::create_missing_members),
+    ("prestart replacements", members::prestart::prestart_replacements),
     ("rebalance slots", slots::rebalance::rebalance_slots),
     ("balance primaries", failover::balance_primaries::balance_primaries),
     ("readiness gate", members::readiness_gate::set_readiness_gates),

@@ -303,7 +303,7 @@ fn failure_event(d: &StepResult) -> Option<Note> {
         matches!(step, Step::Node(NodeStep::Configure { .. })) && d.proposal.why == Reason::Settings;
     let user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
     let refused = setting.then_some(StatusReason::SettingFailed).or(user.then_some(StatusReason::UserFailed));
-    let reason = reason_of(step.kind()).or(refused)?;
+    let reason = reason_of(step.kind()).filter(|_| !step.is_prestart()).or(refused)?;
     Some((warning_event(&reason, StepFailure::new(step, error).to_string()).0, pod_of(step).cloned()))
 }
 

@@ -2,11 +2,12 @@
 
 use super::health::Health;
 use crate::api::StatusReason;
-use crate::model::{Outcome, StepFailure, StepKind, StepResult};
+use crate::model::{Outcome, Step, StepFailure, StepKind, StepResult};
 
-/// Returns the steps that have failed in this pass, except those of a backup.
+/// Returns the steps that have failed in this pass, except backups and prestarts.
 pub(super) fn just_failed(done: &[StepResult]) -> impl Iterator<Item = StepFailure> {
-    done.iter().filter(|result| !result.proposal.step.is_for_backup()).filter_map(|result| {
+    let is_needed = |step: &Step| !step.is_for_backup() && !step.is_prestart();
+    done.iter().filter(move |result| is_needed(&result.proposal.step)).filter_map(|result| {
         match &result.outcome {
             Outcome::Failed(error) => Some(StepFailure::new(&result.proposal.step, error)),
             Outcome::Done | Outcome::Stale(_) => None,

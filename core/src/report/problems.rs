@@ -275,6 +275,8 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     let beside = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
     let waiting = view
         .all_members()
+        // It is deleted, and the upgrade goes on without it.
+        .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
         .map(|m| m.pod)
         .filter(|p| (p.phase == Phase::Pending || beside(p)) && !p.terminating);
     for problem in waiting.filter_map(|pod| stuck_pod_problem(view, pod)) {

@@ -44,6 +44,8 @@ pub const WORKER: &str = "valkey.io/worker";
 pub const IMAGE: &str = "valkey.io/image";
 /// Annotation of a Pod: UID of the member that it replaces, if that member only has to move.
 pub const INSTEAD_OF: &str = "valkey.io/instead-of";
+/// Annotation of a Pod: `true` if it was created as a replacement before its turn.
+pub const PRESTARTED: &str = "valkey.io/prestarted";
 /// Annotation of a pod: its revision.
 pub const REVISION: &str = "valkey.io/revision";
 /// Annotation of a Pod: how many of its predecessors failed in a row right after their start.

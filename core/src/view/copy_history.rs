@@ -68,7 +68,8 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     for (pod, node) in nodes.values() {
         if node.slots().is_empty() {
             past.attempts.remove(&node.id);
-            shards.entry(pod.shard).or_default().push(node);
+            // A prestarted node asks for no sync before its turn.
+            shards.entry(pod.shard).or_default().extend(node.replication_enabled.then_some(*node));
         }
     }
     for (pod, primary) in nodes.values().filter(|(_, node)| !node.slots().is_empty()) {

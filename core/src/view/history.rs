@@ -40,6 +40,7 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     record_missing_primary(past, s, &reports);
     record_unowned_slots(past, s, &reports);
     record_refused_workers(past, s);
+    record_given_up_prestarts(past, s);
     record_pod_names(past, s);
     let longest = HAND_OVER_MS.max(vote_cooldown_ms(s));
     past.role_changes.retain(|c| s.now < c.at.plus_ms(longest));
@@ -188,6 +189,13 @@ fn record_refused_workers(past: &mut ObservationHistory, s: &Snapshot) {
         }
     }
     past.refused_workers.retain(|_, refused| refused.is_remembered(s.now));
+}
+
+fn record_given_up_prestarts(past: &mut ObservationHistory, s: &Snapshot) {
+    let mut unused = s.kubernetes.pods.values().filter(|pod| pod.placement.prestarted && pod.gate.is_none());
+    if unused.any(|pod| pod.terminating || pod.is_unschedulable()) {
+        past.prestart_given_up = Some(s.now);
+    }
 }
 
 /// Records which names Pods have. Without host names, no client uses them.

@@ -34,6 +34,17 @@ impl<'a> Member<'a> {
         !self.is_stopping() && !matches!(self.pod.phase, Phase::Finished { .. })
     }
 
+    /// Whether the Pod was created before its turn and still waits for it. It is no copy of its
+    /// shard then. A node that may have joined does not count, such as one that is silent.
+    pub fn is_prestarted(&self) -> bool {
+        let waits = || match self.observed {
+            Observed::Reported(node) => !node.replication_enabled && self.is_unused(),
+            Observed::NotProbed | Observed::Unreachable(ProbeFailure::Refused) => true,
+            Observed::Unreachable(_) => self.pod.phase == Phase::Pending,
+        };
+        self.pod.placement.prestarted && self.pod.gate.is_none() && self.is_staying() && waits()
+    }
+
     /// Whether its readiness gate is open, so that the Service lists it.
     pub fn is_in_service(&self) -> bool {
         self.pod.gate == Some(true)

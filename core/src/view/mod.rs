@@ -167,9 +167,10 @@ impl<'a> ClusterView<'a> {
         member.outdated.or_else(|| is_misplaced().then_some(Reason::Placement))
     }
 
-    /// Returns the members of a shard that count towards its copies: not stopping, and not ended.
+    /// Returns the members of a shard that count towards its copies: not stopping, not ended, and
+    /// not prestarted.
     pub fn staying(&self, shard: Shard) -> impl Iterator<Item = &Member<'a>> {
-        self.members(shard).iter().filter(|m| m.is_staying())
+        self.members(shard).iter().filter(|m| m.is_staying() && !m.is_prestarted())
     }
 
     /// Returns the primary of a shard, if it replied. If several members own slots, it is the one

@@ -16,7 +16,8 @@ use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::{
     ApiStep, FailureBackoff, Moment, NodeId, NodeReport, NodeStep, Observed, Peer, Peers, Phase, Plan, Pod,
-    PodName, PodUid, ProbeFailure, ReplicationLink, Role, Shard, Slots, Snapshot, Step, Target, Zone,
+    PodName, PodPlacement, PodUid, ProbeFailure, ReplicationLink, Role, Shard, Slots, Snapshot, Step, Target,
+    Zone,
 };
 use valkey_cluster_operator::plan::plan;
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
@@ -283,7 +284,7 @@ impl Large {
 
     fn execute(&mut self, step: &Step) {
         match step {
-            Step::Api(ApiStep::CreatePod { name, shard, index, worker, failures, .. }) => {
+            Step::Api(ApiStep::CreatePod { name, shard, index, worker, failures, constraints }) => {
                 assert!(!self.s.kubernetes.pods.contains_key(name), "{name} exists already");
                 self.next += 1;
                 let pod = Pod {
@@ -299,6 +300,7 @@ impl Large {
                     gate: None,
                     labelled_primary: false,
                     created: self.s.now,
+                    placement: PodPlacement { prestarted: constraints.prestarted, ..PodPlacement::default() },
                     ..large_cluster::pod(*shard, *index, "")
                 };
                 self.s.kubernetes.pods.insert(name.clone(), pod);
@@ -422,7 +424,9 @@ impl Large {
         all.sort_unstable();
         assert!(all.windows(2).all(|w| w[0].last < w[1].first), "a slot has two owners");
         let mut staying: BTreeMap<Shard, usize> = BTreeMap::new();
-        for pod in self.s.kubernetes.pods.values().filter(|p| !p.terminating) {
+        let node = |pod: &Pod| self.s.valkey.nodes.get(&pod.uid).and_then(Observed::reported);
+        let waits = |pod: &Pod| pod.placement.prestarted && node(pod).is_none_or(|n| !n.replication_enabled);
+        for pod in self.s.kubernetes.pods.values().filter(|p| !p.terminating && !waits(p)) {
             *staying.entry(pod.shard).or_default() += 1;
         }
         let more = staying.values().filter(|n| **n > self.s.desired.copies()).count();

@@ -1,5 +1,6 @@
 //! Steps that are requests to the Kubernetes API server.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::preconditions::DeletionPrecondition;
@@ -48,15 +49,14 @@ pub enum ApiStep {
         /// The new value.
         ready: bool,
     },
-    /// Records on a Pod the value of a setting before `spec.config` first changed it on the running
-    /// node, or removes the record.
+    /// Records on a Pod the values of settings before `spec.config` first changed them on the
+    /// running node, or removes such records.
     SaveOriginalSetting {
         /// The Pod.
         pod: PodRef,
-        /// The setting.
-        key: String,
-        /// The earlier value; `None` removes the record. An existing record is not changed.
-        before: Option<String>,
+        /// The earlier value of each setting; `None` removes its record. An existing record is not
+        /// changed.
+        before: BTreeMap<String, Option<String>>,
     },
     /// Changes an annotation of a Pod, so that its kubelet updates the mounted certificates
     /// immediately. After a change of the Secret alone, that takes a minute or more.
@@ -172,8 +172,9 @@ impl ApiStep {
     /// See [`super::Step::backoff_key`].
     pub(super) fn backoff_key(&self) -> String {
         match self {
+            Self::CreatePod { constraints, .. } if constraints.prestarted => "prestart".to_owned(),
             Self::CreatePod { shard, .. } => format!("create in shard {shard}"),
-            Self::SaveOriginalSetting { pod, key, .. } => format!("note {} {key}", pod.uid),
+            Self::SaveOriginalSetting { pod, .. } => format!("note {}", pod.uid),
             Self::NotifyKubelet { pod, .. } => format!("notify {}", pod.uid),
             Self::PublishCertificates(_) => "publish certificates".to_owned(),
             Self::PurgeKeys { shape, .. } => format!("purge for {shape}"),
@@ -210,10 +211,13 @@ impl fmt::Display for ApiStep {
             Self::CreatePod { name, constraints, .. } => write!(f, "create {name}{constraints}"),
             Self::DeletePod { pod: PodRef { name, .. }, only_if } => write!(f, "delete {name} ({only_if:?})"),
             Self::SetGate { pod: PodRef { name, .. }, ready } => write!(f, "gate {name} {ready}"),
-            Self::SaveOriginalSetting { pod: PodRef { name, .. }, key, before } => match before {
-                Some(value) => write!(f, "note {name} {key} was {value:?}"),
-                None => write!(f, "note {name} {key} is as it was"),
-            },
+            Self::SaveOriginalSetting { pod: PodRef { name, .. }, before } => {
+                let notes = before.iter().map(|(key, value)| match value {
+                    Some(value) => format!("{key} was {value:?}"),
+                    None => format!("{key} is as it was"),
+                });
+                write!(f, "note {name} {}", notes.collect::<Vec<_>>().join(", "))
+            }
             Self::NotifyKubelet { pod: PodRef { name, .. }, of } => {
                 write!(f, "notify the kubelet of {name} about {of}")
             }

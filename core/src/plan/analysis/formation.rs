@@ -70,7 +70,7 @@ pub(crate) fn may_meet(v: &ClusterView<'_>) -> bool {
 /// reports itself, all report that the cluster is ok, and all run with the final node-timeout
 /// again.
 pub fn is_complete(v: &ClusterView<'_>) -> bool {
-    let members: Vec<_> = v.responding().filter(|(m, _)| m.is_staying()).collect();
+    let members: Vec<_> = v.responding().filter(|(m, _)| m.is_staying() && !m.is_prestarted()).collect();
     // A member that does not reply now may still run with the low node-timeout.
     let unreachable = |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && m.node().is_none();
     v.snapshot.recorded.formation_started
@@ -85,7 +85,7 @@ pub fn is_complete(v: &ClusterView<'_>) -> bool {
 
 /// Whether all members that stay list this node as it reports itself.
 pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let stays = |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying());
+    let stays = |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
     // The list of a single node has no entry for that node. A list that several nodes share has an
     // entry for every node.
     let own = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);

@@ -42,6 +42,8 @@ pub(crate) fn shards_waiting_for_worker(v: &ClusterView<'_>) -> BTreeSet<Shard> 
 /// Returns the shard that a planned step disrupts, or `None` for a repair.
 pub(crate) fn shard_disrupted_by(p: &Proposal) -> Option<Shard> {
     match (&p.step, p.why) {
+        (step, _) if step.is_prestart() => None,
+        (Step::Node(NodeStep::EnableReplication { on }), Reason::Upgrade) => Some(on.shard),
         (
             Step::Api(ApiStep::CreatePod { shard, .. }),
             Reason::Upgrade | Reason::Evacuate | Reason::Placement,

@@ -14,7 +14,7 @@ use crate::model::history::RoleChange;
 use crate::model::plan::FailureBackoff;
 use crate::model::{
     ApiStep, BlockReason, Blocked, Certificates, ExecutionLane, NodeStep, Observed, Plan, PodUid, Proposal,
-    Reason, Shard, Stage, Step, StepFailure, Waiting,
+    Reason, Shard, Stage, Step, StepFailure, StepKind, Waiting,
 };
 use crate::plan::analysis::purge;
 use crate::view::ClusterView;
@@ -32,6 +32,7 @@ pub(super) fn apply_limits(v: &ClusterView<'_>, mut proposed: Plan, attempts: &F
             Err(Rejection::Postponed) => {}
             // The condition of the backups reports it.
             Err(_) if p.step.is_for_backup() => {}
+            Err(_) if p.step.is_prestart() => {}
             Err(Rejection::Blocked(no)) => blocked.push(no),
             Err(Rejection::Waiting(later)) => waiting.push(later),
         }
@@ -46,6 +47,7 @@ pub(super) fn apply_limits(v: &ClusterView<'_>, mut proposed: Plan, attempts: &F
     blocked.sort();
     blocked.dedup_by(|a, b| a.code == b.code && a.message == b.message);
     waiting.sort();
+    postpone_prestarts(&mut admitted);
     let mut plan = Plan {
         steps: without_duplicates(admitted),
         blocked,
@@ -191,6 +193,13 @@ fn guarded_pod(step: &Step) -> Option<PodUid> {
     if let Step::Node(NodeStep::GuardFork { on, .. }) = step { Some(on.uid.clone()) } else { None }
 }
 
+/// Leaves out prestarts beside a Pod that is needed now, because they could take its room.
+fn postpone_prestarts(steps: &mut Vec<Proposal>) {
+    if steps.iter().any(|p| p.step.kind() == StepKind::CreatePod && !p.step.is_prestart()) {
+        steps.retain(|p| !p.step.is_prestart());
+    }
+}
+
 /// Removes duplicate steps. The reason of the earliest rule is kept.
 fn without_duplicates(steps: Vec<Proposal>) -> Vec<Proposal> {
     let mut seen = BTreeSet::new();
@@ -238,10 +247,10 @@ fn unrecorded_settings(
 ) -> BTreeSet<(PodUid, String)> {
     let held = steps.iter().filter(|p| attempts.held_back(&p.step, v.snapshot.now).is_some());
     let notes = held.filter_map(|p| match &p.step {
-        Step::Api(ApiStep::SaveOriginalSetting { pod, key, .. }) => Some((pod.uid.clone(), key.clone())),
+        Step::Api(ApiStep::SaveOriginalSetting { pod, before }) => Some((pod, before)),
         _ => None,
     });
-    notes.collect()
+    notes.flat_map(|(pod, before)| before.keys().map(|key| (pod.uid.clone(), key.clone()))).collect()
 }
 
 /// Returns the foreign object that keeps a new cluster from being created. A cluster that may have
@@ -340,7 +349,7 @@ impl DisruptionLimits {
                 .filter(|c| !leads(c))
                 .map(|c| c.shard)
                 .min(),
-            forced: v.snapshot.history.was_just_forced(v.snapshot.now),
+            forced: v.snapshot.history.just_forced(v.snapshot.now).next().is_some(),
             in_cooldown: shards_in_vote_cooldown(v),
             at_once: purge::was_purged(v),
         }
@@ -354,7 +363,7 @@ impl DisruptionLimits {
         // What has begun continues. A new replacement always has to begin, even if its shard has
         // lost a member a moment ago.
         let goes_on =
-            self.disrupted.contains(&shard) && !matches!(p.step, Step::Api(ApiStep::CreatePod { .. }));
+            self.disrupted.contains(&shard) && matches!(p.step, Step::Node(NodeStep::HandOver { .. }));
         let others = self.disrupted.iter().filter(|s| **s != shard && !stuck(s));
         let before: BTreeSet<Shard> = others.copied().collect();
         if !goes_on && before.len() >= most {

@@ -6,6 +6,8 @@ pub(crate) mod new_member;
 pub(crate) mod obsolete;
 pub(crate) mod pod_labels;
 pub(crate) mod podless;
+pub mod prestart;
+pub(crate) mod prestarted;
 pub mod readiness_gate;
 pub(crate) mod removal_order;
 pub mod surplus;

@@ -1,8 +1,9 @@
 //! Replaces members that are outdated or on a draining worker: each leaves after its replacement is
 //! in sync. An upgrade, a change of resources and the draining of a worker are the same process.
 //!
-//! The shard gets one member more than it needs. Once that is in sync, the rule for surplus members
-//! removes a replica that needs replacement. The primary hands over at one of these moments:
+//! The shard gets one member more than it needs: a new Pod, or one that was prestarted. Once that
+//! is in sync, the rule for surplus members removes a replica that needs replacement. The primary
+//! hands over at one of these moments:
 //!
 //! - when no other member needs replacement and the additional member still exists, because all
 //!   other members then have to reconnect to the new primary (see
@@ -10,14 +11,16 @@
 //! - earlier, if all copies would share a worker otherwise;
 //! - at once, if its worker is draining.
 
-use crate::model::{BlockReason, Blocked, PlacementConstraints, Plan, Reason, Shard, Stage};
+use crate::model::{
+    BlockReason, Blocked, NodeStep, PlacementConstraints, Plan, Proposal, Reason, Shard, Stage,
+};
 use crate::plan::analysis::failover_candidates::hand_over_step;
 use crate::plan::analysis::purge;
 use crate::plan::analysis::slot_ownership::is_too_new;
 use crate::plan::analysis::{members, shards};
 use crate::plan::limits::replacement_backoff;
-use crate::plan::members::new_member;
 use crate::plan::members::removal_order::{copies_without_replacement, successor_of_primary};
+use crate::plan::members::{new_member, prestarted};
 use crate::plan::placement::unschedulable;
 use crate::view::{ClusterView, Member};
 
@@ -48,10 +51,22 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
     todo.sort_by_key(|(why, shard)| (*why != Reason::Evacuate, *why == Reason::Placement, *shard));
     let on_trial =
         replacement_backoff::first_failing_shard(v).filter(|shard| todo.contains(&(Reason::Upgrade, *shard)));
+    let has_prestarted = v.all_members().any(Member::is_prestarted);
+    let mut is_start_awaited = false;
     for (why, shard) in todo {
         // A change whose new Pods fail is tried in one shard only.
         let tried_elsewhere = why == Reason::Upgrade && on_trial.is_some_and(|first| first != shard);
-        replace_in_shard(v, shard, why, tried_elsewhere, &mut plan);
+        if !replace_in_shard(v, shard, why, &mut plan) || tried_elsewhere {
+            continue;
+        }
+        // Prestarted Pods are used up first, because there may be no room for another Pod. Later
+        // shards wait for one that is still starting, so that one shard is upgraded after another.
+        if why != Reason::Upgrade || !has_prestarted {
+            add_replacement(v, shard, why, &mut plan);
+        } else if let Some(next) = prestarted::prestarted_in(v, shard).first() {
+            is_start_awaited = is_start_awaited || !prestarted::can_join(v, next);
+            plan.steps.extend(join_step(next).filter(|_| !is_start_awaited));
+        }
     }
     plan
 }
@@ -64,8 +79,9 @@ fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
     Some(if reasons.chain([first]).any(|w| w == Reason::Evacuate) { Reason::Evacuate } else { first })
 }
 
-fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, tried_elsewhere: bool, plan: &mut Plan) {
-    let Some((primary, _)) = v.primary(shard) else { return };
+/// Hands over if that is due, and returns whether the shard is ready for its next replacement.
+fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) -> bool {
+    let Some((primary, _)) = v.primary(shard) else { return false };
     if let Some(candidate) = successor_of_primary(v, shard, primary) {
         let note = replacement_note(why, &format!("{} is the primary of shard {shard}", primary.pod.name));
         plan.wait(
@@ -74,7 +90,7 @@ fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, tried_elsewh
             format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, candidate.pod.name),
         );
         plan.steps.extend(hand_over_step(primary, candidate, why, note));
-        return;
+        return false;
     }
 
     let (have, wanted) = (remaining_members(v, shard).count(), copies_without_replacement(v, shard));
@@ -86,11 +102,8 @@ fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, tried_elsewh
     );
     // A shard that lacks a copy gets that first. After a failed replacement the next one is
     // delayed.
-    let waits =
-        || tried_elsewhere || v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m));
-    if have == wanted && v.synced_replicas(shard).len() + 1 >= wanted && !waits() {
-        add_replacement(v, shard, why, plan);
-    }
+    let waits = || v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m));
+    have == wanted && v.synced_replicas(shard).len() + 1 >= wanted && !waits()
 }
 
 /// Returns the members that are not being removed. A retired member that needs no replacement after
@@ -107,6 +120,12 @@ fn add_replacement(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Pl
     }
     let note = replacement_note(why, "create the replacement first");
     plan.steps.extend(new_member::create_step(v, shard, 0, why, note));
+}
+
+/// Returns the step after which a prestarted Pod joins like any new member.
+fn join_step(m: &Member<'_>) -> Option<Proposal> {
+    let note = replacement_note(Reason::Upgrade, "it is the turn of the prestarted replacement");
+    Some(Proposal::new(NodeStep::EnableReplication { on: m.target()? }, Reason::Upgrade, note))
 }
 
 fn replacement_note(why: Reason, what: &str) -> String {

@@ -27,15 +27,21 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.extend(
         v.snapshot.desired.shards().filter_map(|shard| unplaceable_replacement(v, &occupancy, shard)),
     );
+    leave_out_deleted_prestarts(v, plan, &mut occupancy);
     let mut uncounted = BTreeSet::new();
     let mut kept = Vec::with_capacity(plan.steps.len());
     for mut p in std::mem::take(&mut plan.steps) {
         if let Step::Api(ApiStep::CreatePod { shard, worker, constraints, .. }) = &mut p.step {
-            *constraints = placement_constraints(v, &occupancy, *shard);
+            let prestarted = constraints.prestarted;
+            *constraints =
+                PlacementConstraints { prestarted, ..placement_constraints(v, &occupancy, *shard) };
             if constraints.uncounted && (!uncounted.insert(*shard) || has_unplaced_copy(v, *shard)) {
                 continue;
             }
             *worker = best_worker(v, &occupancy, *shard, constraints);
+            if prestarted && worker.is_none() {
+                continue;
+            }
             occupancy.add(*shard, worker.as_ref(), constraints.zone.as_ref());
             if p.why == Reason::Placement {
                 let moved = v.misplaced.as_ref();
@@ -49,6 +55,20 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     }
     plan.steps = kept;
     plan.blocked.sort();
+}
+
+/// Takes the prestarted Pods out of the counts that this plan deletes. They would keep a repair
+/// from the best workers.
+fn leave_out_deleted_prestarts(v: &ClusterView<'_>, plan: &Plan, occupancy: &mut Occupancy<'_>) {
+    let is_deleted = |m: &Member<'_>| {
+        let mut steps = plan.steps.iter().map(|p| &p.step);
+        steps.any(|step| matches!(step, Step::Api(ApiStep::DeletePod { pod, .. }) if pod.uid == m.pod.uid))
+    };
+    for m in v.all_members().filter(|m| m.is_prestarted() && v.replacement_reason(m).is_none()) {
+        if let Some(worker) = actual_or_requested_worker(m).filter(|_| is_deleted(m)) {
+            occupancy.remove(m.pod.shard, worker);
+        }
+    }
 }
 
 /// Returns the problem of a replacement that exists and that no worker may take. The scheduler
@@ -78,5 +98,6 @@ fn has_unplaced_copy(v: &ClusterView<'_>, shard: Shard) -> bool {
     let by_label = v.snapshot.desired.template.scheduling.node.shard == SpreadMode::Required;
     let unlabelled =
         |m: &Member<'_>| !m.pod.placement.has_anti_affinity_label && v.replacement_reason(m).is_none();
-    v.staying(shard).any(|m| m.pod.worker.is_none() || (by_label && unlabelled(m)))
+    let mut staying = v.members(shard).iter().filter(|m| m.is_staying());
+    staying.any(|m| m.pod.worker.is_none() || (by_label && unlabelled(m)))
 }

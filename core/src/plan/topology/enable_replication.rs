@@ -14,8 +14,10 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
+    // The rule for outdated members decides when it is the turn of a prestarted Pod.
+    let is_due = |m: &Member<'_>| m.is_staying() && !m.is_prestarted();
     let new: Vec<_> =
-        v.responding().filter(|(m, n)| m.is_staying() && !n.replication_enabled && !n.loading).collect();
+        v.responding().filter(|(m, n)| is_due(m) && !n.replication_enabled && !n.loading).collect();
     if new.is_empty() {
         return plan;
     }

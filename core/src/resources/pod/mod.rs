@@ -21,8 +21,8 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::labels::{
-    APART, FAILURES, IMAGE, INSTEAD_OF, READINESS_GATE, REVISION, WORKER, certificates_name, common_name,
-    member_labels, nodes_name, object_metadata, owned_by, secret_name,
+    APART, FAILURES, IMAGE, INSTEAD_OF, PRESTARTED, READINESS_GATE, REVISION, WORKER, certificates_name,
+    common_name, member_labels, nodes_name, object_metadata, owned_by, secret_name,
 };
 use super::metadata::add_metadata;
 use super::tls::secret;
@@ -51,6 +51,7 @@ pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod 
     annotations.extend(plan.worker.as_ref().map(|w| (WORKER.to_owned(), w.to_string())));
     annotations
         .extend(plan.constraints.replaces.as_ref().map(|uid| (INSTEAD_OF.to_owned(), uid.to_string())));
+    annotations.extend(plan.constraints.prestarted.then(|| (PRESTARTED.to_owned(), "true".to_owned())));
     let mut meta = ObjectMeta {
         labels: Some(all),
         annotations: Some(annotations),

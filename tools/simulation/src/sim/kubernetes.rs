@@ -170,6 +170,7 @@ impl Kubernetes {
                 pinned: new.constraints.zone.clone(),
                 has_anti_affinity_label: (new.strict || new.even) && !new.constraints.uncounted,
                 replaces: new.constraints.replaces.clone(),
+                prestarted: new.constraints.prestarted,
             },
             created: Moment(now * TICK_MS),
             ..Pod::new(new.name.clone(), uid, (new.shard, new.index), new.revision)

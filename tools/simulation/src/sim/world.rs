@@ -100,7 +100,7 @@ pub struct World {
     /// The number of faults and changes so far.
     pub tally: Tally,
     /// The variant of the operator.
-    pub(crate) mutant: Mutant,
+    pub mutant: Mutant,
     /// The cluster size from which the operator uses sampled observations.
     pub(crate) sampling: Sampling,
     /// The tick of each event of the script.

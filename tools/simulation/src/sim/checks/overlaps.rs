@@ -7,16 +7,18 @@
 use std::collections::BTreeSet;
 
 use valkey_cluster_operator::model::valkey_config::MANUAL_FAILOVER_TIMEOUT_MS;
-use valkey_cluster_operator::model::{DataLayout, NodeId, Phase, PodUid, Reason, Shard};
+use valkey_cluster_operator::model::{DataLayout, NodeId, Phase, PodName, PodUid, Reason, Shard};
+use valkey_cluster_operator::plan::members::prestart::MOST_AHEAD;
 
+use crate::sim::kubernetes::PodObject;
 use crate::sim::state::checks::{Acting, Flight};
 use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 impl World {
-    /// Checks the disruption budget when a replacement is created or a role moves in an unimpaired
-    /// shard.
+    /// Checks the disruption budget when a replacement is created, a prestarted one joins, or a role
+    /// moves in an unimpaired shard.
     ///
     /// All impaired shards use up the budget, whatever the cause. The shard itself is exempt if it
     /// was impaired before, or if the operator cannot reach all its copies. On a drained worker,
@@ -41,17 +43,63 @@ impl World {
         }
     }
 
+    /// Checks that a Pod is prestarted only while no shard lacks a member, and within the bound of
+    /// additional Pods.
+    pub(crate) fn prestarts(&mut self, name: &PodName) {
+        let Some(Acting { sees_now: true, .. }) = self.watch.turns.acting else { return };
+        let desired = &self.resource.desired;
+        let waiting = self.kube.pods.values().filter(|o| self.is_prestarted(o)).count();
+        let replacing = desired.shards().filter(|s| self.remaining(*s) > desired.copies()).count();
+        let why = if let Some(shard) = desired.shards().find(|s| self.staying(*s).len() < desired.copies()) {
+            format!("{name} is prestarted while shard {shard} lacks a member")
+        } else if waiting + replacing >= usize::from(desired.max_disrupted_shards) + MOST_AHEAD {
+            format!("{name} is prestarted beside {waiting} others and {replacing} replacements")
+        } else {
+            return;
+        };
+        self.watch.broken(self.now, why);
+    }
+
+    /// Checks that a prestarted Pod joins only as the single replacement of its shard, and within
+    /// the disruption budget.
+    pub(crate) fn joins(&mut self, name: &PodName) {
+        let Some(Acting { sees_now: true, why, .. }) = self.watch.turns.acting else { return };
+        let Some(shard) = self.kube.pods.get(name).filter(|o| self.is_prestarted(o)).map(|o| o.pod.shard)
+        else {
+            return;
+        };
+        let is_second =
+            self.remaining(shard) > self.resource.desired.copies() && !self.is_partly_hidden(shard);
+        if why != Reason::Upgrade || is_second {
+            self.watch.broken(self.now, format!("{name} joins before its turn ({why:?})"));
+        }
+        self.disrupts(shard);
+    }
+
+    /// Whether the Pod was created before its turn, stays, and has no process that may replicate.
+    fn is_prestarted(&self, o: &PodObject) -> bool {
+        let waits = match o.pod.phase {
+            Phase::Pending => true,
+            Phase::Running => o.pod.gate.is_none() && self.process(&o.pod.name).is_none_or(|n| !n.admitted),
+            Phase::Finished { .. } => false,
+        };
+        o.pod.placement.prestarted && !o.is_leaving() && waits
+    }
+
+    /// Counts the members that stay and are not retired.
+    fn remaining(&self, shard: Shard) -> usize {
+        let leaves = |n: &Node| n.retiring() && n.slots.is_empty();
+        self.staying(shard).into_iter().filter(|n| !n.is_some_and(leaves)).count()
+    }
+
     /// Whether the shard has no primary that stays, too few replicas in sync, or a wrong number of
     /// members that stay.
     fn impaired(&self, shard: Shard) -> bool {
         let desired = &self.resource.desired;
-        let members = self.staying(shard);
-        let led = members.iter().flatten().any(|n| n.leads());
-        let leaves = |n: &&Node| n.retiring() && n.slots.is_empty();
-        let remaining = members.iter().filter(|n| !n.as_ref().is_some_and(leaves)).count();
+        let led = self.staying(shard).into_iter().flatten().any(Node::leads);
         let synced = self.in_sync(shard, None);
         let synced = synced.iter().filter(|id| !self.valkey.nodes[*id].retiring()).count();
-        !led || synced < usize::from(desired.replicas) || remaining != desired.copies()
+        !led || synced < usize::from(desired.replicas) || self.remaining(shard) != desired.copies()
     }
 
     /// Whether one of its members is on a worker that only the operator cannot reach.
@@ -75,11 +123,11 @@ impl World {
         pods.filter(|o| self.process(&o.pod.name).is_some_and(|n| !n.slots.is_empty())).count() > 1
     }
 
-    /// Returns the processes of the members that are not stopping; `None` for one that has not
-    /// started.
+    /// Returns the processes of the members that are neither stopping nor prestarted; `None` for
+    /// one that has not started.
     fn staying(&self, shard: Shard) -> Vec<Option<&Node>> {
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
-        let stays = pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }));
+        let stays = pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }) && !self.is_prestarted(o));
         stays.map(|o| self.process(&o.pod.name)).collect()
     }
 

@@ -102,8 +102,12 @@ impl World {
             return Some(format!("{:?} is refused, and the status does not say so: {}", b.code, b.message));
         }
         let now = self.now;
-        let about =
-            |b: &&Blocked| (b.code, b.shard, b.message.split(' ').next().unwrap_or_default().to_owned());
+        // A shard may wait for its turn for as long as one member after another is replaced.
+        let newest = self.kube.pods.values().map(|o| o.pod.created).max().unwrap_or_default();
+        let about = |b: &&Blocked| match b.code {
+            BlockReason::DisruptionBudget => (b.code, b.shard, format!("since the Pod of {newest:?}")),
+            _ => (b.code, b.shard, b.message.split(' ').next().unwrap_or_default().to_owned()),
+        };
         // Another problem explains why these steps wait.
         let silent = if degraded { Vec::new() } else { silent };
         let before = std::mem::take(&mut self.watch.unreported.refused);

@@ -7,7 +7,7 @@ use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverReq
 use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
-use valkey_cluster_operator::model::step::{DeletionPrecondition, FailoverBasis};
+use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::{
     ApiStep, DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodRef, PodUid, Shard, Slots, Snapshot,
     SpreadMode, Step, Target,
@@ -92,12 +92,14 @@ impl World {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
                 object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.gate = Some(*ready);
             }
-            ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, key, before } => {
+            ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, before } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
                 let notes = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.original_config;
-                match before {
-                    Some(value) => drop(notes.entry(key.clone()).or_insert_with(|| value.clone())),
-                    None => drop(notes.remove(key)),
+                for (key, value) in before {
+                    match value {
+                        Some(value) => drop(notes.entry(key.clone()).or_insert_with(|| value.clone())),
+                        None => drop(notes.remove(key)),
+                    }
                 }
             }
             ApiStep::SetRole { pod: PodRef { name, uid, .. }, leads } => {
@@ -175,6 +177,7 @@ impl World {
             }
             NodeStep::EnableReplication { on } => {
                 self.identity(on).map_err(stale)?;
+                self.joins(&on.pod);
                 self.valkey.get_mut(&on.node).admit();
             }
             NodeStep::SetUser { on, user, rules } => {
@@ -291,7 +294,7 @@ impl World {
         {
             return Ok(());
         }
-        let votes = matches!(by, FailoverBasis::ConnectionRefused | FailoverBasis::MajoritySuspects);
+        let votes = by.needs_votes();
         if let Some(alive) = self.valkey.nodes.get(dead)
             && !(votes && self.valkey.is_absent(alive))
         {
@@ -368,7 +371,11 @@ impl World {
         if self.kube.pods.contains_key(name) {
             return Err(No::Stale(format!("{name} exists already")));
         }
-        self.disrupts(*shard);
+        if constraints.prestarted {
+            self.prestarts(name);
+        } else {
+            self.disrupts(*shard);
+        }
         let new = NewPod {
             name: name.clone(),
             shard: *shard,

@@ -34,6 +34,7 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     }
     out.history.unreachable_since =
         s.history.unreachable_since.iter().map(|(uid, since)| (of(uid), *since)).collect();
+    out.history.unacknowledged = s.history.unacknowledged.iter().map(of).collect();
     out.history.guards = s.history.guards.iter().map(|(uid, guard)| (of(uid), *guard)).collect();
     out.history.role_changes.reverse();
     out

@@ -1,0 +1,96 @@
+//! Starts the next replacements of an upgrade before their turn, and deletes those that are in the
+//! way. With little data, the start of a Pod takes longer than its sync.
+//!
+//! A prestarted Pod disrupts nothing: no node knows it until the rule for outdated members lets it
+//! join. See docs/contribute/design/member-replacement.md.
+
+use crate::model::step::DeletionPrecondition;
+use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Shard, Step};
+use crate::plan::limits::disruption_budget::disrupted_shards;
+use crate::plan::members::new_member::create_step;
+use crate::plan::members::prestarted::{
+    LONGEST_WAIT_MS, prestarted_in, reason_against, reason_against_all, replacements_left,
+};
+use crate::view::{ClusterView, Member};
+
+/// How many Pods an upgrade may have beyond one for each shard of `spec.maxDisruptedShards`. An
+/// empty node joins in about a third of the time in which a Pod starts.
+pub const MOST_AHEAD: usize = 3;
+
+/// The most data of a shard, in bytes, with which Pods are prestarted. Beyond it the start of a Pod
+/// is a small part of a replacement, and its room is worth more.
+const MOST_DATA: u64 = 2 << 30;
+
+/// How long no Pod is prestarted after one was given up, in milliseconds.
+const PAUSE_MS: i64 = 300_000;
+
+pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    if !v.all_members().any(|m| m.is_prestarted() || v.snapshot.is_outdated(m.pod)) {
+        return plan;
+    }
+    let against_all = reason_against_all(v);
+    for (shard, _) in v.shards() {
+        for (place, m) in prestarted_in(v, shard).into_iter().enumerate() {
+            let needless = (place >= replacements_left(v, shard)).then_some("its shard does not need it");
+            let reason = reason_against(v, m).or(against_all).or(needless);
+            plan.steps.extend(reason.and_then(|note| delete_step(m, note)));
+        }
+    }
+    if plan.steps.is_empty() && against_all.is_none() && is_worthwhile(v) {
+        plan.steps.extend(v.snapshot.desired.shards().flat_map(|s| create_steps(v, s)).take(free_places(v)));
+    }
+    plan
+}
+
+/// Whether an upgrade of small shards is making progress, and has found room so far.
+fn is_worthwhile(v: &ClusterView<'_>) -> bool {
+    let s = v.snapshot;
+    let is_small = |shard: Shard| {
+        v.primary(shard).is_some_and(|(_, node)| node.memory.is_none_or(|memory| memory.data <= MOST_DATA))
+    };
+    s.recorded.formation_complete
+        && s.history.prestart_given_up.is_none_or(|at| s.now.since(at) >= PAUSE_MS)
+        && v.shards().all(|(shard, _)| s.desired.wants(shard) && is_small(shard))
+        && v.all_members().any(|m| has_just_started(v, m))
+}
+
+/// Whether the member shows that Pods of the present spec start. A wrong image therefore costs a
+/// single Pod.
+fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.is_staying()
+        && m.node().is_some()
+        && !v.snapshot.is_outdated(m.pod)
+        && m.pod.problem.is_none()
+        && m.pod.failures == 0
+        && v.snapshot.now.since(m.pod.created) <= LONGEST_WAIT_MS
+}
+
+/// Returns how many more Pods may be prestarted now.
+fn free_places(v: &ClusterView<'_>) -> usize {
+    let taken = disrupted_shards(v).len() + v.all_members().filter(|m| m.is_prestarted()).count();
+    (usize::from(v.snapshot.desired.max_disrupted_shards) + MOST_AHEAD).saturating_sub(taken)
+}
+
+/// Returns a step for each replacement of the shard that has no Pod yet.
+fn create_steps(v: &ClusterView<'_>, shard: Shard) -> impl Iterator<Item = Proposal> {
+    let missing = replacements_left(v, shard).saturating_sub(prestarted_in(v, shard).len());
+    (0..missing).filter_map(move |nth| {
+        let note = "start the replacement before its turn: the spec has changed".to_owned();
+        let mut proposal = create_step(v, shard, nth, Reason::Upgrade, note)?;
+        if let Step::Api(ApiStep::CreatePod { constraints, .. }) = &mut proposal.step {
+            constraints.prestarted = true;
+        }
+        Some(proposal)
+    })
+}
+
+/// Returns the deletion of a prestarted Pod; `None` while it is unknown whether its node runs.
+fn delete_step(m: &Member<'_>, note: &str) -> Option<Proposal> {
+    let only_if = match m.pod.phase {
+        Phase::Pending => DeletionPrecondition::NotRunning,
+        _ => m.is_unused().then_some(DeletionPrecondition::Unused)?,
+    };
+    let step = ApiStep::DeletePod { pod: m.pod.reference(), only_if };
+    Some(Proposal::new(step, Reason::Surplus, format!("it was prestarted, and {note}")))
+}

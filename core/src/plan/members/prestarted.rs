@@ -1,0 +1,60 @@
+//! Prestarted Pods: which of them an upgrade uses next, and when they have to give their room back.
+//!
+//! They hold nothing, and only save time. So they are given up whenever anything else happens, and
+//! the upgrade then creates one replacement after another.
+
+use crate::model::{Reason, Shard};
+use crate::plan::analysis::members::expected_members;
+use crate::plan::limits::replacement_backoff::first_failing_shard;
+use crate::view::{ClusterView, Member};
+
+/// How long a Pod may wait for its turn, in milliseconds. It bounds how long it holds room and
+/// delays other shards, whatever goes wrong.
+pub(crate) const LONGEST_WAIT_MS: i64 = 60_000;
+
+/// Returns the prestarted Pods of a shard, in the order of their turns.
+pub(crate) fn prestarted_in<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
+    let mut found: Vec<_> = v.members(shard).iter().filter(|m| m.is_prestarted()).collect();
+    found.sort_by_key(|m| (m.pod.created, m.pod.index));
+    found
+}
+
+/// Returns how many more members have to join the shard until none is outdated.
+pub(crate) fn replacements_left(v: &ClusterView<'_>, shard: Shard) -> usize {
+    let current = v.staying(shard).filter(|m| v.replacement_reason(m).is_none()).count();
+    if v.snapshot.desired.wants(shard) { v.snapshot.desired.copies().saturating_sub(current) } else { 0 }
+}
+
+/// Returns why the cluster must have no prestarted Pods now.
+pub(crate) fn reason_against_all(v: &ClusterView<'_>) -> Option<&'static str> {
+    let desired = &v.snapshot.desired;
+    let mut staying = v.all_members().filter(|m| m.is_staying());
+    if first_failing_shard(v).is_some() {
+        Some("a Pod of the same spec has failed")
+    } else if desired.shards().any(|shard| expected_members(v, shard).count() < desired.copies())
+        || v.shards().any(|(shard, _)| v.staying(shard).any(|m| m.pod.is_unschedulable()))
+    {
+        Some("a missing member may need its room")
+    } else if staying.any(|m| v.replacement_reason(m) == Some(Reason::Evacuate)) {
+        Some("a worker is draining")
+    } else {
+        desired.purge.then_some("all shards are replaced at once")
+    }
+}
+
+/// Returns why this prestarted Pod is of no use.
+pub(crate) fn reason_against(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
+    if m.pod.is_unschedulable() {
+        return Some("no worker has room for it before its turn");
+    }
+    (v.snapshot.now.since(m.pod.created) > LONGEST_WAIT_MS).then_some("its turn has not come in time")
+}
+
+/// Whether this prestarted Pod can join now. Its address must not be listed for a former node, as
+/// for every node that gets replication enabled.
+pub(crate) fn can_join(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.node().is_some_and(|node| !node.loading)
+        && v.replacement_reason(m).is_none()
+        && v.peer_lists().lines().all(|(_, peer)| peer.handshake || peer.ip != m.pod.ip)
+        && reason_against(v, m).or_else(|| reason_against_all(v)).is_none()
+}
