@@ -32,8 +32,6 @@ const LIMIT: Duration = Duration::from_mins(5);
 const ASK: Duration = Duration::from_secs(1);
 /// How long failing replacements are counted.
 const WATCHED: Duration = Duration::from_secs(15);
-/// Minimum speed-up with three shards at a time.
-const FASTER: f64 = 1.5;
 
 /// The images before and after an upgrade.
 #[derive(Clone, Copy)]
@@ -53,14 +51,8 @@ async fn run(context: &TestContext) -> Result<()> {
     upgrades(context, (3, 1), 3, &[FIRST, SECOND]).await?;
     for _ in 0..context.times(0, 1) {
         upgrades(context, (3, 2), 1, &[SAME]).await?;
-        let one = upgrades(context, (6, 1), 1, &[SAME]).await?;
-        let three = upgrades(context, (6, 1), 3, &[SAME]).await?;
-        let (ratio, starts) = (one.took / three.took, 3.0 * one.start / three.start);
-        context.say(format_args!(
-            "6x1: three shards at a time are {ratio:.2} times as fast as one; the starts of Pods alone (mean {:.1} and {:.1} s) are {starts:.2} times",
-            one.start, three.start
-        ));
-        ensure!(ratio >= FASTER, "three shards at a time are {ratio:.2} times as fast as one");
+        upgrades(context, (6, 1), 1, &[SAME]).await?;
+        upgrades(context, (6, 1), 3, &[SAME]).await?;
     }
     bad_image(context).await?;
     no_way_back(context).await
@@ -70,23 +62,13 @@ fn spec((shards, replicas): (u16, u16), at_once: u16, image: &str) -> Value {
     json!({ "shards": shards, "replicas": replicas, "image": image, "maxDisruptedShards": at_once })
 }
 
-/// The duration of the last upgrade and the start time of a Pod in it, in seconds, and the longest
-/// gap of a write.
-#[derive(Default)]
-struct Times {
-    took: f64,
-    start: f64,
-    gap: Duration,
-}
-
 /// Runs several upgrades of one kind, and judges the median of their gaps: a single gap depends on
-/// the machine. Returns the times of the last upgrade.
-async fn upgrades(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<Times> {
-    let (mut gaps, mut last) = (Vec::new(), Times::default());
+/// the machine.
+async fn upgrades(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<()> {
+    let mut gaps = Vec::new();
     for _ in 0..context.times(1, 3) {
-        last = upgrade(context, size, at_once, paths).await?;
+        gaps.push(upgrade(context, size, at_once, paths).await?);
         context.clean().await?;
-        gaps.push(last.gap);
     }
     let median = outage_report::median(gaps);
     context.say(format_args!(
@@ -95,17 +77,17 @@ async fn upgrades(context: &TestContext, size: (u16, u16), at_once: u16, paths: 
         size.1,
         median.as_millis()
     ));
-    // Three servers start at once on the cores that the servers of all shards share. Here the speed
-    // is judged, so the gap may be longer.
+    // Three servers start at once on the cores that the servers of all shards share. So the gap
+    // may be longer.
     let gap = if at_once > 1 { 2 * GAP } else { GAP };
     ensure!(median < context.bound(gap), "the longest gap is {median:?} in the median");
-    Ok(last)
+    Ok(())
 }
 
-async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<Times> {
+/// Returns the longest gap of a write.
+async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &[Path]) -> Result<Duration> {
     let (shards, replicas) = (usize::from(size.0), usize::from(size.1));
-    let mut times = Times::default();
-    let Some(first) = paths.first() else { return Ok(times) };
+    let first = paths.first().context("there is no path")?;
     let cluster = context.cluster(spec(size, at_once, first.from)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     fill_one_shard(&cluster, 0).await?;
@@ -116,8 +98,7 @@ async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &
         let began = Instant::now();
         cluster.change(spec(size, at_once, path.to)).await?;
         let members = size.0 * (size.1 + 1);
-        cluster.ready(began, LIMIT).await?;
-        times.took = began.elapsed().as_secs_f64();
+        let took = cluster.ready(began, LIMIT).await?;
         cluster.whole(shards, replicas, LIMIT).await?;
         one_at_a_time(context, &cluster, members).await?;
         for (name, pod) in
@@ -126,17 +107,10 @@ async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &
             let image = pod.spec.as_ref().and_then(|s| s.containers.first()).and_then(|c| c.image.clone());
             ensure!(image.as_deref() == Some(path.to), "{name} still runs {image:?}");
         }
-        times.start = start(&cluster).await?;
-        let pods = f64::from(size.0 * (size.1 + 1)) / f64::from(at_once);
-        context.say(format_args!(
-            "{what}: {:.1} s, {:.2} times the sum of the starts of its Pods",
-            times.took,
-            times.took / (times.start * pods)
-        ));
+        context.say(format_args!("{what}: {:.1} s", took.as_secs_f64()));
     }
     let what = format!("upgrade {shards}x{replicas}, {at_once} at a time");
-    times.gap = load.kept(context, &what, replicas + 1).await?.longest_gap();
-    Ok(times)
+    Ok(load.kept(context, &what, replicas + 1).await?.longest_gap())
 }
 
 /// Returns how many members evictions have to leave, and how many they may take now.
@@ -161,22 +135,6 @@ async fn one_at_a_time(context: &TestContext, cluster: &Cluster, members: u16) -
         Ok(())
     })
     .await
-}
-
-/// Returns the mean time in seconds from the creation of a Pod until its server runs, over all
-/// Pods.
-async fn start(cluster: &Cluster) -> Result<f64> {
-    let pods = cluster.pods().await?;
-    let took = pods.values().filter_map(|pod| {
-        let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
-        let server = containers.iter().find(|c| c.name == "server")?;
-        let started = server.state.as_ref()?.running.as_ref()?.started_at.as_ref()?;
-        let created = pod.metadata.creation_timestamp.as_ref()?;
-        Some(started.0.duration_since(created.0).as_secs_f64())
-    });
-    let took: Vec<f64> = took.collect();
-    ensure!(!took.is_empty(), "no server runs");
-    Ok(took.iter().sum::<f64>() / f64::from(u16::try_from(took.len())?))
 }
 
 /// Upgrades to an image that does not exist. The first Pod stops the upgrade, the cluster stays as

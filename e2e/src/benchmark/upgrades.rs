@@ -1,0 +1,159 @@
+//! Measures upgrades: an empty cluster against its creation, and one with data against what its
+//! Pods and full syncs take without an operator.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use k8s_openapi::api::core::v1::ResourceQuota;
+use kube::Api;
+use kube::api::PostParams;
+use serde_json::{Value, json};
+
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::load::bulk_data::{BulkData, Level, Values, random_text};
+use crate::harness::load::outage_report::{LIMIT, median};
+use crate::harness::load::write_load::Load;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
+use crate::harness::wait::eventually;
+
+pub(super) const EMPTY: Measurement = Measurement {
+    name: "upgrade_empty",
+    run: Run::OnSandbox(|context, table| upgrade_empty(context, table).boxed_local()),
+};
+
+pub(super) const WITH_DATA: Measurement = Measurement {
+    name: "upgrade_with_data",
+    run: Run::OnSandbox(|context, table| upgrade_with_data(context, table).boxed_local()),
+};
+
+/// Two names of one image, so that all Pods are replaced and the version stays.
+const FROM: &str = "docker.io/valkey/valkey:9.1.2";
+const TO: &str = "docker.io/valkey/valkey:9.1";
+/// How many empty clusters are created and upgraded for a median.
+const ROUNDS: usize = 3;
+/// Bytes of all values, and of each one.
+const DATA_BYTES: usize = 1_000_000_000;
+const VALUE_BYTES: usize = 10_000;
+/// Keys that one command writes to a bare server.
+const KEYS_AT_ONCE: usize = 50;
+/// The settings of a full sync that members have, too.
+const BARE_SERVER: &str = "exec valkey-server --protected-mode no --save '' --rdbcompression no \
+                           --repl-diskless-sync-delay 0 --repl-diskless-load swapdb";
+
+async fn upgrade_empty(context: &TestContext, table: &Table) -> Result<()> {
+    let spec = json!({ "shards": 3, "replicas": 1, "image": FROM });
+    let (mut creations, mut upgrades) = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        let cluster = context.cluster(spec.clone()).await?;
+        creations.push(cluster.ready(cluster.applied, LIMIT).await?);
+        upgrades.push(upgrade(&cluster, spec.clone()).await?);
+        context.clean().await?;
+    }
+    let creation = median(creations);
+    let row = |work, time| Row::new(work, time).against("its creation", creation);
+    table.add(row("upgrade of an empty 3×1", median(upgrades)).with_goal(Goal::RatioAtMost(1.8)));
+
+    let cluster = context.cluster(spec.clone()).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    leave_room_for_one_pod(context, &cluster).await?;
+    let load = Load::start(context, &cluster).await?;
+    let time = upgrade(&cluster, spec).await?;
+    let (report, _) = load.end(context, "upgrade within a quota").await?;
+    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+    table.add(row("the same with a quota for only one more Pod, under writes", time));
+    Ok(())
+}
+
+async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
+    let spec =
+        json!({ "shards": 1, "replicas": 1, "image": FROM, "resources": { "limits": { "memory": "2Gi" } } });
+    let cluster = context.cluster(spec.clone()).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let data = BulkData::of(Values::Strings(VALUE_BYTES)).fill(&cluster, Level::Bytes(DATA_BYTES)).await?;
+    let time = upgrade(&cluster, spec).await?;
+    let keys = Server::primary(&cluster, 0).await?.number(&["DBSIZE"]).await?;
+    ensure!(usize::try_from(keys)? == data.count, "{keys} of {} keys are left", data.count);
+
+    let (source, first_start) = start_bare_server(&cluster, "source").await?;
+    let (target, second_start) = start_bare_server(&cluster, "target").await?;
+    fill_bare_server(&cluster, source, data.count).await?;
+    let sync = bare_sync(&cluster, source, target).await?;
+    context
+        .say(format_args!("bare sync {sync:.2?}, starts of Pods {first_start:.2?} and {second_start:.2?}"));
+    let bare = 2 * sync + first_start + second_start;
+    let row = Row::new("upgrade of a 1×1 with 1 GB", time).against("two bare syncs and two Pod starts", bare);
+    table.add(row.with_goal(Goal::RatioAtMost(1.3)));
+    Ok(())
+}
+
+/// Changes the image of this spec, and returns the time until the cluster is Ready with new Pods.
+async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
+    spec.as_object_mut().context("a spec is an object")?.insert("image".to_owned(), TO.into());
+    let (before, began) = (cluster.addresses().await?, Instant::now());
+    cluster.change(spec).await?;
+    let time = cluster.ready(began, LIMIT).await?;
+    let after = cluster.addresses().await?;
+    ensure!(after.iter().all(|(pod, at)| before.get(pod) != Some(at)), "a Pod of before is left: {after:?}");
+    Ok(time)
+}
+
+/// Sets a quota that admits the present Pods of the namespace and one more.
+async fn leave_room_for_one_pod(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let quotas: Api<ResourceQuota> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let pods = (cluster.pods().await?.len() + 1).to_string();
+    let quota = json!({ "metadata": { "name": "pods" }, "spec": { "hard": { "pods": pods } } });
+    quotas.create(&PostParams::default(), &serde_json::from_value(quota)?).await?;
+    eventually("the quota to count the Pods", LIMIT, async || {
+        quotas.get("pods").await?.status.and_then(|status| status.used).context("it has no status")
+    })
+    .await
+    .map(drop)
+}
+
+/// Starts a server that no operator manages, beside the cluster. Returns its address, and the time
+/// until Kubernetes has reported that address and the server replies.
+async fn start_bare_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr, Duration)> {
+    let pod = json!({ "metadata": { "name": name }, "spec": {
+        "terminationGracePeriodSeconds": 1,
+        "securityContext": { "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } },
+        "containers": [{ "name": "server", "image": TO, "command": ["sh", "-c", BARE_SERVER],
+            "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } } }] } });
+    let (pods, began) = (cluster.pod_api(), Instant::now());
+    pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
+    eventually("a bare server to start", LIMIT, async || {
+        let ip =
+            pods.get(name).await?.status.and_then(|status| status.pod_ip).context("it has no address")?;
+        let address = SocketAddr::new(ip.parse()?, CLIENT_PORT);
+        Server::at(cluster, address).await?.call(&["PING"]).await?;
+        Ok((address, began.elapsed()))
+    })
+    .await
+}
+
+async fn fill_bare_server(cluster: &Cluster, address: SocketAddr, keys: usize) -> Result<()> {
+    let mut server = Server::at(cluster, address).await?;
+    let names: Vec<String> = (0..keys).map(|number| format!("bulk:{number}")).collect();
+    for names in names.chunks(KEYS_AT_ONCE) {
+        let pairs = names.iter().flat_map(|name| [name.as_str(), random_text(VALUE_BYTES)]);
+        server.call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>()).await?;
+    }
+    Ok(())
+}
+
+/// Returns the time from `REPLICAOF` until the target has all keys of the source.
+async fn bare_sync(cluster: &Cluster, source: SocketAddr, target: SocketAddr) -> Result<Duration> {
+    let keys = Server::at(cluster, source).await?.number(&["DBSIZE"]).await?;
+    let (mut replica, began) = (Server::at(cluster, target).await?, Instant::now());
+    replica.call(&["REPLICAOF", &source.ip().to_string(), &source.port().to_string()]).await?;
+    eventually("a bare sync to end", LIMIT, async || {
+        let copied = replica.number(&["DBSIZE"]).await?;
+        ensure!(copied == keys, "the replica has {copied} of {keys} keys");
+        Ok(began.elapsed())
+    })
+    .await
+}
