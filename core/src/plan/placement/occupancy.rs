@@ -2,10 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{Phase, Shard, Worker, WorkerName, Zone};
+use sha2::{Digest, Sha256};
+
+use crate::model::{Desired, Phase, Shard, Worker, WorkerName, Zone};
 use crate::plan::analysis::members;
 use crate::plan::limits::replacement_backoff::was_squeezed_out;
 use crate::view::{ClusterView, Member};
+
+/// Up to this number of open workers, all clusters begin with the first one. So few workers get
+/// members of most clusters in any case, and their placement stays easy to foresee.
+const FEW_WORKERS: usize = 4;
 
 /// The members per worker and zone. A Pod without a worker counts at the worker that was requested
 /// for it.
@@ -31,6 +37,8 @@ pub(crate) struct Occupancy<'a> {
     killed: Vec<usize>,
     /// The open worker that got a member last.
     last: Option<usize>,
+    /// The open worker at which the ring begins while none got a member.
+    first: usize,
 }
 
 /// Names and their numbers, in the order of their first use.
@@ -122,6 +130,7 @@ impl<'a> Occupancy<'a> {
         }
         let mut occupancy = Self {
             open_zones: worker_zones.iter().take(open.len()).flatten().copied().collect(),
+            first: start_of_ring(&v.snapshot.desired, open.len()),
             open,
             workers,
             zones,
@@ -226,9 +235,18 @@ impl<'a> Occupancy<'a> {
     /// one.
     pub(crate) fn ring_distance(&self, here: usize) -> usize {
         let all = self.open.len().max(1);
-        let last = self.last.unwrap_or(all - 1);
-        (here + all - last).checked_sub(1).map_or(0, |d| d % all)
+        let next = self.last.map_or(self.first, |last| last + 1);
+        (here + all - next) % all
     }
+}
+
+/// Returns the number of the open worker at which a cluster begins. It follows from the UID, so
+/// that clusters which need only some of the workers do not all prefer the same ones.
+fn start_of_ring(desired: &Desired, open: usize) -> usize {
+    if open <= desired.members().max(FEW_WORKERS) {
+        return 0;
+    }
+    Sha256::digest(&desired.key.uid).iter().fold(0, |rest, byte| (rest * 256 + usize::from(*byte)) % open)
 }
 
 /// Returns the worker of the member, or the one that was requested for it.

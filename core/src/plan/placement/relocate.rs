@@ -7,7 +7,8 @@
 //! Every relocation makes the cluster strictly better in the order of the policy, so that
 //! relocations come to an end. The scheduler decides where the replacement runs. If that is no
 //! better place, the replacement leaves again and the member stays. The worker that was asked for
-//! is then not tried again for a while, each time for longer (`RefusedWorker`).
+//! is then not tried again for a while, each time for longer (`RefusedWorker`). The whole cluster
+//! pauses, too: among many full workers, the next one would otherwise be tried at once.
 
 use super::choice::{best_worker_to_move_to, colocation_counts, pinned_zone, placement_constraints};
 use super::occupancy::{Occupancy, actual_or_requested_worker};
@@ -24,7 +25,8 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     if !v.snapshot.recorded.formation_complete || v.snapshot.desired.deleting {
         return None;
     }
-    relocation_under_way(v).or_else(|| if is_cluster_quiet(v) { best_relocation(v) } else { None })
+    let may_begin = || is_cluster_quiet(v) && !v.snapshot.history.rests_after_refusal(v.snapshot.now);
+    relocation_under_way(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
 }
 
 /// Returns the relocation that has begun: the replacement names the member that it is for. It is
