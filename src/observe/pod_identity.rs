@@ -38,8 +38,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::{Desired, PlacementConstraints, Shard};
-    use crate::resources::{self, PodIds, PodPlan};
+    use crate::model::{Desired, Shard};
+    use crate::resources::{self, PodPlan};
 
     fn member(name: &str, labels: &BTreeMap<String, String>) -> Pod {
         let owner = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "name": "a", "uid": "u",
@@ -77,16 +77,7 @@ mod tests {
         let mut desired = Desired::default();
         desired.template.image = "valkey:9.1.2".to_owned();
         desired.template.metadata.labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
-        let plan = PodPlan {
-            name: "valkey-a-0-0".into(),
-            shard: Shard(0),
-            index: 0,
-            worker: None,
-            worker_hostname: None,
-            constraints: PlacementConstraints::default(),
-            ids: PodIds::default(),
-            failures: 0,
-        };
+        let plan = PodPlan::anywhere("valkey-a-0-0".into(), Shard(0), 0);
         resources::build_pod(&desired, &"r".into(), &plan)
     }
 

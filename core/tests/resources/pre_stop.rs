@@ -8,8 +8,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::PodSpec;
-use valkey_cluster_core::model::{ClusterKey, Desired, PlacementConstraints, Shard, Template};
-use valkey_cluster_core::resources::{self, PodIds, PodPlan, labels};
+use valkey_cluster_core::model::{ClusterKey, Desired, Shard, Template};
+use valkey_cluster_core::resources::{self, PodPlan, labels};
 
 /// The hook holds for this many seconds in these tests: the grace period less 15 s.
 const HELD: i64 = 20;
@@ -40,16 +40,7 @@ fn pod(grace_seconds: i64) -> PodSpec {
         template: Template { termination_grace_period_seconds: grace_seconds, ..Template::default() },
         ..Desired::default()
     };
-    let plan = PodPlan {
-        name: labels::pod_name("c", Shard(0), 0),
-        shard: Shard(0),
-        index: 0,
-        worker: None,
-        worker_hostname: None,
-        constraints: PlacementConstraints::default(),
-        ids: PodIds::default(),
-        failures: 0,
-    };
+    let plan = PodPlan::anywhere(labels::pod_name("c", Shard(0), 0), Shard(0), 0);
     resources::build_pod(&desired, &resources::pod_revision(&desired), &plan).spec.unwrap()
 }
 

@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{self, ValkeyCluster};
-use valkey_cluster_core::model::{Desired, PlacementConstraints, Shard};
-use valkey_cluster_core::resources::{self, PodIds, PodPlan, labels};
+use valkey_cluster_core::model::{Desired, Shard};
+use valkey_cluster_core::resources::{self, PodPlan, labels};
 
 fn desired(spec: &Value) -> Desired {
     let object = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
@@ -42,16 +42,7 @@ fn restricted(spec: &PodSpec, what: &str) {
 }
 
 fn first_member() -> PodPlan {
-    PodPlan {
-        name: labels::pod_name("c", Shard(0), 0),
-        shard: Shard(0),
-        index: 0,
-        worker: None,
-        worker_hostname: None,
-        constraints: PlacementConstraints::default(),
-        ids: PodIds::default(),
-        failures: 0,
-    }
+    PodPlan::anywhere(labels::pod_name("c", Shard(0), 0), Shard(0), 0)
 }
 
 #[test]

@@ -26,3 +26,19 @@ pub struct PodPlan {
     /// How many predecessors failed in a row right after their start.
     pub failures: u16,
 }
+
+impl PodPlan {
+    /// Returns the plan of a member that may run on any worker, with the default user and group.
+    pub fn anywhere(name: PodName, shard: Shard, index: u16) -> Self {
+        Self {
+            name,
+            shard,
+            index,
+            worker: None,
+            worker_hostname: None,
+            constraints: PlacementConstraints::default(),
+            ids: PodIds::default(),
+            failures: 0,
+        }
+    }
+}
