@@ -38,8 +38,6 @@ pub struct ProbeOptions<'a> {
     pub bounds: ProbeLimits,
     /// Size from which a cluster is sampled, and the size of the sample.
     pub sampling: Sampling,
-    /// Whether to read the memory of primaries, too, because slots may move.
-    pub memory: bool,
 }
 
 /// Facts for an observation besides the nodes.
@@ -82,7 +80,7 @@ pub async fn observe_sampled(
 #[derive(Clone, Copy)]
 enum Depth {
     Whole,
-    /// Only a summary; for a slot owner with its slots.
+    /// Only a summary; for a slot owner with its slots and its memory.
     Brief {
         leads: bool,
     },
@@ -121,7 +119,7 @@ impl ProbeOptions<'_> {
     ) -> Result<ProbeResult, ValkeyError> {
         let node = self.kept.connector(self.connector).connect(addr, access).await?;
         if let Depth::Brief { leads } = depth {
-            match read_summary(node.as_ref(), self.settings, leads, leads && self.memory).await {
+            match read_summary(node.as_ref(), self.settings, leads).await {
                 Ok(brief) => return Ok(ProbeResult::Summary(Box::new(brief))),
                 Err(why) if why.is_connection() => return Err(why),
                 // The node does not know these commands, or does not allow them for this user.
@@ -138,14 +136,11 @@ async fn read_summary(
     node: &dyn Connection,
     asked: &[String],
     leads: bool,
-    memory: bool,
 ) -> Result<NodeSummary, ValkeyError> {
     let mut burst =
         vec![vec!["CLUSTER", "MYID"], vec!["CLUSTER", "INFO"], vec!["INFO", "replication", "keyspace"]];
-    if memory {
-        burst.push(vec!["INFO", "memory", "keyspace", "errorstats"]);
-    }
     if leads {
+        burst.push(vec!["INFO", "memory", "keyspace", "errorstats"]);
         burst.push(SLOT_STATS.to_vec());
     }
     burst.push(config_get_command(asked));
@@ -155,7 +150,7 @@ async fn read_summary(
     let id = NodeId::new(next()?.text()?);
     let cluster = ClusterInfo::parse(next()?.text()?)?;
     let info = Info::parse(&next()?.lossy_text()?)?;
-    let memory = if memory { Info::parse(&next()?.lossy_text()?)?.memory() } else { None };
+    let memory = if leads { Info::parse(&next()?.lossy_text()?)?.memory() } else { None };
     let slots = if leads { parse_owned_slots(&next()?)? } else { Slots::none() };
     let mut config = next()?.text_fields()?;
     let replication = info.replication()?;

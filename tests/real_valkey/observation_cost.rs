@@ -5,6 +5,7 @@
 //! The default is 300 nodes, because the first observation of 1,500 reads 300 MB.
 
 use std::collections::BTreeSet;
+use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,6 +31,8 @@ struct Cluster {
     recorded: [String; 3],
     sent: AtomicU64,
     opened: AtomicU64,
+    /// The bytes of data that each node reports.
+    data: AtomicU64,
 }
 
 /// Returns the loopback address of a node.
@@ -70,7 +73,14 @@ impl Cluster {
     fn new(shards: u16) -> Self {
         let lines = (0..shards * COPIES).map(|node| line(shards, node)).collect();
         let recorded = ["cluster-info-formed", "info-primary", "info-replica"].map(recorded);
-        Self { shards, lines, recorded, sent: AtomicU64::new(0), opened: AtomicU64::new(0) }
+        Self {
+            shards,
+            lines,
+            recorded,
+            sent: AtomicU64::new(0),
+            opened: AtomicU64::new(0),
+            data: AtomicU64::new(0),
+        }
     }
 
     fn nodes(&self) -> u16 {
@@ -129,7 +139,9 @@ impl Cluster {
             if let Some(name) = line.strip_prefix("# ") {
                 keep = wanted.iter().any(|w| w.eq_ignore_ascii_case(name.trim()));
             }
-            if keep {
+            if keep && line.starts_with("used_memory_dataset:") {
+                write!(out, "used_memory_dataset:{}\r\n", self.data.load(Ordering::Relaxed)).unwrap();
+            } else if keep {
                 out.push_str(&line);
                 out.push_str("\r\n");
             }
@@ -237,7 +249,6 @@ impl Observer {
             kept: &self.kept,
             bounds: self.bounds,
             sampling: Sampling::default(),
-            memory: false,
         };
         let around = ProbeContext { now: Moment(0), shards: &self.shards, long_silent: &BTreeSet::new() };
         let seen = observe_sampled(&self.probes, &mut self.looks, &around, &asking).await;
@@ -284,8 +295,11 @@ async fn a_look_at_many_nodes_reads_less_than_five_megabytes() {
     let (.., whole) = measured(&cluster, &mut observer, "the first").await;
     assert!(whole.iter().all(|n| !n.peers.is_inferred()));
     let mut least = Duration::MAX;
-    for _ in 0..3 {
+    for data in 1..=3 {
+        cluster.data.store(data, Ordering::Relaxed);
         let (read, took, brief) = measured(&cluster, &mut observer, "a later").await;
+        let mut primaries = brief.iter().filter(|n| !n.slots().is_empty());
+        assert!(primaries.all(|n| n.memory.unwrap().data == data), "their memory is read in every pass");
         assert!(read < 5_000_000, "{read} bytes");
         assert!(brief.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= brief.len());
         // An inferred report equals the full one.

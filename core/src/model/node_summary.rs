@@ -44,7 +44,7 @@ pub struct NodeSummary {
     pub has_waiting: bool,
     /// Number of its keys.
     pub keys: u64,
-    /// Its memory, if that was requested.
+    /// Its memory, if it owns slots.
     pub memory: Option<Memory>,
     /// Digest of the password that it uses for its primary.
     pub primary_password: Option<PasswordDigest>,

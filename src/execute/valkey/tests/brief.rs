@@ -37,7 +37,6 @@ pub(super) async fn shows_what_a_whole_one_does(w: &World) {
         kept: &kept,
         bounds: ProbeLimits::default(),
         sampling: Sampling { above: 1, owners: 1, others: 0 },
-        memory: true,
     };
     let around =
         ProbeContext { now: Moment(0), shards: &ShardMembership::default(), long_silent: &BTreeSet::new() };
