@@ -46,12 +46,13 @@ pub struct Flags {
     #[arg(long, env = "VALKEY_OPERATOR_LOG_LEVEL", default_value = "info,kube=warn", value_parser = Level::parse)]
     pub log_level: Level,
 
-    /// The highest number of ValkeyClusters that are reconciled at the same time.
+    /// The highest number of ValkeyClusters that are reconciled at the same time. Those that have
+    /// just lost a node or lack a primary do not count.
     #[arg(long, env = "VALKEY_OPERATOR_CONCURRENCY", default_value = "32")]
     pub concurrency: NonZeroU16,
 
-    /// The highest number of requests per second to the API server. Watches and the Lease do not
-    /// count.
+    /// The highest number of requests per second to the API server. Watches, the Lease, and clusters
+    /// that have just lost a node or lack a primary do not count.
     #[arg(long, env = "VALKEY_OPERATOR_API_QPS", default_value = "200")]
     pub api_qps: NonZeroU32,
 

@@ -1,7 +1,8 @@
 //! Schedules the passes over each `ValkeyCluster`, and handles failed ones.
 //!
 //! There is one pass at a time per cluster; a trigger during a pass causes one more pass
-//! afterwards. A failed pass, even one that panicked, delays only its own cluster.
+//! afterwards. A failed pass, even one that panicked, delays only its own cluster. Passes take
+//! turns, but one that may have to force a failover starts at once.
 
 pub mod cleanup;
 mod log;
@@ -18,9 +19,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use kube::ResourceExt;
 use kube::runtime::controller::{self, Action, Controller};
+use kube::runtime::reflector::ObjectRef;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
@@ -28,18 +32,23 @@ use tracing::Instrument;
 use crate::api::ValkeyCluster;
 use crate::error::{Error, Result};
 use crate::kubernetes::watch::triggers::key_of;
+use crate::model::ClusterKey;
 use crate::state::context::Ctx;
 
 /// Delay after a pass that may not act. This is not a failure, so the delay does not grow.
 const NOT_LEADING: Duration = Duration::from_secs(1);
 
-/// Runs passes until `stop`, then waits for the running ones. Starts with a pass over every
-/// cluster.
+/// Time that queued events and statuses have to be written after the last pass. The next leader
+/// waits for it.
+const FLUSH: Duration = Duration::from_secs(5);
+
+/// Runs passes until `stop`, then waits for the running ones and for what they have queued. Starts
+/// with a pass over every cluster.
 ///
 /// The caches should be filled before (`Stores::filled`).
 pub async fn run<R, F>(ctx: Arc<Ctx>, concurrency: NonZeroU16, reconcile: R, stop: CancellationToken)
 where
-    R: Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + 'static,
+    R: Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + Sync + 'static,
     F: Future<Output = Result<Action>> + Send + 'static,
 {
     // Open the channel before reading the store: a change in between is then seen twice instead of
@@ -47,13 +56,15 @@ where
     let woken = ctx.triggers.woken_clusters();
     let mut gone = ctx.triggers.gone_clusters();
     let everything = stream::iter(ctx.stores.clusters.state());
+    let turns = Arc::new(Turns { free: Semaphore::new(concurrency.get().into()), stop: stop.clone() });
+    let reconcile = Arc::new(reconcile);
     let passes = Controller::for_shared_stream(everything, ctx.stores.clusters.clone())
-        .with_config(controller::Config::default().concurrency(concurrency.get()))
         .reconcile_on(woken)
         .graceful_shutdown_on(stop.cancelled_owned())
         .run(
             move |cluster, ctx| {
-                run_observed_pass(Arc::clone(&cluster), Arc::clone(&ctx), reconcile(cluster, ctx))
+                let (turns, reconcile) = (Arc::clone(&turns), Arc::clone(&reconcile));
+                async move { turns.run_pass(&cluster, ctx, &*reconcile).await }
             },
             retry_after_failure,
             Arc::clone(&ctx),
@@ -76,19 +87,61 @@ where
         () = passes => {}
         () = forget => {}
     }
+    ctx.status_writers.close();
+    let written = async { tokio::join!(ctx.status_writers.wait(), ctx.recorder.flush()) };
+    if tokio::time::timeout(FLUSH, written).await.is_err() {
+        tracing::warn!(timeout = ?FLUSH, "not all events and statuses were written");
+    }
+}
+
+/// Limits the passes that run at the same time. kube's own limit knows no priority.
+struct Turns {
+    free: Semaphore,
+    stop: CancellationToken,
+}
+
+impl Turns {
+    /// Runs a pass when it is its turn, or as soon as it is urgent.
+    async fn run_pass<F>(
+        &self,
+        triggered: &ValkeyCluster,
+        ctx: Arc<Ctx>,
+        reconcile: impl Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F,
+    ) -> Result<Action>
+    where
+        F: Future<Output = Result<Action>> + Send + 'static,
+    {
+        let key = key_of(triggered).ok_or(Error::Incomplete("namespace or UID"))?;
+        let urgent = ctx.urgency.signal(&key.uid);
+        let _turn = tokio::select! {
+            biased;
+            () = self.stop.cancelled() => return Ok(Action::await_change()),
+            () = urgent.raised() => None,
+            turn = self.free.acquire() => turn.ok(),
+        };
+        ctx.urgency.begin_pass(&key.uid);
+        // The object may have changed meanwhile. Another one of this name has its own trigger.
+        let current = ctx.stores.clusters.get(&ObjectRef::from_obj(triggered));
+        let Some(cluster) = current.filter(|current| current.uid() == triggered.uid()) else {
+            ctx.forget(&key);
+            return Ok(Action::await_change());
+        };
+        let pass = reconcile(Arc::clone(&cluster), Arc::clone(&ctx));
+        urgent.scope(run_observed_pass(&cluster, key, ctx, pass)).await
+    }
 }
 
 /// Runs a pass with its tracing span, duration, error label and handling of panics.
 fn run_observed_pass(
-    cluster: Arc<ValkeyCluster>,
+    cluster: &ValkeyCluster,
+    key: ClusterKey,
     ctx: Arc<Ctx>,
     pass: impl Future<Output = Result<Action>> + Send + 'static,
-) -> impl Future<Output = Result<Action>> + Send + 'static {
+) -> BoxFuture<'static, Result<Action>> {
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let span =
         tracing::info_span!("pass", namespace, cluster = name, generation = cluster.metadata.generation);
     let whole = async move {
-        let key = key_of(&cluster).ok_or(Error::Incomplete("namespace or UID"))?;
         let began = Instant::now();
         let ended = AssertUnwindSafe(pass)
             .catch_unwind()

@@ -1,8 +1,8 @@
 //! Publishes the results of a pass: status, events, metrics and log. Writes only what has changed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use futures::FutureExt;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Resource, ResourceExt};
 
@@ -18,15 +18,11 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::telemetry::ClusterGauges;
 use crate::telemetry::load::LoadRatios;
-use crate::util::parallel;
-
-/// Events that are written at the same time.
-const PARALLEL: usize = 8;
 
 /// Publishes the report of a pass. A process without the lease writes nothing to the API server.
 pub(super) async fn publish(
-    ctx: &Ctx,
-    cr: &ValkeyCluster,
+    ctx: &Arc<Ctx>,
+    cr: &Arc<ValkeyCluster>,
     plan: &Plan,
     results: &[StepResult],
     mut report: Report,
@@ -45,8 +41,9 @@ pub(super) async fn publish(
     if !ctx.leadership.holds_lease() {
         return Ok(());
     }
-    let events: Vec<_> = report.events.iter().map(|note| write_event(ctx, cr, note).boxed()).collect();
-    parallel::join_limited(events, PARALLEL).await;
+    for note in &report.events {
+        queue_event(ctx, cr, note);
+    }
     if can_write_status(results) {
         status::write_changed_status(ctx, cr, report.status, memory).await?;
     }
@@ -120,16 +117,16 @@ pub async fn publish_invalid_spec(
         ctx.metrics.show_conditions(&cr.namespace().unwrap_or_default(), &cr.name_any(), &wanted.conditions);
     }
     if cr.status.as_ref() != Some(&wanted) && ctx.leadership.holds_lease() {
-        status::write_status(ctx, cr, &wanted, memory).await?;
+        status::write_status_now(ctx, cr, &wanted, memory).await?;
     }
     Ok(())
 }
 
-/// Writes an event. A pass does not fail if this is not possible.
+/// Queues an event.
 ///
 /// An event about a single Pod is also written for the Pod itself: `kubectl describe` and
 /// `kubectl get events --for` show only events about the object itself.
-async fn write_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
+fn queue_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
     let cluster = cr.object_ref(&());
     let pod = note.pod.as_ref().map(|(name, uid)| ObjectReference {
         api_version: Some("v1".to_owned()),
@@ -139,15 +136,9 @@ async fn write_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
         uid: Some(uid.to_string()),
         ..ObjectReference::default()
     });
-    let at_pod = async {
-        match &pod {
-            Some(pod) => ctx.recorder.publish(note, pod, Some(&cluster)).await,
-            None => Ok(()),
-        }
-    };
-    let written = tokio::join!(ctx.recorder.publish(note, &cluster, pod.as_ref()), at_pod);
-    for error in <[kube::Result<()>; 2]>::from(written).into_iter().filter_map(Result::err) {
-        tracing::debug!(%error, reason = note.reason, "failed to write an event");
+    ctx.recorder.publish(note, &cluster, pod.as_ref());
+    if let Some(pod) = &pod {
+        ctx.recorder.publish(note, pod, Some(&cluster));
     }
 }
 

@@ -28,7 +28,7 @@ use crate::telemetry::metrics::Part;
 /// If the cluster has no UID, or if a request to the API server fails that the pass cannot do
 /// without. A failed step is no error: it is reported, and planned again after a delay.
 pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Action> {
-    let (cluster, ctx) = (&*cluster, &*ctx);
+    let (cluster, ctx) = (&cluster, &ctx);
     let uid = cluster.uid().ok_or(Error::Incomplete("metadata.uid"))?;
     // What this process remembers of earlier passes. It stays locked until this pass ends.
     let memory = &mut *ctx.memory.lock_cluster(&uid).await;
@@ -55,6 +55,9 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     // Observe: read Kubernetes and all Valkey nodes into one snapshot. Large futures are boxed.
     let mut timer = ctx.metrics.part_timer();
     let snapshot = Box::pin(observe(ctx, cluster, spec, memory)).await?;
+    if memory.history.observations.primary_missing_since.is_some() {
+        ctx.urgency.raise(&uid);
+    }
     count_slot_moves(ctx, &snapshot, memory);
     timer.finish(Part::Observe);
 
@@ -69,6 +72,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     timer.finish(Part::Execute);
 
     // Report: derive status, events and metrics without any effect, then publish what has changed.
+    // The pass waits only for a status that later steps depend on.
     let report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
     publish(ctx, cluster, &plan, &results, report, memory).await?;
 

@@ -2,6 +2,7 @@
 //! then one lane per shard in parallel.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -12,8 +13,13 @@ use crate::util::parallel;
 /// Lanes that run at the same time.
 const PARALLEL: usize = 16;
 
+/// Steps on the API server that one pass may start. Most take one or two requests, so that a pass
+/// over a large cluster ends within about two seconds of the default rate limit.
+pub const API_STEPS: usize = 200;
+
 /// Runs the steps. If a step of the first lane is not done, the pass ends. If a step of another
-/// lane is not done, that lane ends, unless no other step depends on it.
+/// lane is not done, that lane ends, unless no other step depends on it. A lane also ends at a
+/// step beyond [`API_STEPS`], and the next pass plans the rest again.
 pub async fn run_in_lanes<'a, F, O>(steps: &'a [Proposal], effect: F) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,
@@ -23,12 +29,12 @@ where
     for p in steps {
         lanes.entry(p.step.lane()).or_default().push(p);
     }
-    let mut done = Vec::with_capacity(steps.len());
+    let (mut done, api_steps) = (Vec::with_capacity(steps.len()), AtomicUsize::new(0));
     if let Some(urgent) = lanes.remove(&ExecutionLane::Urgent) {
-        done.extend(run_lane(urgent, &effect).await);
+        done.extend(run_lane(urgent, &effect, &api_steps).await);
     }
     if let Some(first) = lanes.remove(&ExecutionLane::First) {
-        let first = run_lane(first, &effect).await;
+        let first = run_lane(first, &effect, &api_steps).await;
         let go_on = first.iter().all(|d| d.outcome == Outcome::Done);
         done.extend(first);
         if !go_on {
@@ -37,19 +43,22 @@ where
     }
     let mut runs: Vec<BoxFuture<'_, Vec<StepResult>>> = Vec::with_capacity(lanes.len());
     for steps in lanes.into_values() {
-        runs.push(run_lane(steps, &effect).boxed());
+        runs.push(run_lane(steps, &effect, &api_steps).boxed());
     }
     done.extend(parallel::join_limited(runs, PARALLEL).await.into_iter().flatten());
     done
 }
 
-async fn run_lane<'a, F, O>(steps: Vec<&'a Proposal>, effect: &F) -> Vec<StepResult>
+async fn run_lane<'a, F, O>(steps: Vec<&'a Proposal>, effect: &F, api_steps: &AtomicUsize) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,
     O: Future<Output = Outcome> + Send,
 {
     let mut done = Vec::with_capacity(steps.len());
     for p in steps {
+        if matches!(p.step, Step::Api(_)) && api_steps.fetch_add(1, Ordering::Relaxed) >= API_STEPS {
+            break;
+        }
         let outcome = effect(&p.step).await;
         let go_on = outcome == Outcome::Done || p.step.may_fail_alone();
         done.push(StepResult { proposal: p.clone(), outcome });

@@ -7,6 +7,7 @@
 //! Watches and the `api` client wait for that time. The lease does not need to: its attempts are 2
 //! s apart, and a priority level of its own keeps it from being refused.
 
+use std::convert::Infallible;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -16,11 +17,14 @@ use kube::client::retry::RetryPolicy;
 use kube::client::{Body, ClientBuilder};
 use kube::config::{Cluster, Kubeconfig};
 use kube::{Client, Config};
-use tower::BoxError;
 use tower::buffer::BufferLayer;
-use tower::limit::RateLimitLayer;
+use tower::layer::layer_fn;
 use tower::retry::{Policy, RetryLayer};
+use tower::util::BoxCloneService;
+use tower::{BoxError, Service, ServiceBuilder, ServiceExt, service_fn};
 use valkey_cluster_core::proxy::proxy_for;
+
+use super::urgency::current_pass_is_urgent;
 
 /// Time to establish a connection.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -108,8 +112,8 @@ pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> an
     Ok(Clients {
         watch: Client::try_from(watch)?,
         api: ClientBuilder::try_from(calls.clone())?
-            .with_layer(&rate_limit(qps))
             .with_layer(&BufferLayer::new(QUEUE))
+            .with_layer(&layer_fn(|inner| rate_limited(inner, qps)))
             .with_layer(&RetryLayer::new(WhenBusy { patience: BUSY }))
             .build(),
         lease: Client::try_from(calls)?,
@@ -124,12 +128,31 @@ impl Clients {
 }
 
 /// Allows at most `qps` requests in a period of one second that begins with a request. Further
-/// requests wait for the next period.
+/// requests wait for the next period, unless their pass is or becomes urgent.
 ///
 /// The period is not shorter, so that the dozen requests that create a cluster go out together,
 /// while the requests of two hundred clusters queue up.
-pub fn rate_limit(qps: NonZeroU32) -> RateLimitLayer {
-    RateLimitLayer::new(u64::from(qps.get()), Duration::from_secs(1))
+pub fn rate_limited<S>(inner: S, qps: NonZeroU32) -> BoxCloneService<Request<Body>, S::Response, S::Error>
+where
+    S: Service<Request<Body>, Future: Send> + Clone + Send + 'static,
+{
+    let turns = ServiceBuilder::new()
+        .buffer(QUEUE)
+        .rate_limit(u64::from(qps.get()), Duration::from_secs(1))
+        .service_fn(|()| std::future::ready(Ok::<(), Infallible>(())));
+    // The task of the caller polls this future, so that the signal is that of its pass.
+    BoxCloneService::new(service_fn(move |request| {
+        let (turn, inner) = (turns.clone().oneshot(()), inner.clone());
+        async move {
+            tokio::select! {
+                biased;
+                () = current_pass_is_urgent() => {}
+                // It fails only when the runtime ends.
+                _ = turn => {}
+            }
+            inner.oneshot(request).await
+        }
+    }))
 }
 
 /// Repeats a request that a busy API server has refused, after the time that it asks for. Such a
@@ -182,7 +205,6 @@ mod tests {
     use kube::client::Body;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
-    use tower::{Layer, Service, ServiceExt};
 
     use super::*;
 
@@ -273,7 +295,7 @@ mod tests {
     async fn the_rate_is_bounded_from_the_first_second_on() {
         let inner =
             tower::service_fn(|_: http::Request<Body>| async { Ok::<_, std::convert::Infallible>(()) });
-        let mut service = rate_limit(NonZeroU32::new(50).unwrap()).layer(inner);
+        let mut service = rate_limited(inner, NonZeroU32::new(50).unwrap());
         let began = tokio::time::Instant::now();
         let mut by_second = std::collections::BTreeMap::<u64, u32>::new();
         for _ in 0..200 {

@@ -2,9 +2,12 @@
 //!
 //! kube's own recorder counts by object and reason alone, so that the second lost shard would only
 //! increase the count of the first.
+//!
+//! Events wait in a bounded queue, so that no pass waits for them.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, Mutex};
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::{Event, EventSeries};
@@ -13,6 +16,8 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio_util::task::TaskTracker;
 
 use crate::model::event::EventNote;
 use crate::resources::labels::OPERATOR;
@@ -27,29 +32,41 @@ const COUNTING_TIME: SignedDuration = SignedDuration::from_mins(6);
 /// cluster has one text per member; further texts are counted on the last event.
 const MAX_KEPT: usize = 50;
 
+/// Events that are written at the same time.
+const LANES: u64 = 8;
+/// Number of waiting events from which further ones are dropped. Warnings have twice the room. The
+/// creation of a small cluster has about ten events.
+pub const QUEUED: usize = 2000;
+
 /// Publishes events.
 pub struct Recorder {
     client: Client,
     instance: String,
-    written: Mutex<Written>,
+    written: Arc<Mutex<Written>>,
+    /// An event always takes the same lane, so that its count follows its creation.
+    lanes: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
+    queue: TaskTracker,
 }
 
 impl Recorder {
     /// Creates a recorder that reports as this replica of the operator.
     pub fn new(client: Client, instance: String) -> Self {
-        Self { client, instance, written: Mutex::default() }
+        Self { client, instance, written: Arc::default(), lanes: Mutex::default(), queue: TaskTracker::new() }
     }
 
-    /// Writes an event about an object, with the object that it is related to.
-    ///
-    /// # Errors
-    /// The error of the API server.
-    pub async fn publish(
-        &self,
-        note: &EventNote,
-        regarding: &ObjectReference,
-        related: Option<&ObjectReference>,
-    ) -> kube::Result<()> {
+    /// Waits until no event is queued.
+    pub async fn flush(&self) {
+        self.queue.close();
+        self.queue.wait().await;
+    }
+
+    /// Queues an event about an object, with the object that it is related to. The event is lost if
+    /// the queue is full or the API server refuses it.
+    pub fn publish(&self, note: &EventNote, regarding: &ObjectReference, related: Option<&ObjectReference>) {
+        if self.queue.len() >= if note.warning { 2 * QUEUED } else { QUEUED } {
+            tracing::debug!(reason = note.reason, "dropped an event, too many are waiting");
+            return;
+        }
         let text = note.note.get(..note.note.floor_char_boundary(LONGEST)).unwrap_or_default();
         let event = Event {
             action: Some("Reconcile".to_owned()),
@@ -66,26 +83,34 @@ impl Recorder {
         let event = lock(&self.written).take(event, Timestamp::now());
         let namespace = regarding.namespace.as_deref().unwrap_or("default");
         let api: Api<Event> = Api::namespaced(self.client.clone(), namespace);
-        let name = event.name_any();
-        let done = match &event.series {
-            None => api.create(&PostParams::default(), &event).await,
-            Some(series) => {
-                let more = json!({ "series": series });
-                match api.patch(&name, &PatchParams::default(), &Patch::Merge(&more)).await {
-                    // The event was deleted meanwhile, or its creation has not completed.
-                    Err(kube::Error::Api(s)) if s.is_not_found() => {
-                        let new_event = Event { series: None, ..event.clone() };
-                        api.create(&PostParams::default(), &new_event).await
-                    }
-                    done => done,
-                }
+        let (lane, written) = (self.lane_of(&event), Arc::clone(&self.written));
+        self.queue.spawn(async move {
+            let _turn = lane.acquire().await;
+            // Boxed, so that a waiting event does not take the memory of a request.
+            if let Err(error) = Box::pin(write_event(&api, &event)).await {
+                tracing::debug!(%error, reason = event.reason, "failed to write an event");
+                lock(&written).forget(&event.name_any());
             }
-        };
-        if done.is_err() {
-            lock(&self.written).forget(&name);
-        }
-        done.map(drop)
+        });
     }
+
+    fn lane_of(&self, event: &Event) -> Arc<Semaphore> {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&event.metadata.name);
+        Arc::clone(lock(&self.lanes).entry(hash % LANES).or_insert_with(|| Arc::new(Semaphore::new(1))))
+    }
+}
+
+/// Creates the event, or raises its count.
+async fn write_event(api: &Api<Event>, event: &Event) -> kube::Result<Event> {
+    if let Some(series) = &event.series {
+        let more = json!({ "series": series });
+        match api.patch(&event.name_any(), &PatchParams::default(), &Patch::Merge(&more)).await {
+            // The event was deleted meanwhile, or its creation has failed.
+            Err(kube::Error::Api(s)) if s.is_not_found() => {}
+            done => return done,
+        }
+    }
+    api.create(&PostParams::default(), &Event { series: None, ..event.clone() }).await
 }
 
 /// Events of the last minutes, by UID of the object and reason.

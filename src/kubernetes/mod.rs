@@ -3,4 +3,5 @@
 pub mod client;
 pub mod event_recorder;
 pub mod leader_election;
+pub mod urgency;
 pub mod watch;

@@ -8,7 +8,6 @@ use super::kubernetes;
 use crate::error::{Error, Result};
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::{ClusterKey, Desired, KubernetesState, Pod, PodName};
-use crate::resources;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 
@@ -30,8 +29,10 @@ pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> Result<CachedPods> {
     if let Some(pod) = owned.clone().find(|pod| pod.spec.is_none()) {
         return Err(Error::Unreadable(pod.name_any()));
     }
-    let mut pods = owned.filter_map(|p| kubernetes::observed_pod(p)).map(|p| (p.name.clone(), p)).collect();
-    kubernetes::mark_pods_on_stopping_workers(&mut pods, ctx.workers().iter().map(|n| &**n));
+    let mut pods: BTreeMap<PodName, Pod> =
+        owned.filter_map(|p| kubernetes::observed_pod(p)).map(|p| (p.name.clone(), p)).collect();
+    let workers: Vec<_> = pods.values().filter_map(|pod| ctx.worker(pod.worker.as_ref()?)).collect();
+    kubernetes::mark_pods_on_stopping_workers(&mut pods, workers.iter().map(|n| &**n));
     let names = all.iter().map(|pod| PodName::new(pod.name_any()));
     Ok(CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods })
 }
@@ -43,13 +44,10 @@ pub(super) fn kubernetes_state(
     cached: CachedPods,
     memory: &ClusterMemory,
 ) -> KubernetesState {
-    let all = ctx.workers();
-    let linux = all.iter().filter(|node| resources::worker::runs_linux(node));
-    let workers = linux.map(|node| kubernetes::worker_from_node(node, &desired.template));
     KubernetesState {
         pods: cached.pods,
         unavailable_pod_names: &cached.other_names | &memory.taken_names,
-        workers: workers.map(|worker| (worker.name.clone(), worker)).collect(),
+        workers: ctx.converted_workers.for_template(&ctx.workers(), &desired.template),
         ..KubernetesState::default()
     }
 }

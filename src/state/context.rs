@@ -11,18 +11,21 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use tokio::sync::mpsc;
+use tokio_util::task::TaskTracker;
 
 use super::OperatorMemory;
 use super::sampling::Sampling;
+use super::workers::ConvertedWorkers;
 use crate::api::{self, ValkeyCluster};
 use crate::installation::CONTAINER;
 use crate::kubernetes::client::Clients;
 use crate::kubernetes::event_recorder::Recorder;
 use crate::kubernetes::leader_election::Leadership;
+use crate::kubernetes::urgency::Urgency;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::kubernetes::watch::{ReconcileTriggers, SecretMeta, Stores};
 use crate::model::backoff::doubled_delay;
-use crate::model::{ClusterKey, Moment, PodUid};
+use crate::model::{ClusterKey, Moment, PodUid, WorkerName};
 use crate::resources::PodIds;
 use crate::telemetry::Metrics;
 use crate::util::clock::Clock;
@@ -38,12 +41,18 @@ pub struct Ctx {
     /// Triggers for passes, also for lost connections and other causes that are not Kubernetes
     /// objects.
     pub triggers: ReconcileTriggers,
-    /// Publishes events. A failure is logged and otherwise ignored.
+    /// Publishes events beside the passes. A failure is logged and otherwise ignored.
     pub recorder: Recorder,
     /// All metrics.
     pub metrics: Metrics,
     /// Whether an effect may be started now.
     pub leadership: Leadership,
+    /// Which clusters may need a forced failover.
+    pub urgency: Arc<Urgency>,
+    /// The tasks that write statuses beside the passes.
+    pub status_writers: TaskTracker,
+    /// The workers as converted for the planner.
+    pub converted_workers: ConvertedWorkers,
     /// Delays after failures.
     pub backoff: Backoff,
     /// Opens connections to nodes.
@@ -78,7 +87,8 @@ impl Ctx {
         let connector: Arc<dyn Connector> = Arc::new(FredConnector);
         let (changes, events) = mpsc::unbounded_channel();
         let monitors = HealthMonitors::new(Arc::clone(&connector), LinkSettings::default(), changes);
-        tokio::spawn(trigger_by_monitors(events, triggers.clone(), metrics.clone()));
+        let urgency = Arc::<Urgency>::default();
+        tokio::spawn(trigger_by_monitors(events, triggers.clone(), Arc::clone(&urgency), metrics.clone()));
         Self {
             clients,
             stores,
@@ -86,6 +96,9 @@ impl Ctx {
             recorder,
             metrics,
             leadership,
+            urgency,
+            status_writers: TaskTracker::new(),
+            converted_workers: ConvertedWorkers::default(),
             backoff: Backoff::default(),
             connector,
             monitors,
@@ -130,6 +143,11 @@ impl Ctx {
     /// Returns every worker.
     pub fn workers(&self) -> Vec<Arc<Node>> {
         self.stores.workers.state()
+    }
+
+    /// Returns a worker.
+    pub fn worker(&self, name: &WorkerName) -> Option<Arc<Node>> {
+        self.stores.workers.get(&ObjectRef::new(name.as_str()))
     }
 
     /// Returns a Service of this operator.
@@ -198,6 +216,7 @@ impl Ctx {
     pub fn forget(&self, key: &ClusterKey) {
         self.backoff.clear(key);
         self.monitors.forget(key);
+        self.urgency.forget(&key.uid);
         self.memory.forget(&key.uid);
         // Series are identified by name, not by UID: keep those of another cluster with this name.
         if self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace)).is_none() {
@@ -211,6 +230,7 @@ impl Ctx {
 async fn trigger_by_monitors(
     mut events: mpsc::UnboundedReceiver<Event<ClusterKey, PodUid>>,
     triggers: ReconcileTriggers,
+    urgency: Arc<Urgency>,
     metrics: Metrics,
 ) {
     while let Some(event) = events.recv().await {
@@ -218,6 +238,7 @@ async fn trigger_by_monitors(
         match &event.change {
             Change::Up | Change::Unsettled => {}
             Change::Lost(why) => {
+                urgency.raise(&event.cluster.uid);
                 metrics.link_lost();
                 tracing::info!(cluster, %member, %why, "lost connection to Valkey node");
             }

@@ -10,14 +10,15 @@ pub mod load_watch;
 pub mod node_access;
 pub mod progress_poll;
 pub mod sampling;
+pub mod status_queue;
 pub mod user_secrets;
+pub mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::api::status::DataLoss;
@@ -34,6 +35,7 @@ use history::PassHistory;
 use load_watch::LoadWatch;
 use node_access::{CertificateState, NodeTransport, operator_access};
 use progress_poll::ProgressPoll;
+use status_queue::StatusQueue;
 use user_secrets::UserSecret;
 
 /// Maximum number of nodes of all clusters with the lowest node timeout at the same time. On two
@@ -104,9 +106,9 @@ pub struct KnownCredentials {
 pub struct LastPublished {
     /// Whether this process has written `status.formed`. The watch may not show it yet.
     pub formed: bool,
-    /// Last status. The watch may not show it yet.
+    /// Last status. It may still be queued, and the watch may not show it yet.
     pub status: Option<ValkeyClusterStatus>,
-    /// Whether that status is still to be written.
+    /// Whether that status is still to be written or queued.
     pub is_deferred: bool,
     /// Time of the last write of a status.
     pub written_at: Option<tokio::time::Instant>,
@@ -114,8 +116,8 @@ pub struct LastPublished {
     pub plan: String,
     /// Number of passes in a row that have repeated this plan.
     pub repeats: u32,
-    /// Generation and resource version of the `ValkeyCluster` after the last write.
-    version: Option<(i64, String)>,
+    /// The status that is written beside the passes.
+    pub queue: Arc<StatusQueue>,
     /// The newest loss of data. The write of the status that had it may have failed.
     loss: Option<DataLoss>,
 }
@@ -133,19 +135,12 @@ impl LastPublished {
         status.last_loss.clone_from(&self.loss);
     }
 
-    /// Records the metadata that the API server has returned for a write of the status.
-    pub fn record_write(&mut self, written: &ObjectMeta) {
-        self.written_at = Some(tokio::time::Instant::now());
-        self.version = written.generation.zip(written.resource_version.clone());
-    }
-
-    /// Returns the resource version for the next write. A pass often begins before the watch shows
-    /// the last write, and the watched version would then be a conflict.
-    pub fn latest_version(&self, watched: &ObjectMeta) -> Option<String> {
-        match &self.version {
-            Some((generation, version)) if watched.generation == Some(*generation) => Some(version.clone()),
-            _ => watched.resource_version.clone(),
-        }
+    /// Leaves the queued status to a later write of a pass. Returns the queue, in which a write may
+    /// still be running.
+    pub fn withdraw_queued_status(&mut self) -> Arc<StatusQueue> {
+        self.is_deferred = true;
+        self.queue.clear();
+        Arc::clone(&self.queue)
     }
 }
 

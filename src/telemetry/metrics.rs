@@ -183,8 +183,13 @@ impl Metrics {
         self.reconciles.inc();
         self.reconcile_seconds.observe(took.as_secs_f64());
         if let Some(reason) = reason {
-            self.reconcile_errors.with_label_values(&[reason]).inc();
+            self.count_error(reason);
         }
+    }
+
+    /// Counts an error of a pass, or of a write that it has left behind.
+    pub fn count_error(&self, reason: &'static str) {
+        self.reconcile_errors.with_label_values(&[reason]).inc();
     }
 
     /// Starts to time the parts of a pass.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, Pod, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Pod, Secret};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -127,35 +127,13 @@ async fn what_wakes_a_cluster_and_what_does_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_wakes_everybody_when_it_matters() {
+async fn a_cached_worker_has_only_what_a_place_is_chosen_by() {
     let server = ApiServer::default();
-    server.put(&cluster("ns", "a"));
-    server.put(&cluster("ns", "b"));
     server.put(&worker("w1"));
-    let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, settled);
-    wait_until_idle().await;
-    controlled.passes.take();
-    let known = ctx.workers();
-    assert!(
-        known[0].status.as_ref().is_some_and(|s| s.images.is_none() && s.conditions.is_some()),
-        "kept lean"
-    );
+    let known = start_watches(&server, &Namespaces::All).await.workers();
+    assert!(known[0].status.as_ref().is_some_and(|s| s.images.is_none() && s.conditions.is_some()));
     let seen = observe::kubernetes::worker_from_node(&known[0], &Template::default());
-    assert_eq!((seen.schedulable, seen.capacity), (true, Some(7)), "and with all that a place is chosen by");
-
-    let mut w1 = worker("w1");
-    w1.status.as_mut().unwrap().conditions.as_mut().unwrap()[0].message = Some("still alive".into());
-    server.put(&w1);
-    wait_until_idle().await;
-    assert!(controlled.passes.take().is_empty(), "a heartbeat starts no pass");
-    w1.spec.as_mut().unwrap().unschedulable = Some(true);
-    server.put(&w1);
-    wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a", "b"], "a cordon wakes everybody");
-    server.remove::<Node>("", "w1");
-    wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a", "b"]);
+    assert_eq!((seen.schedulable, seen.capacity), (true, Some(7)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,9 +11,11 @@
 mod cleanup;
 mod controller;
 mod http_server;
+mod large_installations;
 mod leader_election;
 mod namespace_deletion;
 mod polling;
 mod process;
 mod slot_traffic;
+mod slow_reports;
 mod unreadable_objects;

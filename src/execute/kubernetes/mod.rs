@@ -6,6 +6,8 @@ pub(crate) mod purge_keys;
 pub(crate) mod system_secret;
 mod transfers;
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
@@ -34,6 +36,11 @@ impl Executor<'_> {
                 Ok(false) => return Outcome::Stale("the ValkeyCluster was deleted".to_owned()),
                 Err(error) => return Outcome::Failed(error_message(&error)),
             }
+        }
+        if matches!(step, ApiStep::MarkFormed | ApiStep::PurgeKeys { .. }) {
+            // These steps write to the status. An earlier status must not arrive after them.
+            let queue = lock(&self.memory).published.withdraw_queued_status();
+            drop(queue.take_turn().await);
         }
         let result = match step {
             ApiStep::MarkFormed => self.mark_formed().await,
@@ -76,8 +83,8 @@ impl Executor<'_> {
             ApiStep::NotifyKubelet { pod: PodRef { name, uid, .. }, of } => {
                 self.set_annotation(name, uid, labels::CERTIFICATES, of.as_str()).await
             }
-            ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, key, before } => {
-                self.save_original_setting(name, uid, key, before.as_deref()).await
+            ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, before } => {
+                self.save_original_settings(name, uid, before).await
             }
             ApiStep::PurgeKeys { on, shape } => self.purge_keys(on, shape).await,
             ApiStep::StartTransfer(task) => self.start_transfer(task).await,
@@ -186,7 +193,8 @@ impl Executor<'_> {
             Ok(written) => {
                 let published = &mut lock(&self.memory).published;
                 published.formed = true;
-                published.record_write(&written.metadata);
+                published.written_at = Some(tokio::time::Instant::now());
+                published.queue.record_write(&written.metadata);
                 Ok(Outcome::Done)
             }
             Err(kube::Error::Api(s)) if s.is_conflict() => {
@@ -271,13 +279,10 @@ impl Executor<'_> {
             (DeletionPrecondition::NotRunning, false, _, _) => Ok(()),
             (DeletionPrecondition::NotRunning, true, _, _) => Err("its server has started".to_owned()),
             (DeletionPrecondition::Unreachable, _, Some(ip), Some(nodes)) => {
-                let workers = self.ctx.workers();
-                let worker = workers
-                    .iter()
-                    .find(|w| live.spec.as_ref().and_then(|s| s.node_name.as_ref()) == Some(&w.name_any()));
-                if worker
-                    .is_none_or(|w| !read::worker_from_node(w, &self.snapshot.desired.template).is_given_up())
-                {
+                let worker = pod.worker.as_ref().and_then(|name| self.ctx.worker(name));
+                if worker.is_none_or(|w| {
+                    !read::worker_from_node(&w, &self.snapshot.desired.template).is_given_up()
+                }) {
                     return Err("its worker is reachable again".to_owned());
                 }
                 nodes.check_removable(ip, only_if).await
@@ -382,27 +387,30 @@ impl Executor<'_> {
         }
     }
 
-    /// Saves the original value of a setting on the Pod, or removes it. Reads the Pod again: the
+    /// Saves the original values of settings on the Pod, or removes them. Reads the Pod again: the
     /// first saved value is the correct one, even if a lagging watch does not show it.
-    async fn save_original_setting(
+    async fn save_original_settings(
         &self,
         name: &PodName,
         uid: &PodUid,
-        key: &str,
-        before: Option<&str>,
+        before: &BTreeMap<String, Option<String>>,
     ) -> kube::Result<Outcome> {
         let api = self.api::<Pod>();
-        let annotation = labels::former_value_annotation(key);
         let Some(live) =
             api.get_metadata_opt(name.as_str()).await?.filter(|l| l.uid().as_deref() == Some(uid.as_str()))
         else {
             return Ok(Outcome::Stale(format!("{name} is another Pod by now")));
         };
-        if live.annotations().contains_key(&annotation) == before.is_some() {
+        let changes: BTreeMap<String, &Option<String>> = before
+            .iter()
+            .map(|(key, value)| (labels::former_value_annotation(key), value))
+            .filter(|(annotation, value)| live.annotations().contains_key(annotation) != value.is_some())
+            .collect();
+        if changes.is_empty() {
             return Ok(Outcome::Done);
         }
         let body = json!({ "metadata": { "uid": uid, "resourceVersion": live.resource_version(),
-            "annotations": { annotation: before } } });
+            "annotations": changes } });
         let merge =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
         match api.patch_metadata(name.as_str(), &merge, &Patch::Merge(&body)).await {

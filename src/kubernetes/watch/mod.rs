@@ -5,6 +5,7 @@
 pub mod cache;
 pub mod triggers;
 pub mod unreadable_items;
+mod worker_changes;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -144,7 +145,7 @@ pub fn start_watches(
                 &s.clusters,
                 &s.secrets
             )),
-            workers.follow(nodes, |c| w.on_worker(&c, &s.clusters)),
+            workers.follow(nodes, |c| w.on_worker(&c, &s.clusters, &s.pods)),
             services.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             config_maps.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             budgets.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),

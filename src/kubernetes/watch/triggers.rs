@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 
+use super::worker_changes::{Concerned, concerned_clusters};
 use super::{NamespaceMeta, ObjectChange, SecretMeta};
 use crate::api::ValkeyCluster;
 use crate::model::ClusterKey;
@@ -120,16 +121,16 @@ impl ReconcileTriggers {
         }
     }
 
-    /// Handles a change of a worker. Heartbeats trigger nothing; a change of where Pods may run
-    /// triggers every cluster.
-    pub fn on_worker(&self, change: &ObjectChange<Node>, clusters: &Store<ValkeyCluster>) {
-        if let ObjectChange::Set { old: Some(old), new } = change
-            && same_worker(old, new)
-        {
-            return;
-        }
-        for cluster in clusters.state() {
-            self.cluster(ObjectRef::from_obj(&*cluster));
+    /// Handles a change of a worker. Heartbeats trigger nothing, and other changes trigger the
+    /// clusters that they concern. For all others the change can wait until their next pass.
+    pub fn on_worker(&self, change: &ObjectChange<Node>, clusters: &Store<ValkeyCluster>, pods: &Store<Pod>) {
+        match concerned_clusters(change, pods) {
+            Concerned::All => {
+                for cluster in clusters.state() {
+                    self.cluster(ObjectRef::from_obj(&*cluster));
+                }
+            }
+            Concerned::OwnersOf(pods) => pods.iter().for_each(|pod| self.owner_of(&**pod)),
         }
     }
 
@@ -193,19 +194,6 @@ fn same_request(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
         && old.labels == new.labels
 }
 
-fn same_worker(old: &Node, new: &Node) -> bool {
-    let ready = |node: &Node| {
-        let conditions = node.status.as_ref().and_then(|status| status.conditions.as_ref());
-        conditions.and_then(|all| all.iter().find(|c| c.type_ == "Ready")).map(|c| c.status.clone())
-    };
-    let schedulable =
-        |node: &Node| node.spec.as_ref().map(|s| (s.unschedulable.unwrap_or(false), s.taints.clone()));
-    old.meta().labels == new.meta().labels
-        && old.meta().deletion_timestamp == new.meta().deletion_timestamp
-        && ready(old) == ready(new)
-        && schedulable(old) == schedulable(new)
-}
-
 /// Channel that exists only while there is a receiver.
 #[derive(Clone)]
 struct TriggerChannel<T>(Arc<Mutex<Option<UnboundedSender<T>>>>);
@@ -233,36 +221,9 @@ impl<T> TriggerChannel<T> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
-
-    fn node(change: &Value) -> Arc<Node> {
-        let mut node = json!({
-            "metadata": { "name": "w", "labels": { "zone": "a" } },
-            "spec": { "taints": [] },
-            "status": { "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:00:00Z" }] },
-        });
-        if let (Value::Object(node), Value::Object(change)) = (&mut node, change.clone()) {
-            node.extend(change);
-        }
-        Arc::new(serde_json::from_value(node).unwrap())
-    }
-
-    #[test]
-    fn a_heartbeat_is_no_change_and_a_cordon_is_one() {
-        let old = node(&json!({}));
-        let beat = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:05:00Z" }] } });
-        assert!(same_worker(&old, &node(&beat)));
-        for change in [
-            json!({ "spec": { "taints": [], "unschedulable": true } }),
-            json!({ "spec": { "taints": [{ "key": "k", "effect": "NoSchedule" }] } }),
-            json!({ "status": { "conditions": [{ "type": "Ready", "status": "Unknown" }] } }),
-            json!({ "metadata": { "name": "w", "labels": { "zone": "b" } } }),
-        ] {
-            assert!(!same_worker(&old, &node(&change)), "{change}");
-        }
-    }
 
     #[test]
     fn a_channel_without_a_receiver_keeps_nothing() {

@@ -28,6 +28,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const OTHER_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Enough to distinguish an emptied cluster from one that was not emptied.
 const KEYS: usize = 3000;
+/// Changes that drop the keys.
+const CHANGES: i32 = 3;
 /// Bytes of each key.
 const SIZE: usize = 100;
 
@@ -47,7 +49,7 @@ async fn run(context: &TestContext) -> Result<()> {
     changed(context, &cluster, 3, began).await.context("another image")?;
     write_keys(context, &cluster, KEYS, SIZE).await?;
     let reported = purge_events(context, &cluster).await?;
-    ensure!(reported == 3, "the keys were dropped for three changes, and {reported} were reported");
+    ensure!(reported == CHANGES, "the keys were dropped for three changes, and {reported} were reported");
     without_the_flag(context, &cluster).await
 }
 
@@ -112,7 +114,7 @@ async fn purge_events(context: &TestContext, cluster: &Cluster) -> Result<i32> {
             .inspect(|e| context.say(e.note.clone().unwrap_or_default()))
             .map(|e| e.series.as_ref().map_or(1, |s| s.count))
             .sum();
-        ensure!(count > 0, "nothing was reported");
+        ensure!(count >= CHANGES, "only {count} were reported");
         Ok(count)
     })
     .await

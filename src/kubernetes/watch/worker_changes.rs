@@ -1,0 +1,96 @@
+//! Decides which clusters a change of a worker concerns.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt;
+use kube::runtime::reflector::Store;
+
+use super::ObjectChange;
+use crate::model::Template;
+use crate::resources::labels;
+use crate::resources::worker::{ready_condition, worker_from_node};
+
+/// The clusters that a change concerns.
+pub(super) enum Concerned {
+    /// Every cluster.
+    All,
+    /// The clusters of these Pods.
+    OwnersOf(Vec<Arc<Pod>>),
+}
+
+/// Returns the clusters with a Pod on this worker or on none. A worker that is new or has another
+/// state also concerns those with two Pods on one worker, since one of them might move there.
+///
+/// The return or removal of a lost worker concerns all clusters: nodes whose Pods were deleted may
+/// still run there.
+pub(super) fn concerned_clusters(change: &ObjectChange<Node>, pods: &Store<Pod>) -> Concerned {
+    let is_lost = |node: &Node| worker_from_node(node, &Template::default()).is_given_up();
+    let (worker, may_have_opened) = match change {
+        ObjectChange::Gone(last) if is_lost(last) => return Concerned::All,
+        ObjectChange::Gone(last) => (last, false),
+        ObjectChange::Set { old: None, new } => (new, true),
+        ObjectChange::Set { old: Some(old), new } if same_worker(old, new) => {
+            return Concerned::OwnersOf(Vec::new());
+        }
+        ObjectChange::Set { old: Some(old), new } if is_lost(old) && !is_lost(new) => return Concerned::All,
+        ObjectChange::Set { old: Some(old), new } => (new, !same_state(old, new)),
+    };
+    let (all, mut taken) = (pods.state(), BTreeSet::new());
+    let concerned = all.iter().filter(|&pod| match pod.spec.as_ref().and_then(|s| s.node_name.as_ref()) {
+        Some(at) if worker.metadata.name.as_ref() != Some(at) => {
+            may_have_opened && !taken.insert((pod.labels().get(labels::CLUSTER_UID), at))
+        }
+        _ => true,
+    });
+    Concerned::OwnersOf(concerned.cloned().collect())
+}
+
+fn same_worker(old: &Node, new: &Node) -> bool {
+    old.labels() == new.labels() && same_state(old, new)
+}
+
+/// Whether readiness, cordon, taints and deletion are the same.
+fn same_state(old: &Node, new: &Node) -> bool {
+    let ready = |node: &Node| ready_condition(node).map(|c| c.status.clone());
+    let schedulable =
+        |node: &Node| node.spec.as_ref().map(|s| (s.unschedulable.unwrap_or(false), s.taints.clone()));
+    old.metadata.deletion_timestamp == new.metadata.deletion_timestamp
+        && ready(old) == ready(new)
+        && schedulable(old) == schedulable(new)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn node(change: &Value) -> Arc<Node> {
+        let mut node = json!({
+            "metadata": { "name": "w", "labels": { "zone": "a" } },
+            "spec": { "taints": [] },
+            "status": { "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:00:00Z" }] },
+        });
+        if let (Value::Object(node), Value::Object(change)) = (&mut node, change.clone()) {
+            node.extend(change);
+        }
+        Arc::new(serde_json::from_value(node).unwrap())
+    }
+
+    #[test]
+    fn a_heartbeat_is_no_change_and_a_cordon_is_one() {
+        let old = node(&json!({}));
+        let beat = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:05:00Z" }] } });
+        assert!(same_worker(&old, &node(&beat)));
+        for change in [
+            json!({ "spec": { "taints": [], "unschedulable": true } }),
+            json!({ "spec": { "taints": [{ "key": "k", "effect": "NoSchedule" }] } }),
+            json!({ "status": { "conditions": [{ "type": "Ready", "status": "Unknown" }] } }),
+            json!({ "metadata": { "name": "w", "labels": { "zone": "b" } } }),
+        ] {
+            assert!(!same_worker(&old, &node(&change)), "{change}");
+        }
+    }
+}

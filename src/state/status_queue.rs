@@ -1,0 +1,64 @@
+//! The status of one cluster that waits to be written beside the passes. A newer one replaces it,
+//! and only one is written at a time.
+
+use std::sync::{Arc, Mutex};
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use tokio::sync::MutexGuard;
+
+use crate::api::{ValkeyCluster, ValkeyClusterStatus};
+use crate::util::mutex::lock;
+
+/// A status, with the object from which it was derived.
+pub type QueuedStatus = (Arc<ValkeyCluster>, ValkeyClusterStatus);
+
+/// The queue of one cluster, which has room for one status.
+#[derive(Debug, Default)]
+pub struct StatusQueue {
+    next: Mutex<Option<QueuedStatus>>,
+    /// Locked during each write.
+    writing: tokio::sync::Mutex<()>,
+    /// Generation and resource version of the `ValkeyCluster` after the last write.
+    version: Mutex<Option<(i64, String)>>,
+}
+
+impl StatusQueue {
+    /// Queues a status. Returns whether it needs a writer: one that it replaces has a writer.
+    pub fn replace(&self, status: QueuedStatus) -> bool {
+        lock(&self.next).replace(status).is_none()
+    }
+
+    /// Queues a status again after a failed write. Returns `false` if a newer one is waiting.
+    pub fn put_back(&self, status: QueuedStatus) -> bool {
+        let mut next = lock(&self.next);
+        let is_newest = next.is_none();
+        next.get_or_insert(status);
+        is_newest
+    }
+
+    /// Waits until no status is being written, and takes the waiting one out of the queue. Nobody
+    /// else writes until the guard is dropped.
+    pub async fn take_turn(&self) -> (MutexGuard<'_, ()>, Option<QueuedStatus>) {
+        let turn = self.writing.lock().await;
+        (turn, lock(&self.next).take())
+    }
+
+    /// Drops the waiting status.
+    pub(super) fn clear(&self) {
+        lock(&self.next).take();
+    }
+
+    /// Records the metadata that the API server has returned for a write of the status.
+    pub fn record_write(&self, written: &ObjectMeta) {
+        *lock(&self.version) = written.generation.zip(written.resource_version.clone());
+    }
+
+    /// Returns the resource version for the next write. A pass often begins before the watch shows
+    /// the last write, and the watched version would then be a conflict.
+    pub fn latest_version(&self, watched: &ObjectMeta) -> Option<String> {
+        match &*lock(&self.version) {
+            Some((generation, version)) if watched.generation == Some(*generation) => Some(version.clone()),
+            _ => watched.resource_version.clone(),
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Keeps the workers as converted for the planner, so that a pass converts only those that have
+//! changed. Clusters with equal scheduling rules and resources share the result.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+
+use k8s_openapi::api::core::v1::{Node, ResourceRequirements};
+
+use crate::model::{Scheduling, Template, Worker, WorkerName};
+use crate::resources::worker::{runs_linux, worker_from_node};
+use crate::util::mutex::lock;
+
+/// Number of conversions that are kept, each for other rules or resources. One takes about 0.5 MB
+/// for 1,000 workers.
+const KEPT: usize = 16;
+
+/// The conversions that were used last, the most recent one at the end.
+#[derive(Debug, Default)]
+pub struct ConvertedWorkers(Mutex<Vec<Conversion>>);
+
+/// All workers, as Pods with these rules and resources may use them.
+#[derive(Debug)]
+struct Conversion {
+    scheduling: Scheduling,
+    resources: ResourceRequirements,
+    /// By the address of the cached object, which a watch replaces at each change. The weak
+    /// reference keeps the address from being used again.
+    workers: BTreeMap<usize, (Weak<Node>, Worker)>,
+}
+
+impl ConvertedWorkers {
+    /// Returns those of `nodes` that run Linux, as Pods of this template may use them.
+    pub fn for_template(&self, nodes: &[Arc<Node>], template: &Template) -> BTreeMap<WorkerName, Worker> {
+        self.convert_changed(nodes, template, worker_from_node)
+    }
+
+    fn convert_changed(
+        &self,
+        nodes: &[Arc<Node>],
+        template: &Template,
+        mut convert: impl FnMut(&Node, &Template) -> Worker,
+    ) -> BTreeMap<WorkerName, Worker> {
+        let mut all = lock(&self.0);
+        let fits = |c: &Conversion| c.scheduling == template.scheduling && c.resources == template.resources;
+        let mut known = all.iter().position(fits).map(|at| all.remove(at).workers).unwrap_or_default();
+        let current = nodes.iter().filter(|node| runs_linux(node)).map(|node| {
+            let address = Arc::as_ptr(node).addr();
+            (
+                address,
+                known.remove(&address).unwrap_or_else(|| (Arc::downgrade(node), convert(node, template))),
+            )
+        });
+        let workers: BTreeMap<_, _> = current.collect();
+        let by_name = workers.values().map(|(_, worker)| (worker.name.clone(), worker.clone())).collect();
+        if all.len() >= KEPT {
+            all.remove(0);
+        }
+        let (scheduling, resources) = (template.scheduling.clone(), template.resources.clone());
+        all.push(Conversion { scheduling, resources, workers });
+        by_name
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn node(name: &str, pool: &str) -> Arc<Node> {
+        let node = json!({ "metadata": { "name": name, "labels": { "pool": pool } } });
+        Arc::new(serde_json::from_value(node).unwrap())
+    }
+
+    #[test]
+    fn a_worker_is_converted_again_only_after_a_change_or_for_other_rules() {
+        let kept = ConvertedWorkers::default();
+        let converted = |nodes: &[Arc<Node>], template: &Template| {
+            let mut names = Vec::new();
+            let workers = kept.convert_changed(nodes, template, |node, template| {
+                names.extend(node.metadata.name.clone());
+                worker_from_node(node, template)
+            });
+            assert!(workers.into_values().eq(nodes.iter().map(|node| worker_from_node(node, template))));
+            names
+        };
+        let (any, mut selective) = (Template::default(), Template::default());
+        selective.scheduling.node_selector.insert("pool".into(), "cache".into());
+        let mut nodes = vec![node("w1", "web"), node("w2", "web")];
+        assert_eq!(converted(&nodes, &any), ["w1", "w2"]);
+        assert_eq!(converted(&nodes, &selective), ["w1", "w2"]);
+        assert!(converted(&nodes, &Template { image: "other".into(), ..any.clone() }).is_empty());
+        nodes[1] = node("w2", "cache");
+        assert_eq!(converted(&nodes, &selective), ["w2"]);
+        assert!(converted(&nodes[1..], &selective).is_empty());
+    }
+}

@@ -1,0 +1,136 @@
+//! Tests that steps go on while the API server does not take events and statuses, and that both are
+//! written in the end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::events::v1::Event;
+use kube::{Resource, ResourceExt};
+use simulation::api_server::controller::{cluster, run_controller, start_watches, wait_until_idle, worker};
+use simulation::api_server::{ApiServer, Fault};
+use tokio::time::{sleep, timeout};
+use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::controller::reconcile::reconcile;
+use valkey_cluster_operator::kubernetes::event_recorder::{QUEUED, Recorder};
+use valkey_cluster_operator::kubernetes::watch::Namespaces;
+use valkey_cluster_operator::model::event::EventNote;
+use valkey_cluster_operator::resources::labels::FORMED;
+use valkey_cluster_operator::state::context::Ctx;
+
+const STATUS: &str = "valkeyclusters/status";
+/// Virtual time after which nothing more happens.
+const LONG: Duration = Duration::from_secs(10);
+
+/// Returns an API server with a worker and the cluster `a`, which has three shards.
+async fn installation() -> (ApiServer, Arc<Ctx>) {
+    let server = ApiServer::default();
+    server.keep_time();
+    server.put(&worker("w1"));
+    server.put(&cluster("ns", "a"));
+    let ctx = start_watches(&server, &Namespaces::All).await;
+    (server, ctx)
+}
+
+fn stored(server: &ApiServer) -> ValkeyCluster {
+    server.find("ns", "a").unwrap()
+}
+
+fn scale(server: &ApiServer, shards: u16) {
+    let mut changed = stored(server);
+    changed.spec.shards = shards.into();
+    server.put(&changed);
+}
+
+fn has_shard(server: &ApiServer, shard: u16) -> bool {
+    server.find::<Pod>("ns", &format!("valkey-a-{shard}-0")).is_some()
+}
+
+fn shows_the_spec(server: &ApiServer) -> bool {
+    let stored = stored(server);
+    stored.status.unwrap().observed_generation == stored.metadata.generation
+}
+
+#[tokio::test(start_paused = true)]
+async fn steps_go_on_while_no_event_and_no_status_gets_an_answer() {
+    let (server, ctx) = installation().await;
+    let _controlled = run_controller(&ctx, reconcile);
+    sleep(LONG).await;
+    let before = server.calls().len();
+    server.fault(|call| {
+        let is_report = ["events", STATUS].contains(&&*call.resource) && call.verb != "list";
+        is_report.then_some(Fault::Silence)
+    });
+    for shards in 4..=6 {
+        scale(&server, shards);
+        sleep(LONG).await;
+        assert!(has_shard(&server, shards - 1));
+    }
+    let asked = |resource| server.calls()[before..].iter().filter(|c| c.resource == resource).count();
+    assert!(asked("events") > 0);
+    assert_eq!(asked(STATUS), 1, "one status is written at a time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_status_that_was_refused_is_written_later() {
+    let (server, ctx) = installation().await;
+    let _controlled = run_controller(&ctx, reconcile);
+    sleep(LONG).await;
+    server.fault(|call| (call.resource == STATUS).then_some(Fault::Refuse(500, "InternalError")));
+    scale(&server, 4);
+    sleep(LONG).await;
+    assert!(!shows_the_spec(&server));
+    assert!(ctx.metrics.encode().unwrap().contains("valkey_operator_reconcile_errors_total{"));
+    server.heal();
+    sleep(LONG).await;
+    assert!(shows_the_spec(&server));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pass_waits_for_a_status_that_records_the_formation() {
+    let (server, ctx) = installation().await;
+    let controlled = run_controller(&ctx, reconcile);
+    sleep(LONG).await;
+    server.fault(|call| (call.resource == STATUS).then_some(Fault::Silence));
+    let mut secret = server.all::<Secret>().remove(0);
+    secret.annotations_mut().insert(FORMED.to_owned(), "true".to_owned());
+    server.put(&secret);
+    sleep(LONG).await;
+    controlled.passes.take();
+    scale(&server, 4);
+    sleep(LONG).await;
+    assert!(controlled.passes.take().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_orderly_exit_writes_what_is_queued() {
+    let (server, ctx) = installation().await;
+    let controlled = run_controller(&ctx, reconcile);
+    sleep(LONG).await;
+    let events = server.names::<Event>().len();
+    let slow = Fault::Delay(Duration::from_secs(1));
+    server.fault(move |call| ["events", STATUS].contains(&&*call.resource).then(|| slow.clone()));
+    scale(&server, 4);
+    wait_until_idle().await;
+    assert!(has_shard(&server, 3) && !shows_the_spec(&server) && server.names::<Event>().len() == events);
+    controlled.stop.cancel();
+    timeout(LONG, controlled.task).await.unwrap().unwrap();
+    assert!(shows_the_spec(&server) && server.names::<Event>().len() > events);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_drops_events_but_has_room_for_warnings() {
+    let server = ApiServer::default();
+    let recorder = Recorder::new(server.client("ns"), "test".into());
+    let about = server.put(&cluster("ns", "a")).object_ref(&());
+    let note =
+        |reason: &str, warning| EventNote { warning, reason: reason.into(), note: "text".into(), pod: None };
+    for _ in 0..QUEUED + 10 {
+        recorder.publish(&note("PodCreated", false), &about, None);
+    }
+    recorder.publish(&note("ShardLost", true), &about, None);
+    timeout(LONG, recorder.flush()).await.unwrap();
+    let count = |event: &Event| event.series.as_ref().map_or(1, |series| series.count);
+    let counts: Vec<i32> = server.all::<Event>().iter().map(count).collect();
+    assert_eq!(counts, [i32::try_from(QUEUED).unwrap(), 1]);
+}
