@@ -2,6 +2,7 @@
 //! same run. A goal that is missed shows in the table, and does not fail the command.
 
 mod failures;
+mod fleet;
 mod idle;
 mod measurement;
 mod slots;
@@ -36,6 +37,8 @@ const MEASUREMENTS: &[Measurement] = &[
     slots::BY_KEY,
     slots::WHOLE,
     // The operator itself
+    fleet::slow_events::MEASUREMENT,
+    fleet::many_clusters::MEASUREMENT,
     idle::MEASUREMENT,
 ];
 

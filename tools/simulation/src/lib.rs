@@ -1,5 +1,6 @@
 //! Runs the operator in a simulated world: all of its decisions with simulated nodes and workers
-//! ([`sim`]), or the real controller with an API server inside the test ([`api_server`]).
+//! ([`sim`]), or the real controller with an API server inside the test ([`api_server`]) and
+//! real servers as Pods ([`pod_server`]).
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -17,4 +18,5 @@
 )]
 
 pub mod api_server;
+pub mod pod_server;
 pub mod sim;

@@ -1,16 +1,17 @@
 //! Simulates the kubelet of a worker for one Pod, from its binding to its end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::{ConfigMap, KeyToPath, Pod, Secret, Volume};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use rand::Rng;
 use serde_json::{Value, json};
+use simulation::pod_server::{PodServer, status_patch, volume_files};
 
 use crate::world::NAMESPACE;
-use crate::world::workers::pod_server::{File, PodServer};
 use crate::world::workers::{Machines, SHUTDOWN};
 
 /// Time from the binding of a Pod to the start of its server, in milliseconds; the same as in the
@@ -95,7 +96,7 @@ impl Machines {
             if image(pod).contains("crashing") && server.started.elapsed() > CRASHES {
                 server.process.kill();
             }
-            if files && let Some(files) = self.files(pod) {
+            if files && let Some(files) = volume_files(&self.api, pod) {
                 self.bound_pods[&uid].server.as_ref().unwrap().update_files(&files);
             }
         }
@@ -105,17 +106,18 @@ impl Machines {
         if image(pod).contains("missing") {
             let waiting =
                 json!({ "waiting": { "reason": "ImagePullBackOff", "message": "Back-off pulling image" } });
-            self.patch(pod, status("Pending", &waiting), true).await;
+            self.patch(pod, status_patch("Pending", &waiting), true).await;
             return;
         }
         // The volumes are not available yet.
-        let Some(files) = self.files(pod) else { return };
+        let Some(files) = volume_files(&self.api, pod) else { return };
         let version = image(pod).split_once(':').and_then(|(_, tag)| tag.parse().ok());
         let version = version.unwrap_or(self.version);
         let program = self.programs.get(&version).unwrap_or_else(|| panic!("no server of version {version}"));
         let ip = self.addresses.take();
-        let server = PodServer::start(program, pod, &files, ip);
-        let mut body = status("Running", &json!({ "running": { "startedAt": server.since.to_string() } }));
+        let server = PodServer::start(Command::new(program), pod, &files, ip);
+        let mut body =
+            status_patch("Running", &json!({ "running": { "startedAt": server.since.to_string() } }));
         body["status"]["podIP"] = json!(ip);
         body["status"]["podIPs"] = json!([{ "ip": ip }]);
         self.bound_pods.get_mut(uid).unwrap().server = Some(server);
@@ -132,13 +134,13 @@ impl Machines {
                     "exitCode": server.exit_code(), "reason": "Error", "message": server.process.log_tail(),
                     "startedAt": server.since.to_string(), "finishedAt": Timestamp::now().to_string() } });
                 self.addresses.free(server.process.ip);
-                status("Failed", &end)
+                status_patch("Failed", &end)
             }
-            None => status("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Error" } })),
+            None => status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Error" } })),
         };
         if bound.lost {
             // A kubelet that has just started reports neither the time nor the address.
-            body = status("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Unknown" } }));
+            body = status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Unknown" } }));
             (body["status"]["podIP"], body["status"]["podIPs"]) = (Value::Null, Value::Null);
         }
         if shuts_down {
@@ -170,36 +172,6 @@ impl Machines {
             self.addresses.free(ip);
         }
     }
-
-    /// Returns the current files of a Pod's volumes; `None` while a volume is not available.
-    fn files(&self, pod: &Pod) -> Option<Vec<File>> {
-        let spec = pod.spec.as_ref()?;
-        let mounts = spec.containers.first()?.volume_mounts.as_ref()?;
-        let mut all = Vec::new();
-        for mount in mounts {
-            let volume = spec.volumes.iter().flatten().find(|v| v.name == mount.name)?;
-            let data = self.volume(volume)?;
-            all.extend(data.into_iter().map(|(name, bytes)| (format!("{}/{name}", mount.mount_path), bytes)));
-        }
-        Some(all)
-    }
-
-    fn volume(&self, volume: &Volume) -> Option<Vec<(String, Vec<u8>)>> {
-        let (data, items) = if let Some(source) = &volume.config_map {
-            let found: ConfigMap = self.api.find(NAMESPACE, &source.name)?;
-            let data: BTreeMap<String, Vec<u8>> =
-                found.data?.into_iter().map(|(k, text)| (k, text.into_bytes())).collect();
-            (data, &source.items)
-        } else {
-            let source = volume.secret.as_ref()?;
-            let found: Secret = self.api.find(NAMESPACE, source.secret_name.as_ref()?)?;
-            (found.data?.into_iter().map(|(k, bytes)| (k, bytes.0)).collect(), &source.items)
-        };
-        let chosen = |items: &Vec<KeyToPath>| {
-            items.iter().map(|item| Some((item.path.clone(), data.get(&item.key)?.clone()))).collect()
-        };
-        items.as_ref().map_or_else(|| Some(data.clone().into_iter().collect()), chosen)
-    }
 }
 
 impl BoundPod {
@@ -221,10 +193,4 @@ impl BoundPod {
 fn image(pod: &Pod) -> &str {
     let container = pod.spec.as_ref().and_then(|s| s.containers.first());
     container.and_then(|c| c.image.as_deref()).unwrap_or_default()
-}
-
-fn status(phase: &str, state: &Value) -> Value {
-    json!({ "status": { "phase": phase, "containerStatuses": [{
-        "name": "server", "image": "", "imageID": "", "ready": phase == "Running", "restartCount": 0,
-        "state": state }] } })
 }

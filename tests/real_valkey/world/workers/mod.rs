@@ -3,7 +3,6 @@
 
 mod addresses;
 mod kubelet;
-pub(crate) mod pod_server;
 mod scheduler;
 
 use std::collections::{BTreeMap, BTreeSet};

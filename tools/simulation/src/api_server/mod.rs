@@ -7,6 +7,7 @@
 //! [`ApiServer::fault`].
 
 pub mod controller;
+mod loopback;
 mod objects;
 mod patch;
 mod selectors;
@@ -344,12 +345,12 @@ impl ApiServer {
         // Subscribe before the first read, so that no event is missed.
         let state =
             (self.clone(), target.from, target, self.world.version.subscribe(), self.world.era.subscribe());
-        let lines = stream::unfold(state, |(server, from, target, mut version, mut era)| async move {
+        let lines = stream::unfold(state, |(server, mut from, target, mut version, mut era)| async move {
             loop {
                 version.mark_unchanged();
-                if let Some((line, at)) = server.next_event(&target, from) {
+                if let Some(line) = server.next_event(&target, &mut from) {
                     let frame = Ok::<_, Infallible>(Frame::data(Bytes::from(line)));
-                    return Some((frame, (server, at, target, version, era)));
+                    return Some((frame, (server, from, target, version, era)));
                 }
                 tokio::select! {
                     _ = era.changed() => return None,
@@ -360,11 +361,14 @@ impl ApiServer {
         Response::new(BodyExt::boxed_unsync(StreamBody::new(lines)))
     }
 
-    /// Returns the first event for `target` after version `from`, and its version.
-    fn next_event(&self, target: &Target, from: u64) -> Option<(String, u64)> {
+    /// Returns the first event for `target` after version `from`, and advances that version.
+    fn next_event(&self, target: &Target, from: &mut u64) -> Option<String> {
         let objects = self.objects();
-        let start = objects.history.partition_point(|change| change.version <= from);
-        objects.history[start..].iter().find_map(|change| Some((target.event(change)?, change.version)))
+        let start = objects.history.partition_point(|change| change.version <= *from);
+        objects.history[start..].iter().find_map(|change| {
+            *from = change.version;
+            target.event(change)
+        })
     }
 }
 
@@ -434,12 +438,12 @@ impl Target {
     }
 
     fn covers(&self, key: &Key, object: &Value) -> bool {
-        let labels = serde_json::from_value(object["metadata"]["labels"].clone()).unwrap_or_default();
+        let labels = || serde_json::from_value(object["metadata"]["labels"].clone()).unwrap_or_default();
         key.group_version == self.key.group_version
             && key.plural == self.key.plural
             && (self.key.namespace.is_empty() || key.namespace == self.key.namespace)
             && self.fields.iter().all(|(path, wanted)| object.pointer(path).is_some_and(|v| v == wanted))
-            && self.labels.matches(&labels)
+            && self.labels.matches(&labels())
     }
 
     /// Returns the change as a watch with this selection receives it.

@@ -1,6 +1,7 @@
 //! Runs the server of a Pod as a kubelet would, with the Pod's own command, files and preStop hook.
 //! The directory of the process stands for the root of the container.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::ExitStatusExt;
@@ -8,20 +9,25 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Container, KeyToPath, Pod, Secret, Volume};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
+use serde_json::{Value, json};
 use testkit::valkey::{Server, server_dir};
 use valkey_cluster_operator::model::tls_mode::CLIENT_PORT;
+
+use crate::api_server::ApiServer;
 
 /// Paths in the container that map to the directory of the process. The first comes first
 /// because that directory may be in it.
 const MOUNTS: [&str; 2] = ["/dev/shm", "/etc/valkey"];
 
 /// The server of one Pod.
-pub(crate) struct PodServer {
+pub struct PodServer {
+    /// The process.
     pub process: Server,
     hook: Option<Child>,
+    /// The start time.
     pub started: Instant,
     /// The start time by the system clock.
     pub since: Timestamp,
@@ -37,20 +43,19 @@ impl Drop for PodServer {
 }
 
 /// A file of a volume: the path in the container and the content.
-pub(crate) type File = (String, Vec<u8>);
+pub type File = (String, Vec<u8>);
 
 /// Translates container paths in a text to paths below the directory.
-pub(crate) fn with_host_paths(dir: &Path, text: &str) -> String {
+pub fn with_host_paths(dir: &Path, text: &str) -> String {
     MOUNTS
         .iter()
         .fold(text.to_owned(), |text, mount| text.replace(mount, &format!("{}{mount}", dir.display())))
 }
 
 impl PodServer {
-    /// Starts the server of a Pod at this address.
-    pub(crate) fn start(program: &str, pod: &Pod, files: &[File], ip: IpAddr) -> Self {
+    /// Starts the server of a Pod at this address. `command` runs `valkey-server`.
+    pub fn start(mut command: Command, pod: &Pod, files: &[File], ip: IpAddr) -> Self {
         let (addr, started, since) = (SocketAddr::new(ip, CLIENT_PORT), Instant::now(), Timestamp::now());
-        let mut command = Command::new(program);
         command.args(server_arguments(pod, addr));
         let process = Server::spawn(command, addr, |dir| {
             fs::create_dir_all(with_host_paths(dir, "/dev/shm")).unwrap();
@@ -60,21 +65,58 @@ impl PodServer {
     }
 
     /// Updates the files of the volumes.
-    pub(crate) fn update_files(&self, files: &[File]) {
+    pub fn update_files(&self, files: &[File]) {
         write_files(self.process.dir(), files);
     }
 
     /// Returns the exit code as a container has it, if the process has ended.
-    pub(crate) fn exit_code(&mut self) -> Option<i32> {
+    pub fn exit_code(&mut self) -> Option<i32> {
         let status = self.process.poll_exit()?;
         status.code().or_else(|| status.signal().map(|signal| 128 + signal))
     }
 
     /// Starts the preStop hook unless it has been started. Returns whether it has ended.
-    pub(crate) fn run_pre_stop(&mut self, pod: &Pod) -> bool {
+    pub fn run_pre_stop(&mut self, pod: &Pod) -> bool {
         let hook = self.hook.get_or_insert_with(|| spawn_pre_stop(self.process.dir(), pod));
         hook.try_wait().unwrap().is_some()
     }
+}
+
+/// Returns the patch with which a kubelet reports this phase and this state of the server.
+pub fn status_patch(phase: &str, state: &Value) -> Value {
+    json!({ "status": { "phase": phase, "containerStatuses": [{
+        "name": "server", "image": "", "imageID": "", "ready": phase == "Running", "restartCount": 0,
+        "state": state }] } })
+}
+
+/// Returns the current files of a Pod's volumes; `None` while a volume is not available.
+pub fn volume_files(api: &ApiServer, pod: &Pod) -> Option<Vec<File>> {
+    let spec = pod.spec.as_ref()?;
+    let mounts = spec.containers.first()?.volume_mounts.as_ref()?;
+    let mut all = Vec::new();
+    for mount in mounts {
+        let volume = spec.volumes.iter().flatten().find(|v| v.name == mount.name)?;
+        let data = volume_data(api, &pod.namespace()?, volume)?;
+        all.extend(data.into_iter().map(|(name, bytes)| (format!("{}/{name}", mount.mount_path), bytes)));
+    }
+    Some(all)
+}
+
+fn volume_data(api: &ApiServer, namespace: &str, volume: &Volume) -> Option<Vec<File>> {
+    let (data, items) = if let Some(source) = &volume.config_map {
+        let found: ConfigMap = api.find(namespace, &source.name)?;
+        let data: BTreeMap<String, Vec<u8>> =
+            found.data?.into_iter().map(|(k, text)| (k, text.into_bytes())).collect();
+        (data, &source.items)
+    } else {
+        let source = volume.secret.as_ref()?;
+        let found: Secret = api.find(namespace, source.secret_name.as_ref()?)?;
+        (found.data?.into_iter().map(|(k, bytes)| (k, bytes.0)).collect(), &source.items)
+    };
+    let chosen = |items: &Vec<KeyToPath>| {
+        items.iter().map(|item| Some((item.path.clone(), data.get(&item.key)?.clone()))).collect()
+    };
+    items.as_ref().map_or_else(|| Some(data.clone().into_iter().collect()), chosen)
 }
 
 /// Returns what follows `valkey-server` in the command of the Pod: the program replaces the shell

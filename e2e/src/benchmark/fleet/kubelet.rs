@@ -1,0 +1,79 @@
+//! Runs Pods of the simulated API server as real servers on loopback addresses.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
+use sandbox::valkey_releases::ValkeyRoot;
+use serde_json::json;
+use simulation::api_server::ApiServer;
+use simulation::pod_server::{PodServer, status_patch, volume_files};
+use testkit::valkey::Subnet;
+use valkey_cluster_operator::model::tls_mode::CLIENT_PORT;
+use valkey_cluster_operator::resources::labels;
+
+/// The scheduler and the kubelets for one namespace.
+pub(super) struct Kubelet {
+    api: ApiServer,
+    pods: Api<Pod>,
+    valkey: ValkeyRoot,
+    /// By the name of their Pod.
+    servers: BTreeMap<String, PodServer>,
+    subnet: Subnet,
+}
+
+impl Kubelet {
+    pub(super) fn new(api: &ApiServer, namespace: &str, valkey: &ValkeyRoot) -> Self {
+        Self {
+            api: api.clone(),
+            pods: Api::default_namespaced(api.client(namespace)),
+            valkey: valkey.clone(),
+            servers: BTreeMap::new(),
+            subnet: Subnet::claim(CLIENT_PORT),
+        }
+    }
+
+    /// Starts new Pods on the workers that they prefer, and removes deleted ones.
+    pub(super) async fn sync(&mut self) -> Result<()> {
+        for pod in self.pods.list(&ListParams::default()).await? {
+            let name = pod.name_any();
+            if pod.metadata.deletion_timestamp.is_some() {
+                self.servers.remove(&name);
+                self.api.remove::<Pod>(&pod.namespace().unwrap_or_default(), &name);
+            } else if pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_none())
+                && let Some(files) = volume_files(&self.api, &pod)
+            {
+                let ip = self.subnet.next_ip();
+                let server = PodServer::start(self.valkey.command("valkey-server")?, &pod, &files, ip);
+                self.servers.insert(name.clone(), server);
+                let binding = json!({ "spec": { "nodeName": pod.annotations().get(labels::WORKER) } });
+                self.pods.patch(&name, &PatchParams::default(), &Patch::Merge(binding)).await?;
+                let address = json!({ "status": { "podIP": ip } });
+                for status in [address, status_patch("Running", &json!({ "running": {} }))] {
+                    self.pods.patch_status(&name, &PatchParams::default(), &Patch::Merge(status)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the address of the server of a Pod.
+    pub(super) fn address_of(&self, pod: &str) -> Result<SocketAddr> {
+        Ok(self.servers.get(pod).with_context(|| format!("{pod} has no server"))?.process.addr())
+    }
+
+    /// Kills the server of a Pod. The Pod does not show it yet.
+    pub(super) fn kill(&mut self, pod: &str) {
+        self.servers.remove(pod);
+    }
+
+    /// Reports that the server of a Pod was killed.
+    pub(super) async fn report_kill(&self, pod: &str) -> Result<()> {
+        let status = status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Error" } }));
+        self.pods.patch_status(pod, &PatchParams::default(), &Patch::Merge(status)).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,74 @@
+//! Runs the program of the operator against a simulated API server, and reads what it uses.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Stdio;
+
+use anyhow::{Context as _, Result};
+use serde_json::json;
+use simulation::api_server::ApiServer;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
+
+/// Lines of the log that explain a failure.
+const LOG_TAIL: usize = 30;
+
+/// A running operator. It is killed when it is dropped.
+pub(super) struct OperatorProcess {
+    child: Child,
+    dir: TempDir,
+    _served: JoinSet<()>,
+}
+
+impl OperatorProcess {
+    /// Starts the program with its default limits and without a Lease.
+    pub(super) async fn start(program: &Path, api: &ApiServer) -> Result<Self> {
+        let (listener, dir) = (TcpListener::bind("127.0.0.1:0").await?, TempDir::new()?);
+        let config = json!({
+            "apiVersion": "v1", "kind": "Config", "current-context": "x",
+            "clusters": [{ "name": "x", "cluster": { "server": format!("http://{}", listener.local_addr()?) } }],
+            "contexts": [{ "name": "x", "context": { "cluster": "x", "user": "x" } }],
+            "users": [{ "name": "x", "user": {} }],
+        });
+        let kubeconfig = dir.path().join("kubeconfig");
+        fs::write(&kubeconfig, config.to_string())?;
+        let child = Command::new(program)
+            .args(["--no-lease", "--identity", "benchmark", "--listen", "127.0.0.1:0"])
+            .env_clear()
+            .env("KUBECONFIG", kubeconfig)
+            .stdin(Stdio::null())
+            .stderr(File::create(dir.path().join("log"))?)
+            .kill_on_drop(true)
+            .spawn()?;
+        Ok(Self { child, dir, _served: JoinSet::from_iter([api.clone().listen(listener)]) })
+    }
+
+    /// Returns the highest resident memory so far in MiB, with the pages of the program.
+    pub(super) fn peak_mebibytes(&self) -> Result<f64> {
+        let status = self.read_proc("status")?;
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
+        Ok(peak.context("the kernel reports no VmHWM")?.parse::<f64>()? / 1024.0)
+    }
+
+    /// Returns the processor time so far in seconds. The kernel counts hundredths (`proc_pid_stat`).
+    pub(super) fn cpu_seconds(&self) -> Result<f64> {
+        let stat = self.read_proc("stat")?;
+        let (_, after_name) = stat.rsplit_once(')').context("the kernel reports no name")?;
+        let user_and_system = after_name.split_whitespace().skip(11).take(2).map(str::parse::<f64>);
+        Ok(user_and_system.sum::<Result<f64, _>>()? / 100.0)
+    }
+
+    /// Returns the last lines of its log.
+    pub(super) fn log_tail(&self) -> String {
+        let log = fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
+        let earlier = log.lines().count().saturating_sub(LOG_TAIL);
+        log.lines().skip(earlier).collect::<Vec<_>>().join("\n")
+    }
+
+    fn read_proc(&self, file: &str) -> Result<String> {
+        let id = self.child.id().context("the operator has ended")?;
+        Ok(fs::read_to_string(format!("/proc/{id}/{file}"))?)
+    }
+}

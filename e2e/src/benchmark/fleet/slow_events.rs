@@ -1,0 +1,63 @@
+//! Measures how soon the operator acts on a change while the API server is slow to take events.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::FutureExt as _;
+use k8s_openapi::api::core::v1::Pod;
+use simulation::api_server::controller::{cluster, worker};
+use simulation::api_server::{ApiServer, Fault};
+use tokio::time::sleep;
+
+use super::operator_process::OperatorProcess;
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Figure, Goal, Row, Table};
+use crate::harness::load::outage_report::median;
+
+pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
+    name: "slow_events",
+    run: Run::WithProgram(|program, table| run(program, table).boxed_local()),
+};
+
+/// How long the API server takes for an event.
+const SLOW: Duration = Duration::from_secs(10);
+/// Changes of which the median counts.
+const CHANGES: usize = 9;
+/// Pause before each change, in which the passes for the last one end.
+const PAUSE: Duration = Duration::from_millis(300);
+/// Limit for one step.
+const LIMIT: Duration = Duration::from_mins(1);
+
+async fn run(program: &Path, table: &Table) -> Result<()> {
+    let without = milliseconds_to_next_step(program, Duration::ZERO).await?;
+    let with = milliseconds_to_next_step(program, SLOW).await?;
+    let row = Row::new("next step while events take 10 s to write", with);
+    table.add(row.against("events without delay", without).with_goal(Goal::RatioAtMost(1.5)));
+    Ok(())
+}
+
+/// Adds one shard after another, and returns the median time until its first Pod exists. The
+/// creation of each Pod has an event.
+async fn milliseconds_to_next_step(program: &Path, delay: Duration) -> Result<Figure> {
+    let api = ApiServer::default();
+    api.keep_time();
+    api.put(&worker("w1"));
+    api.fault(move |call| (call.resource == "events" && call.verb != "list").then_some(Fault::Delay(delay)));
+    let operator = OperatorProcess::start(program, &api).await?;
+    let (mut growing, mut times) = (cluster("ns", "c"), Vec::new());
+    for _ in 0..=CHANGES {
+        let new_pod = format!("valkey-c-{}-0", growing.spec.shards);
+        growing.spec.shards += 1;
+        sleep(PAUSE).await;
+        api.put(&growing);
+        let began = Instant::now();
+        while api.value::<Pod>("ns", &new_pod).is_none() {
+            ensure!(began.elapsed() < LIMIT, "{new_pod} was not created:\n{}", operator.log_tail());
+            sleep(Duration::from_millis(1)).await;
+        }
+        times.push(began.elapsed());
+    }
+    // The first change creates the cluster.
+    Ok(Figure::new(median(times.split_off(1)).as_secs_f64() * 1000.0, "ms"))
+}
