@@ -50,7 +50,7 @@ async fn run(context: &TestContext) -> Result<()> {
     if context.suite == Suite::Ci && previous_release::program_from_environment().is_none() {
         return Ok(());
     }
-    match previous_release::earlier_program(context) {
+    match previous_release::earlier_program(context, &previous_release::TAKEN_OVER) {
         Ok(program) => {
             taken_over(context, sandbox, &program).await.context("from an earlier build")?;
             context.clean().await?;

@@ -1,0 +1,296 @@
+//! Measures how fast slots move: empty ones and full ones key by key, and whole ones with much data.
+//!
+//! Each time runs from the first command of a migration until a node lists all new owners.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use kube::api::{Patch, PatchParams};
+use ledger::resp::{Connection, SLOTS};
+use serde_json::{Value, json};
+use valkey_cluster_operator::model::Slots;
+use valkey_cluster_operator::resources::Credentials;
+use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
+use valkey_cluster_operator::valkey::protocol::{NodeLine, parse_cluster_nodes};
+
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Figure, Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::load::test_data::{count_keys, write_keys};
+use crate::harness::load::write_load::Load;
+use crate::harness::memory_watch::MemoryWatch;
+use crate::harness::operator::operator_install::scale_operator;
+use crate::harness::operator::operator_process::OperatorProcess;
+use crate::harness::operator::previous_release::{SLOTS_BASELINE, earlier_program};
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scaling::scale_shards::{LIMIT, OLD_IMAGE, kubectl_scale};
+
+pub(super) const EMPTY: Measurement = Measurement {
+    name: "empty_slots",
+    run: Run::OnSandbox(|context, table| empty_slots(context, table).boxed_local()),
+};
+pub(super) const BY_KEY: Measurement = Measurement {
+    name: "slots_by_key",
+    run: Run::OnSandbox(|context, table| slots_by_key(context, table).boxed_local()),
+};
+pub(super) const WHOLE: Measurement = Measurement {
+    name: "whole_slots",
+    run: Run::OnSandbox(|context, table| whole_slots(context, table).boxed_local()),
+};
+
+/// The slots that move between three shards and four.
+const QUARTER: u16 = SLOTS / 4;
+/// The slots that `valkey-cli` moves: enough for a rate.
+const RESHARDED: u16 = 384;
+/// The keys that move key by key, and the bytes of each.
+const SMALL_KEYS: (u32, u32) = (2_000_000, 100);
+/// The keys that move in whole slots, and the bytes of each.
+const LARGE_KEYS: (u32, u32) = (500_000, 4000);
+/// Time between two questions to a node.
+const POLL: Duration = Duration::from_millis(10);
+/// Limit for one command to a node that moves slots.
+const ANSWER: Duration = Duration::from_secs(10);
+
+async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
+    let sandbox = context.sandbox("replaces the operator")?;
+    let program = tokio::task::block_in_place(|| earlier_program(context, &SLOTS_BASELINE))?;
+    let scale_out = async || {
+        let cluster = three_shards(context, json!({ "image": OLD_IMAGE }), (0, 0)).await?;
+        let (took, _) = scale(context, &cluster, 4).await?;
+        context.clean().await.map(|()| took)
+    };
+    let own = scale_out().await?;
+    scale_operator(&context.client, 0).await?;
+    let earlier = async {
+        let _operator = OperatorProcess::start(sandbox, &program)?;
+        scale_out().await
+    };
+    let earlier = earlier.await;
+    scale_operator(&context.client, 2).await?;
+    let row = Row::new("4,096 nearly empty slots on 8.x", own).against("the operator of cc1a938", earlier?);
+    table.add(row.with_goal(Goal::RatioAtMost(0.25)));
+    Ok(())
+}
+
+async fn slots_by_key(context: &TestContext, table: &Table) -> Result<()> {
+    let cluster = three_shards(context, json!({ "image": OLD_IMAGE }), SMALL_KEYS).await?;
+    let (took, gap) = scale(context, &cluster, 4).await?;
+    pause(&cluster).await?;
+    let (cli_took, cli_gap) = reshard_with_cli(context, &cluster).await?;
+    let rate = |slots, took| Figure::new(f64::from(SMALL_KEYS.0) * share_a_second(slots, took), "keys/s");
+    let (work, cli) = ("slots with 2 million small keys on 8.x", "`valkey-cli --cluster reshard`");
+    let row = Row::new(work, rate(QUARTER, took)).against(cli, rate(RESHARDED, cli_took));
+    table.add(row.with_goal(Goal::RatioAtLeast(2.0)));
+    table.add(Row::new("the same: longest gap", gap).against(cli, cli_gap).with_goal(Goal::RatioAtMost(1.0)));
+    Ok(())
+}
+
+async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
+    let limited = json!({ "resources": { "limits": { "memory": "2Gi" } } });
+    let cluster = three_shards(context, limited, LARGE_KEYS).await?;
+    let megabytes = f64::from(LARGE_KEYS.0) * f64::from(LARGE_KEYS.1) / 1e6;
+    let rate = |took| Figure::new(megabytes * share_a_second(QUARTER, took), "MB/s");
+    let mut memory = MemoryWatch::new(context, &cluster.namespace);
+    let out_and_in =
+        async { anyhow::Ok([scale(context, &cluster, 4).await?, scale(context, &cluster, 3).await?]) };
+    let changes = tokio::select! {
+        changes = out_and_in => changes?,
+        killed = memory.until_kill() => match killed? {},
+    };
+    pause(&cluster).await?;
+    let (plain_took, plain_gap) = migrate_there_and_back(context, &cluster).await?;
+    let plain = "one plain `CLUSTER MIGRATESLOTS`";
+    for ((took, _), shards) in changes.iter().zip(["3 to 4", "4 to 3"]) {
+        let row = Row::new(format!("slots with 2 GB on 9.x, {shards} shards"), rate(*took));
+        table.add(row.against(plain, rate(plain_took)).with_goal(Goal::RatioAtLeast(0.9)));
+    }
+    let gap = changes.iter().map(|(_, gap)| *gap).max().unwrap_or_default();
+    table.add(Row::new("the same: longest gap", gap).against(plain, plain_gap));
+    if let Some(peak) = memory.peak_percent {
+        let peak = Figure::new(f64::from(u32::try_from(peak)?), "% of the limit");
+        table.add(Row::new("the same: peak memory of a Pod", peak).with_goal(Goal::AtMost(100.0)));
+    }
+    Ok(())
+}
+
+/// Returns the share of all slots that moves in a second.
+fn share_a_second(slots: u16, took: Duration) -> f64 {
+    f64::from(slots) / f64::from(SLOTS) / took.as_secs_f64()
+}
+
+/// Creates three shards with a replica each, and writes so many keys of so many bytes.
+async fn three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u32, u32)) -> Result<Cluster> {
+    let fields = spec.as_object_mut().context("a spec is an object")?;
+    fields.extend([("shards".to_owned(), json!(3)), ("replicas".to_owned(), json!(1))]);
+    let cluster = context.cluster(spec).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    write_keys(context, &cluster, keys.try_into()?, bytes.try_into()?).await?;
+    Ok(cluster)
+}
+
+/// Lets the operator change the number of shards under a write load. Returns how long the slots
+/// took, and the longest gap.
+async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<(Duration, Duration)> {
+    let keys = count_keys(cluster).await?;
+    let mut watch = SlotWatch::open(cluster).await?;
+    let is_even = |nodes: &[NodeLine]| {
+        let even = |node: &&NodeLine| node.slots.len().abs_diff(SLOTS / shards) <= 1;
+        nodes.iter().filter(even).count() == usize::from(shards)
+    };
+    let scaled = Instant::now();
+    let change = async {
+        if shards < 4 {
+            let load = Load::start(context, cluster).await?;
+            return kubectl_scale(context, cluster, shards).await.map(|()| load);
+        }
+        // The gaps that starting Pods cause on a small machine are not those of the migration. A
+        // new primary gets its first slot 2 s after its start.
+        kubectl_scale(context, cluster, shards).await?;
+        eventually("the new servers to answer", LIMIT, async || {
+            let answered = cluster.check().await?.answered().count();
+            ensure!(answered == 2 * usize::from(shards), "{answered} answer");
+            Ok(())
+        })
+        .await?;
+        Load::start(context, cluster).await
+    };
+    let (took, load) = tokio::try_join!(watch.time_until(is_even), change)?;
+    let gap = longest_gap(context, load, &format!("to {shards} shards in {took:.2?}")).await?;
+    cluster.whole(usize::from(shards), 1, LIMIT).await?;
+    cluster.ready(scaled, LIMIT).await?;
+    let left = count_keys(cluster).await?;
+    ensure!(left == keys, "{keys} keys became {left}");
+    Ok((took, gap))
+}
+
+/// Lets `valkey-cli` move slots of all other shards to one, with its default options.
+async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
+    let mut watch = SlotWatch::open(cluster).await?;
+    let target = watch.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no owner")?;
+    let password = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?.operator;
+    let pod = cluster.primary_of(0).await?;
+    let command = format!(
+        "exec -n {} {pod} -c server -- valkey-cli --user {OPERATOR_USER} --pass {password} --no-auth-warning \
+         --cluster reshard 127.0.0.1:6379 --cluster-from all --cluster-to {} --cluster-slots {RESHARDED} --cluster-yes",
+        cluster.namespace, target.id
+    );
+    let words: Vec<&str> = command.split_whitespace().collect();
+    // It rounds the share of each source.
+    let wanted = target.slots.len() + RESHARDED - 2;
+    let has_all = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= wanted);
+    let load = Load::start(context, cluster).await?;
+    let (took, _) = tokio::try_join!(watch.time_until(has_all), context.kubectl(&words))?;
+    Ok((took, longest_gap(context, load, "valkey-cli").await?))
+}
+
+/// Moves a quarter of all slots to another shard and back, each time with one plain migration.
+/// Returns the mean time, and the longest gap.
+async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
+    let mut watch = SlotWatch::open(cluster).await?;
+    let check = cluster.check().await?;
+    let mut owners = check.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty());
+    let ((here, _, source), (there, _, target)) =
+        owners.next().zip(owners.next()).context("fewer than two nodes own slots")?;
+    let owned = source.slots.iter().flat_map(|(first, last)| *first..=*last);
+    let slots: Slots = owned.take(usize::from(QUARTER)).collect();
+    let ends = slots.ranges().iter().flat_map(|range| [range.first.to_string(), range.last.to_string()]);
+    let ends: Vec<String> = ends.collect();
+    let load = Load::start(context, cluster).await?;
+    let mut took = Duration::ZERO;
+    for (from, to) in [(here, &target.id), (there, &source.id)] {
+        let ends = ends.iter().map(String::as_str);
+        let command: Vec<&str> =
+            ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].into_iter().chain(ends).chain(["NODE", to]).collect();
+        let mut node = connect(cluster, from).await?;
+        let began = Instant::now();
+        ask(&mut node, &command).await?;
+        watch
+            .wait_until(|nodes| nodes.iter().any(|n| n.id.as_str() == to && slots.is_subset(&n.slots)))
+            .await?;
+        took += began.elapsed();
+        cluster.whole(3, 1, LIMIT).await?;
+    }
+    Ok((took / 2, longest_gap(context, load, "plain migrations").await?))
+}
+
+/// Ends the load, and fails if a write is lost.
+async fn longest_gap(context: &TestContext, load: Load, what: &str) -> Result<Duration> {
+    let (report, _) = load.end(context, what).await?;
+    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+    Ok(report.longest_gap())
+}
+
+/// Connections to the primaries of the first three shards, which show when slots move.
+struct SlotWatch {
+    primaries: Vec<Connection>,
+    /// Their counters of the commands of migrations, when they were opened.
+    calls: String,
+}
+
+impl SlotWatch {
+    async fn open(cluster: &Cluster) -> Result<Self> {
+        let mut watch = Self { primaries: Vec::new(), calls: String::new() };
+        for shard in 0..3 {
+            let addr = cluster.address(&cluster.primary_of(shard).await?).await?;
+            watch.primaries.push(connect(cluster, addr).await?);
+        }
+        watch.calls = watch.migration_calls().await?;
+        Ok(watch)
+    }
+
+    /// Returns the time from the first command of a migration until the nodes are as wanted.
+    async fn time_until(&mut self, is_wanted: impl Fn(&[NodeLine]) -> bool) -> Result<Duration> {
+        let asked = Instant::now();
+        while self.migration_calls().await? == self.calls {
+            ensure!(asked.elapsed() < LIMIT, "no slot has moved within {LIMIT:?}");
+            tokio::time::sleep(POLL).await;
+        }
+        let began = Instant::now();
+        self.wait_until(is_wanted).await.map(|()| began.elapsed())
+    }
+
+    async fn wait_until(&mut self, is_wanted: impl Fn(&[NodeLine]) -> bool) -> Result<()> {
+        let asked = Instant::now();
+        while !is_wanted(&self.nodes().await?) {
+            ensure!(asked.elapsed() < LIMIT, "the slots have not moved within {LIMIT:?}");
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn nodes(&mut self) -> Result<Vec<NodeLine>> {
+        let node = self.primaries.first_mut().context("there is no primary")?;
+        Ok(parse_cluster_nodes(&ask(node, &["CLUSTER", "NODES"]).await?)?)
+    }
+
+    async fn migration_calls(&mut self) -> Result<String> {
+        let names = ["|setslot:", "|migrateslots:", "|syncslots:"];
+        let mut calls = String::new();
+        for node in &mut self.primaries {
+            let statistics = ask(node, &["INFO", "commandstats"]).await?;
+            calls.extend(statistics.lines().filter(|line| names.iter().any(|name| line.contains(name))));
+        }
+        Ok(calls)
+    }
+}
+
+async fn connect(cluster: &Cluster, addr: SocketAddr) -> Result<Connection> {
+    Connection::open(&cluster.access().await?, addr, ANSWER).await.map_err(anyhow::Error::msg)
+}
+
+/// Sends a command whose reply is a text.
+async fn ask(node: &mut Connection, command: &[&str]) -> Result<String> {
+    let reply = node.call(command, ANSWER).await.map_err(anyhow::Error::msg)?;
+    ensure!(reply.error().is_none(), "{command:?} is refused: {reply:?}");
+    Ok(reply.text().unwrap_or_default().to_owned())
+}
+
+/// Pauses the operator, which would move the slots back.
+async fn pause(cluster: &Cluster) -> Result<()> {
+    let paused = Patch::Merge(json!({ "spec": { "paused": true } }));
+    cluster.api().patch(&cluster.name, &PatchParams::default(), &paused).await?;
+    Ok(())
+}
