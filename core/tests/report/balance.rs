@@ -61,7 +61,7 @@ fn each_imbalance_has_its_reason_and_leaves_the_cluster_ready() {
             "HotSlot",
             "Shard 0 has more traffic than spec.balance tolerates, and no move helps, because slot 100 ",
         ),
-        (&["load weights 6000,6001=9000000", "load keys 6000,6001=200000"], "HotSlot", "slot 6000 "),
+        (&["load weights 6000,6001=9000000", "load keys 6000,6001=400000"], "HotSlot", "slot 6000 "),
         (&[TENANTS, FULL, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
         (&["balance mode=Report", TENANTS], "ReportOnly", "set spec.balance.mode to Automatic"),
         (&[TENANTS, paused], "Waiting", "twelve windows"),

@@ -27,8 +27,6 @@ use crate::valkey::commands::{self, Key, SlotState};
 use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
 
-pub(super) use lanes::Lanes;
-
 /// Time within which one call opens further slots.
 const OPEN_LIMIT: Duration = Duration::from_millis(400);
 

@@ -76,12 +76,15 @@ pub struct ValkeyExecutor {
     migration_pool: ConnectionPool,
     interrupt: Interrupt,
     guards: ForkGuards,
-    lanes: migrate_keys::Lanes,
+    lanes: Mutex<BTreeMap<NodeId, Arc<Lanes>>>,
     open: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
 }
 
 /// The connection to one address. The lock makes two lanes share one attempt to connect.
 type SharedConnection = tokio::sync::Mutex<Option<Arc<dyn Connection>>>;
+
+/// The connections on which key-by-key migrations open and close the slots of one node.
+type Lanes = tokio::sync::Mutex<Vec<Box<dyn Connection>>>;
 
 /// The connection to a node whose identity was checked, with the facts that it reports.
 pub(super) type Asked = Result<(Arc<dyn Connection>, NodeFacts), StepError>;
@@ -100,7 +103,7 @@ impl ValkeyExecutor {
             migration_pool: options.migration_pool,
             interrupt: options.interrupt,
             guards: ForkGuards::default(),
-            lanes: migrate_keys::Lanes::default(),
+            lanes: Mutex::default(),
             open: Mutex::default(),
         }
     }

@@ -5,17 +5,16 @@
 //! lane. All migrations of a pass share the lanes to a node, because each costs it memory. They are
 //! kept for the next pass, because with TLS each new one takes a handshake.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::join_all;
 
 use crate::execute::valkey::outcome::{StepError, refusal_error};
 use crate::execute::valkey::{Target, ValkeyExecutor, is_itself};
-use crate::model::NodeId;
 use crate::util::mutex::lock;
+use crate::util::parallel;
 use crate::valkey::commands::{self, SlotState};
 use crate::valkey::connection::{Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
@@ -32,12 +31,6 @@ const LANES_IN_ALL: usize = 512;
 /// Lanes that are opened at the same time; the clients of the node wait for their handshakes.
 const OPENING: usize = 16;
 
-/// The lanes of one pass, by the node that has identified itself on them.
-#[derive(Default)]
-pub(in crate::execute::valkey) struct Lanes(Mutex<BTreeMap<NodeId, Arc<LanesToNode>>>);
-
-type LanesToNode = tokio::sync::Mutex<Vec<Box<dyn Connection>>>;
-
 /// Returns the number of lanes to each node of a cluster with so many nodes.
 pub(super) fn lanes_to_each(nodes: usize) -> usize {
     (LANES_IN_ALL / nodes.max(1)).clamp(FEWEST_LANES, MOST_LANES)
@@ -52,14 +45,11 @@ impl ValkeyExecutor {
         slots: &[u16],
         state: SlotState<'_>,
     ) -> Result<Result<(), ValkeyError>, StepError> {
-        let lanes = Arc::clone(lock(&self.lanes.0).entry(at.node.clone()).or_default());
+        let lanes = Arc::clone(lock(&self.lanes).entry(at.node.clone()).or_default());
         let mut lanes = lanes.lock().await;
         lanes.retain(|lane| lane.closed().now_or_never().is_none());
-        while let missing @ 1.. = slots.len().saturating_sub(lanes.len()) {
-            for opened in join_all((0..missing.min(OPENING)).map(|_| self.open_lane(at))).await {
-                lanes.push(opened?);
-            }
-        }
+        let missing = slots.len().saturating_sub(lanes.len());
+        lanes.extend(self.open_lanes(at, missing).await?);
         let mut calls = Vec::with_capacity(slots.len());
         for (slot, lane) in slots.chunks(1).zip(lanes.iter()) {
             calls.push(commands::set_slots(lane.as_ref(), slot, state));
@@ -67,11 +57,20 @@ impl ValkeyExecutor {
         Ok(join_all(calls).await.into_iter().collect())
     }
 
-    async fn open_lane(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
+    /// Takes or opens connections to a node, and checks its identity on each.
+    async fn open_lanes(&self, at: &Target, count: usize) -> Result<Vec<Box<dyn Connection>>, StepError> {
         let connector = self.migration_pool.connector(self.connector.as_ref());
         let addr = SocketAddr::new(at.ip, self.ports.client);
-        let lane = connector.connect(addr, &self.access).await.map_err(|e| refusal_error(at, &e))?;
-        let id = commands::my_id(lane.as_ref()).await.map_err(|e| refusal_error(at, &e))?;
-        is_itself(at, &id).map(|()| lane)
+        let opening = (0..count).map(|_| connector.connect(addr, &self.access)).collect();
+        let opened: Result<Vec<_>, _> = parallel::join_limited(opening, OPENING).await.into_iter().collect();
+        let lanes = opened.map_err(|e| refusal_error(at, &e))?;
+        let mut questions = Vec::with_capacity(count);
+        for lane in &lanes {
+            questions.push(commands::my_id(lane.as_ref()));
+        }
+        for id in join_all(questions).await {
+            is_itself(at, &id.map_err(|e| refusal_error(at, &e))?)?;
+        }
+        Ok(lanes)
     }
 }
