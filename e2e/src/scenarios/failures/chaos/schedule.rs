@@ -43,7 +43,7 @@ pub(crate) enum Fault {
     Kill(Who),
     /// SIGSTOP of the server.
     Pause(Who, Duration),
-    /// A script that takes this much processor time.
+    /// A script that only computes.
     Busy(Who, Duration),
     /// Drops all packets from and to the Pod.
     Isolate(Who, Duration),
