@@ -66,7 +66,7 @@ pub struct ObservationHistory {
     pub progress: Progress,
     /// Workers that the scheduler did not give to a member that was to move there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
-    /// When a prestarted Pod was last seen without room, or ending before it was in service.
+    /// When a prestarted Pod was last refused, unschedulable, or ending before it was in service.
     pub prestart_given_up: Option<Moment>,
     /// Pod name → when a Pod last had it. Clients may still have its address in a DNS cache.
     pub pod_names: BTreeMap<PodName, Moment>,
@@ -150,6 +150,9 @@ impl ObservationHistory {
     /// A failed hand-over counts as started, because it may run although its reply was lost. A
     /// hand-over of another shard at the same time would take votes from it, and both could fail.
     pub fn record_outcome(&mut self, step: &Step, outcome: &Outcome, now: Moment) {
+        if step.is_prestart() && matches!(outcome, Outcome::Failed(_)) {
+            self.prestart_given_up = Some(now);
+        }
         let begun = match outcome {
             Outcome::Done => true,
             Outcome::Failed(_) => matches!(step, Step::Node(NodeStep::HandOver { .. })),

@@ -22,6 +22,7 @@ mod gauges;
 mod losses;
 mod notices;
 mod passes;
+mod prestarts;
 mod refusals;
 mod restores;
 mod slot_moves;

@@ -11,6 +11,7 @@ pub mod formation;
 pub mod load;
 pub(crate) mod members;
 pub(crate) mod missing_primaries;
+pub(crate) mod prestarted;
 pub mod purge;
 pub mod requested_hand_over;
 pub(crate) mod settings;

@@ -47,7 +47,7 @@ pub(super) fn apply_limits(v: &ClusterView<'_>, mut proposed: Plan, attempts: &F
     blocked.sort();
     blocked.dedup_by(|a, b| a.code == b.code && a.message == b.message);
     waiting.sort();
-    postpone_prestarts(&mut admitted);
+    postpone_prestarts(&mut admitted, &blocked);
     let mut plan = Plan {
         steps: without_duplicates(admitted),
         blocked,
@@ -193,9 +193,15 @@ fn guarded_pod(step: &Step) -> Option<PodUid> {
     if let Step::Node(NodeStep::GuardFork { on, .. }) = step { Some(on.uid.clone()) } else { None }
 }
 
-/// Leaves out prestarts beside a Pod that is needed now, because they could take its room.
-fn postpone_prestarts(steps: &mut Vec<Proposal>) {
-    if steps.iter().any(|p| p.step.kind() == StepKind::CreatePod && !p.step.is_prestart()) {
+/// Leaves out prestarts beside a Pod that is needed now, or may be after a repair. They could take
+/// its room.
+fn postpone_prestarts(steps: &mut Vec<Proposal>, blocked: &[Blocked]) {
+    let needs_room = |p: &Proposal| match p.step.kind() {
+        StepKind::CreatePod => !p.step.is_prestart(),
+        kind => kind == StepKind::DeletePod && p.why == Reason::Repair,
+    };
+    let was_refused = |b: &Blocked| b.failure.as_ref().is_some_and(|f| f.kind == StepKind::CreatePod);
+    if steps.iter().any(needs_room) || blocked.iter().any(was_refused) {
         steps.retain(|p| !p.step.is_prestart());
     }
 }

@@ -7,7 +7,6 @@ pub(crate) mod obsolete;
 pub(crate) mod pod_labels;
 pub(crate) mod podless;
 pub mod prestart;
-pub(crate) mod prestarted;
 pub mod readiness_gate;
 pub(crate) mod removal_order;
 pub mod surplus;

@@ -6,11 +6,11 @@
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Shard, Step};
-use crate::plan::limits::disruption_budget::disrupted_shards;
-use crate::plan::members::new_member::create_step;
-use crate::plan::members::prestarted::{
+use crate::plan::analysis::prestarted::{
     LONGEST_WAIT_MS, prestarted_in, reason_against, reason_against_all, replacements_left,
 };
+use crate::plan::limits::disruption_budget::disrupted_shards;
+use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
 
 /// How many Pods an upgrade may have beyond one for each shard of `spec.maxDisruptedShards`. An
@@ -52,6 +52,7 @@ fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     s.recorded.formation_complete
         && s.history.prestart_given_up.is_none_or(|at| s.now.since(at) >= PAUSE_MS)
         && v.shards().all(|(shard, _)| s.desired.wants(shard) && is_small(shard))
+        && v.shards().all(|(shard, _)| v.staying(shard).all(|m| m.pod.worker.is_some()))
         && v.all_members().any(|m| has_just_started(v, m))
 }
 

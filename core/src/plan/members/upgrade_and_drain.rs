@@ -17,10 +17,10 @@ use crate::model::{
 use crate::plan::analysis::failover_candidates::hand_over_step;
 use crate::plan::analysis::purge;
 use crate::plan::analysis::slot_ownership::is_too_new;
-use crate::plan::analysis::{members, shards};
+use crate::plan::analysis::{members, prestarted, shards};
 use crate::plan::limits::replacement_backoff;
+use crate::plan::members::new_member;
 use crate::plan::members::removal_order::{copies_without_replacement, successor_of_primary};
-use crate::plan::members::{new_member, prestarted};
 use crate::plan::placement::unschedulable;
 use crate::view::{ClusterView, Member};
 

@@ -16,6 +16,10 @@ use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
+fn is_retired(node: &Node) -> bool {
+    node.retiring() && node.slots.is_empty()
+}
+
 impl World {
     /// Checks the disruption budget when a replacement is created, a prestarted one joins, or a role
     /// moves in an unimpaired shard.
@@ -68,8 +72,10 @@ impl World {
         else {
             return;
         };
-        let is_second =
-            self.remaining(shard) > self.resource.desired.copies() && !self.is_partly_hidden(shard);
+        // A member that the operator does not reach has been replaced by a repair.
+        let is_heard = |n: &&Node| !n.is_blocked() && self.heard(n.ip).is_some_and(|other| other.id == n.id);
+        let heard = self.staying(shard).into_iter().flatten().filter(is_heard);
+        let is_second = heard.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
         if why != Reason::Upgrade || is_second {
             self.watch.broken(self.now, format!("{name} joins before its turn ({why:?})"));
         }
@@ -88,8 +94,7 @@ impl World {
 
     /// Counts the members that stay and are not retired.
     fn remaining(&self, shard: Shard) -> usize {
-        let leaves = |n: &Node| n.retiring() && n.slots.is_empty();
-        self.staying(shard).into_iter().filter(|n| !n.is_some_and(leaves)).count()
+        self.staying(shard).into_iter().filter(|n| !n.is_some_and(is_retired)).count()
     }
 
     /// Whether the shard has no primary that stays, too few replicas in sync, or a wrong number of

@@ -1,0 +1,68 @@
+//! Tests that a lack of room for prestarted Pods is no problem of the cluster, and ends prestarts.
+
+use testkit::plan_world::{change_world, parse_world};
+use valkey_cluster_core::model::{FailureBackoff, Outcome, Snapshot, StepKind, StepResult};
+use valkey_cluster_core::plan::plan;
+use valkey_cluster_core::report::report;
+use valkey_cluster_core::view::history::record_snapshot;
+
+use super::clusters::{planned, said};
+
+/// Returns an upgrade whose first replacement syncs.
+fn upgrading() -> Snapshot {
+    let old = ["pod 0-0 revision=old", "pod 0-1 revision=old", "pod 1-0 revision=old"];
+    parse_world(&[&["cluster 2x1 healthy", "member 0-2", "node 0-2 link=syncing"][..], &old].concat())
+        .unwrap()
+}
+
+fn prestarts(s: &Snapshot, attempts: &FailureBackoff) -> bool {
+    plan(s, attempts).steps.iter().any(|p| p.step.is_prestart())
+}
+
+fn assert_no_problem(s: &Snapshot, done: &[StepResult]) {
+    let before = said(&upgrading(), None).status;
+    let report = report(s, &planned(s), done, Some(&before));
+    let degraded = report.status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
+    assert_eq!(degraded, None);
+    assert_eq!(report.events.iter().find(|event| event.warning).map(|event| &event.note), None);
+}
+
+fn assert_prestarts_pause(mut s: Snapshot) {
+    change_world(&mut s, &["pod 0-2 age=0"]).unwrap();
+    assert!(!prestarts(&s, &FailureBackoff::default()));
+    s.now = s.now.plus_ms(300_000);
+    s.kubernetes.pods.values_mut().for_each(|pod| pod.created = s.now);
+    assert!(prestarts(&s, &FailureBackoff::default()));
+}
+
+#[test]
+fn a_quota_that_refuses_a_prestart_is_not_reported_and_not_asked_again() {
+    let mut s = upgrading();
+    let proposal = planned(&s).steps.into_iter().find(|p| p.step.is_prestart()).unwrap();
+    let refused = StepResult { proposal, outcome: Outcome::Failed("exceeded quota".to_owned()) };
+    assert_no_problem(&s, std::slice::from_ref(&refused));
+    s.history.record_outcome(&refused.proposal.step, &refused.outcome, s.now);
+    assert_prestarts_pause(s);
+}
+
+#[test]
+fn a_prestarted_pod_without_a_worker_is_not_reported_and_not_made_again() {
+    let (mut s, mut later) = (upgrading(), upgrading());
+    change_world(
+        &mut s,
+        &["pod 1-2 pending", "pod 1-2 prestarted worker=none asked=w1 trouble=Unschedulable"],
+    )
+    .unwrap();
+    assert_no_problem(&s, &[]);
+    record_snapshot(&mut later.history, &s);
+    assert_prestarts_pause(later);
+}
+
+#[test]
+fn nothing_is_prestarted_while_the_replacement_whose_turn_it_is_waits_for_the_quota() {
+    let s = parse_world(&["cluster 1x1 healthy", "pod 0-0 revision=old"]).unwrap();
+    let needed = planned(&s).steps.into_iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap();
+    let mut attempts = FailureBackoff::default();
+    attempts.record_failure(&needed.step, s.now, "exceeded quota");
+    assert!(!needed.step.is_prestart() && !prestarts(&s, &attempts));
+}
