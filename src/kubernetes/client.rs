@@ -15,7 +15,7 @@ use hyper::header::{RETRY_AFTER, USER_AGENT};
 use hyper::{Request, Response, StatusCode};
 use kube::client::retry::RetryPolicy;
 use kube::client::{Body, ClientBuilder};
-use kube::config::{Cluster, Kubeconfig};
+use kube::config::{Cluster, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 use tower::buffer::BufferLayer;
 use tower::layer::layer_fn;
@@ -75,16 +75,27 @@ impl Default for Timeouts {
 /// # Errors
 /// A message about the places that were searched, or about the proxy.
 pub async fn infer_config() -> anyhow::Result<Config> {
-    let mut config = Config::infer().await.map_err(|e| {
-        anyhow::anyhow!(
-            "no API server is configured: {e}; set KUBECONFIG, or run in a Pod with a service account"
-        )
-    })?;
-    if let Some(cluster) = Kubeconfig::read().ok().and_then(current_cluster) {
-        let variable = |name: &str| std::env::var(name).ok();
-        config.proxy_url = proxy_for(&config.cluster_url, cluster.proxy_url.as_deref(), variable)?;
-    }
+    let mut config = match read_kubeconfig().await {
+        Ok((mut config, proxy)) => {
+            let variable = |name: &str| std::env::var(name).ok();
+            config.proxy_url = proxy_for(&config.cluster_url, proxy.as_deref(), variable)?;
+            config
+        }
+        Err(no_file) => Config::incluster().map_err(|no_pod| {
+            anyhow::anyhow!(
+                "no API server is configured: in-cluster: ({no_pod}), kubeconfig: ({no_file}); set KUBECONFIG, or run in a Pod with a service account"
+            )
+        })?,
+    };
+    config.apply_debug_overrides();
     Ok(config)
+}
+
+/// Returns the configuration of the current context, and the proxy that the file itself names.
+async fn read_kubeconfig() -> Result<(Config, Option<String>), KubeconfigError> {
+    let file = Kubeconfig::read()?;
+    let proxy = current_cluster(file.clone()).and_then(|cluster| cluster.proxy_url);
+    Ok((Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await?, proxy))
 }
 
 /// Returns the cluster of the current context.

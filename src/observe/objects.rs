@@ -16,6 +16,20 @@ use crate::resources::{self, labels, ownership};
 use crate::state::context::Ctx;
 use crate::view::ClusterView;
 
+/// A kind of object that the operator keeps for a cluster.
+trait Owned:
+    Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
+{
+}
+impl<K> Owned for K where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + Serialize
+        + DeserializeOwned
+{
+}
+
 /// How a live object compares with the desired one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Comparison {
@@ -63,19 +77,12 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) -> Result<
 
 /// Compares one object. The caches contain only objects with the operator's label, so a missing one
 /// is read from the API server.
-async fn compare_object<K>(
+async fn compare_object<K: Owned>(
     ctx: &Ctx,
     desired: &Desired,
     wanted: &K,
     cached: Option<Arc<K>>,
-) -> Result<Comparison>
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + Debug
-        + Serialize
-        + DeserializeOwned,
-{
+) -> Result<Comparison> {
     if let Some(live) = cached {
         return Ok(if resources::has_drifted(wanted, live.as_ref()) {
             Comparison::Outdated
@@ -90,31 +97,36 @@ where
     Ok(conflict.map_or(Comparison::Outdated, Comparison::Foreign))
 }
 
-/// Compares the `NetworkPolicies`. That of transfers should not exist if it is not wanted.
+/// Compares an object that the spec may not want. It should not exist then.
+async fn compare_optional<K: Owned>(
+    ctx: &Ctx,
+    desired: &Desired,
+    wanted: Option<K>,
+    cached: Option<Arc<K>>,
+) -> Result<Comparison> {
+    match (wanted, cached) {
+        (Some(wanted), live) => compare_object(ctx, desired, &wanted, live).await,
+        (None, Some(live)) if live.meta().deletion_timestamp.is_none() => Ok(Comparison::Outdated),
+        (None, _) => Ok(Comparison::Same),
+    }
+}
+
+/// Compares the `NetworkPolicies` of members and of transfers.
 async fn compare_policies(ctx: &Ctx, desired: &Desired) -> Result<Comparison> {
     let cached = |name: fn(&str) -> String| ctx.policy(&desired.key.namespace, &name(&desired.key.name));
     let wanted = resources::build_network_policy(desired);
     let of_members = compare_object(ctx, desired, &wanted, cached(labels::common_name)).await?;
-    let of_transfers = match (resources::build_transfer_policy(desired), cached(labels::transfer_policy_name))
-    {
-        (Some(wanted), live) => compare_object(ctx, desired, &wanted, live).await?,
-        (None, Some(live)) if live.metadata.deletion_timestamp.is_none() => Comparison::Outdated,
-        (None, _) => Comparison::Same,
-    };
+    let wanted = resources::build_transfer_policy(desired);
+    let of_transfers = compare_optional(ctx, desired, wanted, cached(labels::transfer_policy_name)).await?;
     Ok(of_members.max(of_transfers))
 }
 
-/// Compares the `PodDisruptionBudget`. One that is not wanted should not exist.
 async fn compare_disruption_budget(ctx: &Ctx, s: &Snapshot) -> Result<Comparison> {
     let desired = &s.desired;
     let cached = ctx.budget(&desired.key.namespace, &labels::common_name(&desired.key.name));
-    if desired.budget {
-        let wanted =
-            resources::build_disruption_budget(desired, evictions::allowed_evictions(&ClusterView::new(s)));
-        return compare_object(ctx, desired, &wanted, cached).await;
-    }
-    let exists = cached.is_some_and(|live| live.metadata.deletion_timestamp.is_none());
-    Ok(if exists { Comparison::Outdated } else { Comparison::Same })
+    let build =
+        || resources::build_disruption_budget(desired, evictions::allowed_evictions(&ClusterView::new(s)));
+    compare_optional(ctx, desired, desired.budget.then(build), cached).await
 }
 
 fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {
