@@ -47,7 +47,7 @@ pub struct Flags {
     pub log_level: Level,
 
     /// The highest number of ValkeyClusters that are reconciled at the same time. Those that have
-    /// just lost a node or lack a primary do not count.
+    /// just lost a node or lack a primary have as many places again.
     #[arg(long, env = "VALKEY_OPERATOR_CONCURRENCY", default_value = "32")]
     pub concurrency: NonZeroU16,
 

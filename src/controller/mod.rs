@@ -2,7 +2,7 @@
 //!
 //! There is one pass at a time per cluster; a trigger during a pass causes one more pass
 //! afterwards. A failed pass, even one that panicked, delays only its own cluster. Passes take
-//! turns, but one that may have to force a failover starts at once.
+//! turns, and those that may have to force a failover have turns of their own.
 
 pub mod cleanup;
 mod log;
@@ -56,7 +56,8 @@ where
     let woken = ctx.triggers.woken_clusters();
     let mut gone = ctx.triggers.gone_clusters();
     let everything = stream::iter(ctx.stores.clusters.state());
-    let turns = Arc::new(Turns { free: Semaphore::new(concurrency.get().into()), stop: stop.clone() });
+    let [free, for_urgent] = [concurrency; 2].map(|turns| Semaphore::new(turns.get().into()));
+    let turns = Arc::new(Turns { free, for_urgent, stop: stop.clone() });
     let reconcile = Arc::new(reconcile);
     let passes = Controller::for_shared_stream(everything, ctx.stores.clusters.clone())
         .reconcile_on(woken)
@@ -97,11 +98,14 @@ where
 /// Limits the passes that run at the same time. kube's own limit knows no priority.
 struct Turns {
     free: Semaphore,
+    /// Further turns for urgent passes. They have a bound, too: an overloaded operator loses the
+    /// connections of all clusters, and more passes would add to the load.
+    for_urgent: Semaphore,
     stop: CancellationToken,
 }
 
 impl Turns {
-    /// Runs a pass when it is its turn, or as soon as it is urgent.
+    /// Runs a pass when it is its turn.
     async fn run_pass<F>(
         &self,
         triggered: &ValkeyCluster,
@@ -116,7 +120,7 @@ impl Turns {
         let _turn = tokio::select! {
             biased;
             () = self.stop.cancelled() => return Ok(Action::await_change()),
-            () = urgent.raised() => None,
+            turn = urgent.raised().then(|()| self.for_urgent.acquire()) => turn.ok(),
             turn = self.free.acquire() => turn.ok(),
         };
         ctx.urgency.begin_pass(&key.uid);

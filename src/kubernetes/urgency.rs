@@ -1,4 +1,4 @@
-//! Marks the clusters that may need a forced failover. Their passes wait neither for other passes
+//! Marks the clusters that may need a forced failover. Their passes wait neither for ordinary passes
 //! nor for the rate limit of the API client.
 
 use std::collections::BTreeMap;

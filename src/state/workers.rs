@@ -16,7 +16,7 @@ const KEPT: usize = 16;
 
 /// The conversions that were used last, the most recent one at the end.
 #[derive(Debug, Default)]
-pub struct ConvertedWorkers(Mutex<Vec<Conversion>>);
+pub struct ConvertedWorkers(Mutex<Vec<Arc<Conversion>>>);
 
 /// All workers, as Pods with these rules and resources may use them.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ struct Conversion {
     resources: ResourceRequirements,
     /// By the address of the cached object, which a watch replaces at each change. The weak
     /// reference keeps the address from being used again.
-    workers: BTreeMap<usize, (Weak<Node>, Worker)>,
+    workers: BTreeMap<usize, Arc<(Weak<Node>, Worker)>>,
 }
 
 impl ConvertedWorkers {
@@ -40,23 +40,24 @@ impl ConvertedWorkers {
         template: &Template,
         mut convert: impl FnMut(&Node, &Template) -> Worker,
     ) -> BTreeMap<WorkerName, Worker> {
-        let mut all = lock(&self.0);
-        let fits = |c: &Conversion| c.scheduling == template.scheduling && c.resources == template.resources;
-        let mut known = all.iter().position(fits).map(|at| all.remove(at).workers).unwrap_or_default();
+        let fits =
+            |c: &Arc<Conversion>| c.scheduling == template.scheduling && c.resources == template.resources;
+        // The lock is not held during the work, so that no pass waits for another one.
+        let known = lock(&self.0).iter().find(|c| fits(c)).cloned();
         let current = nodes.iter().filter(|node| runs_linux(node)).map(|node| {
             let address = Arc::as_ptr(node).addr();
-            (
-                address,
-                known.remove(&address).unwrap_or_else(|| (Arc::downgrade(node), convert(node, template))),
-            )
+            let kept = known.as_ref().and_then(|known| known.workers.get(&address)).cloned();
+            (address, kept.unwrap_or_else(|| Arc::new((Arc::downgrade(node), convert(node, template)))))
         });
         let workers: BTreeMap<_, _> = current.collect();
-        let by_name = workers.values().map(|(_, worker)| (worker.name.clone(), worker.clone())).collect();
+        let by_name = workers.values().map(|kept| (kept.1.name.clone(), kept.1.clone())).collect();
+        let (scheduling, resources) = (template.scheduling.clone(), template.resources.clone());
+        let mut all = lock(&self.0);
+        all.retain(|c| !fits(c));
         if all.len() >= KEPT {
             all.remove(0);
         }
-        let (scheduling, resources) = (template.scheduling.clone(), template.resources.clone());
-        all.push(Conversion { scheduling, resources, workers });
+        all.push(Arc::new(Conversion { scheduling, resources, workers }));
         by_name
     }
 }

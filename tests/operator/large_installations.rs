@@ -71,7 +71,9 @@ async fn a_worker_wakes_the_clusters_that_it_concerns() {
     ready(&mut w1, "True", "still alive");
     assert!(woken_by(&w1).await.is_empty(), "a heartbeat");
     w1.labels_mut().insert("team".into(), "a".into());
-    assert_eq!(woken_by(&w1).await, ["here", "unplaced"], "a label");
+    assert!(woken_by(&w1).await.is_empty(), "a label that no cluster asks for");
+    w1.labels_mut().insert("topology.kubernetes.io/zone".into(), "a".into());
+    assert_eq!(woken_by(&w1).await, ["here", "unplaced"], "a zone");
     assert_eq!(woken_by(&worker("w4")).await, ["crowded", "unplaced"], "a new worker");
     ready(&mut w1, "Unknown", "lost");
     assert_eq!(woken_by(&w1).await, ["crowded", "here", "unplaced"], "a lost worker");
@@ -95,6 +97,11 @@ async fn an_urgent_pass_starts_while_all_turns_are_taken() {
     ctx.urgency.raise(&waiting.uid().unwrap());
     wait_until_idle().await;
     assert_eq!(controlled.passes.take(), [waiting.name_any()]);
+    for cluster in &clusters {
+        ctx.urgency.raise(&cluster.uid().unwrap());
+    }
+    wait_until_idle().await;
+    assert_eq!(controlled.passes.take().len(), 3, "urgent passes have a bound of their own");
 }
 
 /// The pass is already waiting for the rate limit when its cluster loses a node. The pass with the

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 
-use super::worker_changes::{Concerned, concerned_clusters};
+use super::worker_changes::{Concerned, concerned_clusters, matters_to};
 use super::{NamespaceMeta, ObjectChange, SecretMeta};
 use crate::api::ValkeyCluster;
 use crate::model::ClusterKey;
@@ -130,7 +130,14 @@ impl ReconcileTriggers {
                     self.cluster(ObjectRef::from_obj(&*cluster));
                 }
             }
-            Concerned::OwnersOf(pods) => pods.iter().for_each(|pod| self.owner_of(&**pod)),
+            Concerned::OwnersOf(pods) => {
+                let owner = |pod: &Arc<Pod>| {
+                    clusters.get(&ObjectRef::new(&owning_cluster(&**pod)?.name).within(&pod.namespace()?))
+                };
+                for cluster in pods.iter().filter_map(owner).filter(|cluster| matters_to(change, cluster)) {
+                    self.cluster(ObjectRef::from_obj(&*cluster));
+                }
+            }
         }
     }
 

@@ -8,9 +8,10 @@ use kube::ResourceExt;
 use kube::runtime::reflector::Store;
 
 use super::ObjectChange;
-use crate::model::Template;
+use crate::api::{self, ValkeyCluster};
+use crate::model::{Desired, Template};
 use crate::resources::labels;
-use crate::resources::worker::{ready_condition, worker_from_node};
+use crate::resources::worker::{ready_condition, runs_linux, worker_from_node};
 
 /// The clusters that a change concerns.
 pub(super) enum Concerned {
@@ -45,6 +46,16 @@ pub(super) fn concerned_clusters(change: &ObjectChange<Node>, pods: &Store<Pod>)
         _ => true,
     });
     Concerned::OwnersOf(concerned.cloned().collect())
+}
+
+/// Whether this cluster can tell the difference. Most labels mean nothing to it.
+pub(super) fn matters_to(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -> bool {
+    let ObjectChange::Set { old: Some(old), new } = change else { return true };
+    let differs = |desired: Desired| {
+        let seen = |node: &Node| (runs_linux(node), worker_from_node(node, &desired.template));
+        seen(old) != seen(new)
+    };
+    !same_state(old, new) || api::desired(cluster).is_ok_and(differs)
 }
 
 fn same_worker(old: &Node, new: &Node) -> bool {
