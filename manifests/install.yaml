@@ -3551,7 +3551,7 @@ spec:
             memory: 512Mi
           requests:
             cpu: 100m
-            memory: 64Mi
+            memory: 128Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:

@@ -55,7 +55,7 @@ podLabels: {}
 resources:
   requests:
     cpu: 100m
-    memory: 64Mi
+    memory: 128Mi
   limits:
     memory: 512Mi
 

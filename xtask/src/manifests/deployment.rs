@@ -104,7 +104,7 @@ fn operator_container(namespaces: &[String]) -> Container {
             ..Default::default()
         }]),
         resources: Some(ResourceRequirements {
-            requests: Some(quantities_of(&[("cpu", "100m"), ("memory", "64Mi")])),
+            requests: Some(quantities_of(&[("cpu", "100m"), ("memory", "128Mi")])),
             limits: Some(quantities_of(&[("memory", "512Mi")])),
             claims: None,
         }),

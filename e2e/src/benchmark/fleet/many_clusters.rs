@@ -1,5 +1,5 @@
 //! Measures a forced failover among many clusters while all workers are relabelled, and what the
-//! operator uses for these clusters.
+//! operator uses for these clusters. An unoptimised operator needs more than two cores for them.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -64,6 +64,7 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
 
     let operator = start_with_more_clusters(program, &api, FEW).await?;
     let among_few = median_failover(&api, &mut victim).await.with_context(|| operator.log_tail())?;
+    add_usage(&api, &operator, FEW, table).await?;
     drop(operator);
 
     let operator = start_with_more_clusters(program, &api, MANY).await?;
@@ -73,13 +74,22 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
         among_many,
     );
     table.add(row.against(format!("{FEW} clusters"), among_few).with_goal(Goal::RatioAtMost(2.0)));
+    add_usage(&api, &operator, MANY, table).await
+}
 
+/// Adds the peak of the operator's memory so far, and its processor time while nothing changes.
+async fn add_usage(
+    api: &ApiServer,
+    operator: &OperatorProcess,
+    clusters: usize,
+    table: &Table,
+) -> Result<()> {
     let before = operator.cpu_seconds()?;
     sleep(AT_REST).await;
     let millicores = (operator.cpu_seconds()? - before) / AT_REST.as_secs_f64() * 1000.0;
     let ready = api.all::<ValkeyCluster>().iter().filter(|cluster| is_ready(cluster)).count();
-    ensure!(ready == MANY, "only {ready} clusters are Ready:\n{}", operator.log_tail());
-    let of = format!("operator with {MANY} clusters of 3×1 and {WORKERS} workers");
+    ensure!(ready == clusters, "only {ready} clusters are Ready:\n{}", operator.log_tail());
+    let of = format!("operator with {clusters} clusters of 3×1 and {WORKERS} workers");
     table.add(Row::new(format!("{of}: peak memory"), Figure::new(operator.peak_mebibytes()?, "MiB")));
     table.add(Row::new(format!("{of}: processor time at rest"), Figure::new(millicores, "millicores")));
     Ok(())
