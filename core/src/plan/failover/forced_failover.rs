@@ -181,7 +181,10 @@ fn lost_by_majority(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Op
     if primary.is_suspected(v) {
         return Some(FailoverBasis::MajoritySuspects);
     }
-    primary.is_host_unreachable(v).then_some(FailoverBasis::HostUnreachable)
+    // Keys that have just arrived may be on the primary alone, so a short cut must not depose it.
+    let is_importing = |m: &&Member<'_>| m.node().is_some_and(|n| !n.open_slots.incoming.is_empty());
+    (primary.is_host_unreachable(v) && !primary.replicas.iter().any(is_importing))
+        .then_some(FailoverBasis::HostUnreachable)
 }
 
 /// Decides where the primary is proven dead and no replica is known to have been in sync.
