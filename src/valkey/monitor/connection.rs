@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
 use crate::model::backoff::doubled_delay;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
@@ -160,6 +160,8 @@ pub(crate) struct HealthMonitor {
     pub(crate) connector: Arc<dyn Connector>,
     /// Limits the connections that all monitors open at the same time.
     pub(crate) opening: Arc<Semaphore>,
+    /// The same for all monitors: to wake the process costs more than to send a `PING`.
+    pub(crate) first_heartbeat: Instant,
 }
 
 impl HealthMonitor {
@@ -214,12 +216,13 @@ impl HealthMonitor {
 
     /// Gives the host of a primary something to acknowledge, until the connection fails.
     async fn send_heartbeats(&self, node: &dyn Connection, has_replicas: &AtomicBool) -> ValkeyError {
+        let mut tick = interval_at(self.first_heartbeat, self.settings.heartbeat);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
+            tick.tick().await;
             if !has_replicas.load(Ordering::Relaxed) {
-                sleep(self.settings.interval).await;
                 continue;
             }
-            sleep(self.settings.heartbeat).await;
             if let Some(why) = node.call(&["PING"]).await.err().filter(ValkeyError::is_connection) {
                 return why;
             }

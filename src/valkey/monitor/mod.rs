@@ -29,6 +29,7 @@ pub struct HealthMonitors<C, M> {
     connector: Arc<dyn Connector>,
     settings: LinkSettings,
     opening: Arc<Semaphore>,
+    started: Instant,
     events: mpsc::UnboundedSender<Event<C, M>>,
     kept: Mutex<BTreeMap<C, BTreeMap<M, Kept>>>,
     counts: Arc<Mutex<LinkCounts>>,
@@ -100,7 +101,7 @@ where
     ) -> Self {
         let opening = Arc::new(Semaphore::new(OPENING));
         let (kept, counts, losses) = (Mutex::default(), Arc::default(), Arc::default());
-        Self { connector, settings, opening, events, kept, counts, losses }
+        Self { connector, settings, opening, started: Instant::now(), events, kept, counts, losses }
     }
 
     /// Makes the monitors of `cluster` equal to `wanted`: starts those that are missing, drops
@@ -194,6 +195,7 @@ where
             settings: self.settings,
             connector: Arc::clone(&self.connector),
             opening: Arc::clone(&self.opening),
+            first_heartbeat: self.started,
         };
         let state = Arc::new(Mutex::new(State::default()));
         let (cluster, member, events) = (cluster.clone(), member.clone(), self.events.clone());
