@@ -296,8 +296,11 @@ fn must_prove_death(
         })
         .collect();
     let mut lines = sampled.iter().flat_map(|(_, lines)| lines.iter());
+    let has_timeout =
+        answers.values().any(|answer| matches!(answer, ProbeResult::Silent(ProbeFailure::Timeout)));
     let is_owner_suspected = lines.any(|(id, peer)| {
-        !peer.slots.is_empty() && (peer.suspected || peer.failed) && !answering.contains(id)
+        let is_missed = peer.suspected || peer.failed || (has_timeout && !peer.answers);
+        !peer.slots.is_empty() && is_missed && !answering.contains(id)
     });
     is_owner_suspected
         || answers.iter().any(|(uid, answer)| {
