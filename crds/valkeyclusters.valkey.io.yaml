@@ -561,7 +561,7 @@ spec:
                   
                   If Valkey rejects a setting, that setting keeps its value, the others are applied, and the cluster stays Ready. The reason `SettingRefused` shows the error and, for common misspellings, the right value (`100Mi` is `100mb` in Valkey). If no node of the image runs yet, the first Pod ends instead, and `CrashLoop` shows the last lines of its log.
                   
-                  Four defaults differ from those of Valkey. `cluster-node-timeout` is 2000 ms, and more for large nodes and clusters; you may set 500 to 60000. `cluster-require-full-coverage` and `rdbcompression` are `no`, and `repl-diskless-sync-delay` is 0.
+                  Five defaults differ from those of Valkey. `cluster-node-timeout` is 6000 ms, and more for large nodes and clusters; you may set 500 to 60000. `cluster-ping-interval` is 250 ms, and more for large clusters. `cluster-require-full-coverage` and `rdbcompression` are `no`, and `repl-diskless-sync-delay` is 0.
                   
                   The memory limit in `spec.resources` decides the defaults of `maxmemory` (65 % of the limit), `maxmemory-clients`, `repl-backlog-size` and the output buffer of replicas. A `maxmemory` above the limit is refused, and 0 means that the data has no limit.
                   
