@@ -20,6 +20,7 @@ use tokio::time::sleep;
 
 use super::outcome::{Done, StepError, refusal_error, stale_error};
 use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard};
+use crate::model::desired::NODE_TIMEOUT_MS;
 use crate::model::valkey_config::CLIENT_MEMORY;
 use crate::model::{NodeId, Slots};
 use crate::valkey::Interrupt;
@@ -52,8 +53,8 @@ const BURST_TIME: Duration = Duration::from_secs(4);
 /// machine with four times the load that it can carry, 53 MB/s and more elsewhere.
 const BYTES_A_SECOND: u64 = 32 << 20;
 
-/// Time that one large key may take under a usual node timeout. A failover in another shard waits
-/// for it.
+/// Time that one large key may take under the lowest default node timeout. A failover in another
+/// shard waits for it.
 const LARGE_KEY_TIME: Duration = Duration::from_secs(2);
 
 /// The setting that says how long other nodes wait for a node before they suspect it.
@@ -182,29 +183,31 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    /// Sends these keys, listed by slot, for as long as their sizes are recent. Large keys wait
-    /// until no others are left.
+    /// Sends these keys, listed by slot, one portion after another. Large keys wait until no others
+    /// are left.
     async fn send(&self, path: &MigrationPath<'_>, database: u32, slots: Vec<Vec<Key>>, turn: &Turn) -> Done {
         let MigrationPath { on: MigrationEndpoint { at, node }, to, .. } = path;
-        let keys: Vec<&Key> = slots.iter().flatten().collect();
-        let sizes = commands::memory_usage(node.as_ref(), database, &keys)
-            .await
-            .map_err(|e| refusal_error(at, &e))?;
-        let measured = Instant::now();
-        let first = keys.first().map(|key| (*key).clone()).zip(sizes.first().copied());
-        let bursts = batches::into_bursts(slots, &sizes);
-        if let Some((key, bytes)) = first.filter(|_| bursts.is_empty()) {
-            let _uninterrupted = turn.large_key.lock().await;
-            return self.send_alone(path, database, &key, bytes).await;
-        }
-        for burst in bursts {
-            let moved = self.migrate_keys(node.as_ref(), database, &burst, BURST_TIME, to.at).await;
-            moved.map_err(|e| refusal_error(at, &e))?;
-            if measured.elapsed() >= SIZES_HOLD || !turn.is_within(WORK_LIMIT) {
-                break;
+        let (mut has_sent, mut large) = (false, None);
+        for portion in batches::into_portions(slots) {
+            let keys: Vec<&Key> = portion.iter().flatten().collect();
+            let sizes = commands::memory_usage(node.as_ref(), database, &keys).await;
+            let (sizes, measured) = (sizes.map_err(|e| refusal_error(at, &e))?, Instant::now());
+            large = keys.first().map(|key| (*key).clone()).zip(sizes.first().copied());
+            for burst in batches::into_bursts(portion, &sizes) {
+                let moved = self.migrate_keys(node.as_ref(), database, &burst, BURST_TIME, to.at).await;
+                moved.map_err(|e| refusal_error(at, &e))?;
+                has_sent = true;
+                if !turn.is_within(WORK_LIMIT) {
+                    return Ok(());
+                }
+                if measured.elapsed() >= SIZES_HOLD {
+                    break;
+                }
             }
         }
-        Ok(())
+        let Some((key, bytes)) = large.filter(|_| !has_sent) else { return Ok(()) };
+        let _uninterrupted = turn.large_key.lock().await;
+        self.send_alone(path, database, &key, bytes).await
     }
 
     /// Sends one large key. Both nodes are blocked until it has arrived, and a node that is blocked
@@ -316,10 +319,10 @@ async fn node_timeout(node: &dyn Connection) -> Result<Duration, ValkeyError> {
     ms.map(Duration::from_millis).ok_or_else(missing)
 }
 
-/// Returns how long one key may block its nodes: never beyond their node timeout, and beyond
-/// [`LARGE_KEY_TIME`] only for a third of it.
+/// Returns how long one key may block its nodes: their node timeout. The lowest default is so long
+/// only for busy primaries, and small nodes have no memory for a key that would take all of it.
 fn time_for_large_key(node_timeout: Duration) -> Duration {
-    LARGE_KEY_TIME.clamp(node_timeout / 3, node_timeout)
+    if node_timeout.as_millis() == u128::from(NODE_TIMEOUT_MS) { LARGE_KEY_TIME } else { node_timeout }
 }
 
 fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, patience: Duration) -> String {
@@ -329,7 +332,7 @@ fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, patience: Du
          too long for their {NODE_TIMEOUT} ({patience:.1?}). Set {NODE_TIMEOUT} to {} or more in spec.config during the migration, \
          make the key smaller, or upgrade to 9.0 first",
         on.pod,
-        stands.as_millis() * 4
+        (stands.as_millis() * 3 / 2).max(u128::from(NODE_TIMEOUT_MS) + 1000)
     )
 }
 

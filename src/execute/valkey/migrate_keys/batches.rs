@@ -38,6 +38,13 @@ pub(super) fn keys_to_list(slots: usize) -> usize {
     (in_all / slots.max(1)).clamp(1, 2 * BURST_KEYS)
 }
 
+/// Divides the keys of some slots into the portions that are measured together. A portion of small
+/// keys is one burst.
+pub(super) fn into_portions(slots: Vec<Vec<Key>>) -> Vec<Burst> {
+    let unmeasured = vec![0; slots.iter().map(Vec::len).sum()];
+    into_bursts(slots, &unmeasured)
+}
+
 /// Divides the keys of some slots into bursts, and leaves out those that are larger than a burst.
 /// `sizes` has the bytes of each key, in the same order.
 pub(super) fn into_bursts(slots: Vec<Vec<Key>>, sizes: &[u64]) -> Vec<Burst> {
@@ -72,7 +79,7 @@ mod tests {
     /// Returns the number of keys of each `MIGRATE`, by burst, for slots with so many small keys.
     fn shape_of_bursts(counts: &[usize]) -> Vec<Vec<usize>> {
         let slots = counts.iter().map(|count| vec![key("k"); *count]).collect();
-        let bursts = into_bursts(slots, &vec![60; counts.iter().sum()]);
+        let bursts = into_portions(slots);
         bursts.iter().map(|burst| burst.iter().map(Vec::len).collect()).collect()
     }
 
