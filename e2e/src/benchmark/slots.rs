@@ -159,7 +159,6 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
     };
     let (took, load) = tokio::try_join!(watch.time_until(is_even), change)?;
     let gap = longest_gap(context, load, &format!("to {shards} shards in {took:.2?}")).await?;
-    cluster.whole(usize::from(shards), 1, LIMIT).await?;
     cluster.ready(scaled, LIMIT).await?;
     let left = count_keys(cluster).await?;
     ensure!(left == keys, "{keys} keys became {left}");
