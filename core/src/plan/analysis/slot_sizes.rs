@@ -30,32 +30,28 @@ fn bytes_worth_a_fork(data: u64) -> u64 {
     (data / JOB_SHARE).max(JOB_BYTES)
 }
 
-/// Returns the bytes of one migration that the smallest memory budget of these members allows.
-fn budgeted_bytes<'m, 'a: 'm>(v: &ClusterView<'_>, ends: impl IntoIterator<Item = &'m Member<'a>>) -> u64 {
-    let budgets = ends.into_iter().filter_map(|end| member_budget(end, &v.snapshot.desired));
-    budgets.map(|budget| budget.migration).min().unwrap_or(u64::MAX)
-}
-
 /// Returns how many bytes one migration between these members moves: what is worth a fork, as far
-/// as their memory budgets allow. `data` is that of the source, in bytes.
+/// as the target's replica buffer has room for that of several sources. `data` is that of the
+/// source, in bytes.
 pub(crate) fn migration_bytes<'m, 'a: 'm>(
     v: &ClusterView<'_>,
     ends: impl IntoIterator<Item = &'m Member<'a>>,
     data: u64,
 ) -> u64 {
-    budgeted_bytes(v, ends).min(bytes_worth_a_fork(data))
+    let budgets = ends.into_iter().filter_map(|end| member_budget(end, &v.snapshot.desired));
+    let without_limit = (data / JOB_SHARE).max(JOB_BYTES / MIGRATIONS_IN_BUFFER);
+    budgets.map(|budget| budget.migration).min().unwrap_or(without_limit).min(bytes_worth_a_fork(data))
 }
 
 /// Like [`migration_bytes`], for the only source of a target. It may use the shares of other
 /// sources in the replica buffer of the target, unless the longer fork would delay its writers.
-pub(crate) fn only_migration_bytes(v: &ClusterView<'_>, source: &Member<'_>, target: &Member<'_>) -> u64 {
+pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>, target: &Member<'a>) -> u64 {
     let Some((node, there)) = source.node().zip(target.node()) else { return 0 };
-    let worth = bytes_worth_a_fork(data_of(node));
-    let usual = budgeted_bytes(v, [source]).min(budgeted_bytes(v, [target]));
-    let larger = usual.saturating_mul(MIGRATIONS_IN_BUFFER).min(worth);
+    let usual = migration_bytes(v, [source, target], data_of(node));
+    let larger = usual.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_of(node)));
     let is_unpaced = member_budget(source, &v.snapshot.desired)
         .is_none_or(|budget| node.memory.is_some_and(|memory| budget.fits_twice(memory.used)));
-    if is_unpaced && has_room(there, node, larger) { larger } else { usual.min(worth) }
+    if is_unpaced && has_room(there, node, larger) { larger } else { usual }
 }
 
 /// Returns the size of a migration of this many bytes.

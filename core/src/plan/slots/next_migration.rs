@@ -40,7 +40,7 @@ pub(crate) struct Move<'m, 'a> {
 }
 
 /// Proposes at most `most` slot migrations, or one key-by-key migration, and returns how much of
-/// `most` that uses. After a failure there is only one at a time, of half the size.
+/// `most` that uses. After a failure there is only one at a time, of half the usual size.
 pub(crate) fn propose_migrations(
     v: &ClusterView<'_>,
     m: &Move<'_, '_>,
