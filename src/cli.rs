@@ -51,8 +51,8 @@ pub struct Flags {
     #[arg(long, env = "VALKEY_OPERATOR_CONCURRENCY", default_value = "32")]
     pub concurrency: NonZeroU16,
 
-    /// The highest number of requests per second to the API server. Watches, the Lease, and clusters
-    /// that have just lost a node or lack a primary do not count.
+    /// The highest number of requests per second to the API server. Watches, the Lease, and
+    /// clusters that have just lost a node or lack a primary do not count.
     #[arg(long, env = "VALKEY_OPERATOR_API_QPS", default_value = "200")]
     pub api_qps: NonZeroU32,
 

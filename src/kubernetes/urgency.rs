@@ -1,5 +1,5 @@
-//! Marks the clusters that may need a forced failover. Their passes wait neither for ordinary passes
-//! nor for the rate limit of the API client.
+//! Marks the clusters that may need a forced failover. Their passes wait neither for ordinary
+//! passes nor for the rate limit of the API client.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

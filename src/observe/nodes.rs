@@ -18,8 +18,9 @@ use crate::state::context::Ctx;
 use crate::state::history::PassHistory;
 use crate::state::sampling::{Sampling, ShardMembership};
 
-/// After the loss of a slot owner, passes do nothing else for this time, in milliseconds.
-const URGENT_MS: i64 = 5_000;
+/// After the loss of a slot owner, passes do nothing else for the node timeout and this time, in
+/// milliseconds.
+const URGENT_MS: i64 = 3_000;
 
 /// The reports of nodes, by the UID of their Pod.
 type Reports = BTreeMap<PodUid, Observed<NodeReport>>;
@@ -78,12 +79,19 @@ pub(super) async fn probe_members(
 
 /// Whether slots are listed for a node that has just stopped replying. The pass then handles only
 /// this.
-pub(super) fn is_failover_urgent(nodes: &Reports, history: &ObservationHistory, now: Moment) -> bool {
+pub(super) fn is_failover_urgent(
+    spec: &Desired,
+    nodes: &Reports,
+    history: &ObservationHistory,
+    now: Moment,
+) -> bool {
     let reports = || nodes.values().filter_map(Observed::reported);
     let replying: BTreeSet<&NodeId> = reports().map(|node| &node.id).collect();
     let mut listed = one_per_peer_list(reports()).flat_map(|node| node.peers.iter());
     listed.any(|(id, peer)| !peer.slots.is_empty() && !replying.contains(id))
-        && history.primary_missing_since.is_none_or(|since| now.since(since) < URGENT_MS)
+        && history
+            .primary_missing_since
+            .is_none_or(|since| now.since(since) < i64::from(spec.node_timeout_ms()) + URGENT_MS)
 }
 
 /// Adds the function libraries of the slot owners to the snapshot.

@@ -262,8 +262,8 @@ pub struct ValkeyClusterSpec {
     pub backup: Option<BackupSpec>,
 
     /// Where the data of a new cluster comes from. The cluster is not Ready, and its users get
-    /// `NOPERM` for every key, until all data is loaded. If you remove the field before, the cluster
-    /// opens with the keys that it has.
+    /// `NOPERM` for every key, until all data is loaded. If you remove the field before, the
+    /// cluster opens with the keys that it has.
     ///
     /// The field counts only when the cluster is created, and may stay in the manifest afterwards.
     /// It never overwrites the data of a running cluster.

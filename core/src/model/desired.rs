@@ -294,8 +294,8 @@ const LONGEST_DEFAULT_TIMEOUT_MS: u32 = 15_000;
 /// does not reply (30 to 45 ms for each GB, measured on Valkey 9.1.2).
 const TIMEOUT_MS_A_GIB: u64 = 125;
 
-/// Milliseconds of node timeout for each node. A node pings each other one twice in that time, so
-/// it sends about 40 pings a second in a cluster of any size.
+/// Milliseconds of node timeout for each node. A node pings each other one at least twice in that
+/// time, so it need not send more than 40 pings a second in a cluster of any size.
 const TIMEOUT_MS_A_NODE: u64 = 50;
 
 #[cfg(test)]

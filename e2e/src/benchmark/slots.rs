@@ -1,4 +1,5 @@
-//! Measures how fast slots move: empty ones and full ones key by key, and whole ones with much data.
+//! Measures how fast slots move: empty ones and full ones key by key, and whole ones with much
+//! data.
 //!
 //! Each time runs from the first command of a migration until a node lists all new owners.
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::guard::{self, NodeFacts};
@@ -64,13 +65,11 @@ impl ValkeyExecutor {
         at: Option<IpAddr>,
         claim: FailoverRequest<'_>,
     ) -> Done {
-        let (kind, needed) = match claim.by {
-            FailoverBasis::ConnectionRefused
-            | FailoverBasis::MajoritySuspects
-            | FailoverBasis::HostUnreachable => (Failover::Force, 1),
+        let kind = if claim.by.needs_votes() { Failover::Force } else { Failover::Takeover };
+        let needed = match claim.by {
             FailoverBasis::WithoutVotes(DeathEvidence::Refused)
-            | FailoverBasis::WithoutData(DeathEvidence::Refused) => (Failover::Takeover, CONFIRMATIONS),
-            FailoverBasis::WithoutVotes(_) | FailoverBasis::WithoutData(_) => (Failover::Takeover, 1),
+            | FailoverBasis::WithoutData(DeathEvidence::Refused) => CONFIRMATIONS,
+            _ => 1,
         };
         let (mut agreed, mut last) = (0, String::new());
         for attempt in 0..ATTEMPTS {
@@ -139,10 +138,14 @@ impl ValkeyExecutor {
     /// accepts connections now.
     async fn probe_address(&self, at: Option<IpAddr>, claim: FailoverRequest<'_>) -> AddressOwner {
         let Some(ip) = at else { return AddressOwner::Free };
-        let connect = if claim.by == FailoverBasis::HostUnreachable { LOST_HOST_LIMIT } else { FIRST_LIMIT };
-        let limits = CommandTimeouts { connect, reply: FIRST_LIMIT, ..self.access.limits };
-        let access = ConnectOptions { limits, ..self.access.clone() };
         let addr = SocketAddr::new(ip, self.ports.client);
+        if claim.by == FailoverBasis::HostUnreachable {
+            // The kernel of a busy process accepts the connection, and no greeting follows.
+            let is_accepted = matches!(timeout(LOST_HOST_LIMIT, TcpStream::connect(addr)).await, Ok(Ok(_)));
+            return if is_accepted { AddressOwner::Unclear } else { AddressOwner::Free };
+        }
+        let limits = CommandTimeouts { connect: FIRST_LIMIT, reply: FIRST_LIMIT, ..self.access.limits };
+        let access = ConnectOptions { limits, ..self.access.clone() };
         let answer = match self.connector.connect(addr, &access).await {
             Ok(node) => commands::my_id(node.as_ref()).await,
             Err(error) => Err(error),

@@ -10,8 +10,8 @@ pub enum FailoverBasis {
     /// The primary is unreachable, and the majority of the slot owners suspects that it failed.
     /// They vote.
     MajoritySuspects,
-    /// The primary's host acknowledges nothing, and its replicas and the majority of the slot owners
-    /// wait for its reply to a ping. They vote.
+    /// The primary's host acknowledges nothing, and its replicas and the majority of the slot
+    /// owners wait for its reply to a ping. They vote.
     HostUnreachable,
     /// The primary is proven dead, and too few slot owners are left to vote, or they refuse their
     /// votes.

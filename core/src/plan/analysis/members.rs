@@ -2,7 +2,7 @@
 
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::{NodeId, NodeReport, Observed, Peer, Phase, ProbeFailure, Role, Shard, WorkerName};
-use crate::plan::analysis::missing_primaries::election_quorum;
+use crate::plan::analysis::missing_primaries::{election_quorum, is_unacknowledged};
 use crate::plan::analysis::shards::{self, has_slots};
 use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
@@ -46,13 +46,12 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         return false;
     }
     let Some((_, primary)) = v.primary(m.pod.shard) else { return false };
-    let history = &v.snapshot.history;
-    let is_host_lost = history.unacknowledged.contains(&m.pod.uid);
+    let is_host_lost = is_unacknowledged(v, m);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
     let patience = if is_host_lost && is_small { SMALL_SHARD_PATIENCE_MS } else { UNREACHABLE_MS };
     let counts_on = |p: &Peer| p.ip == m.pod.ip && if is_host_lost { p.is_reached() } else { !p.failed };
     let without_it = v.peer_lists().iter().filter(|list| !list.lines().any(|(_, p)| counts_on(p)));
-    history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= patience
+    v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= patience
         && without_it.map(PeerList::witnesses).sum::<usize>() >= election_quorum(v)
 }
 

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 
 use super::declared_dead;
 use crate::model::step::DeathEvidence;
+use crate::model::valkey_config::PING_INTERVAL;
 use crate::model::{
     NodeId, NodeReport, Observed, Peer, Phase, PodUid, ProbeFailure, Role, Shard, Slots, WorkerName,
 };
@@ -130,7 +131,7 @@ impl<'a> MissingPrimary<'_, 'a> {
     /// off itself, and the nodes also wait for a primary that is only busy.
     pub(crate) fn is_host_unreachable(&self, v: &ClusterView<'_>) -> bool {
         let waits = |p: Option<&Peer>| p.is_some_and(|p| !p.is_reached());
-        self.pod.is_some_and(|m| v.snapshot.history.unacknowledged.contains(&m.pod.uid))
+        self.pod.is_some_and(|m| is_unacknowledged(v, m))
             && self.replicas.iter().filter_map(|m| m.node()).all(|n| waits(n.peers.get(self.id)))
             && v.peer_lists().count_owners_if(self.id, waits) >= election_quorum(v)
     }
@@ -169,6 +170,13 @@ impl<'a> MissingPrimary<'_, 'a> {
     pub(crate) fn shard(&self) -> Option<Shard> {
         self.pod.or_else(|| self.replicas.first().copied()).map(|m| m.pod.shard)
     }
+}
+
+/// Whether the host of this member acknowledges nothing. A spec that gives the pings back to Valkey
+/// asks that this be ignored, so that only the node timeout counts.
+pub(crate) fn is_unacknowledged(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    v.snapshot.history.unacknowledged.contains(&m.pod.uid)
+        && v.snapshot.desired.config.get(PING_INTERVAL).is_none_or(|ms| ms != "0")
 }
 
 /// Returns what Kubernetes proves about the process in this Pod.

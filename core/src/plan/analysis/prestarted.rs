@@ -9,7 +9,7 @@ use crate::plan::limits::replacement_backoff::first_failing_shard;
 use crate::view::{ClusterView, Member};
 
 /// How long a Pod may wait for its turn, in milliseconds. It bounds how long it holds room and
-/// delays other shards, whatever goes wrong.
+/// delays other shards.
 pub(crate) const LONGEST_WAIT_MS: i64 = 60_000;
 
 /// Returns the prestarted Pods of a shard, in the order of their turns.

@@ -89,7 +89,8 @@ pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool
 }
 
 /// Whether some nodes of a young cluster do not list the present state of this node yet. With the
-/// low node-timeout all nodes receive it within 250 ms, with the final one within the ping interval.
+/// low node-timeout all nodes receive it within 250 ms, with the final one within the ping
+/// interval.
 fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let young = || {
         v.all_members().map(|m| m.pod.created).max().is_some_and(|last| v.snapshot.now.since(last) < YOUNG_MS)

@@ -26,7 +26,8 @@ use std::collections::BTreeSet;
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis};
 use crate::model::{
-    BlockReason, Blocked, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Slots, Stage, Target, Waiting,
+    BlockReason, Blocked, MigrationState, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Slots, Stage,
+    Target, Waiting,
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
@@ -42,6 +43,10 @@ const WITNESSES: usize = 8;
 /// Milliseconds that elections get at least. On Valkey 8.0, a replica that has lost one tries again
 /// only after four node timeouts.
 const ELECTION_MS: i64 = 10_000;
+
+/// Milliseconds after a slot migration for which the replicas of its target may still lack keys. It
+/// is `repl-timeout`.
+const REPLICATED_MS: i64 = 20_000;
 
 /// Milliseconds that a node must have been unreachable before a user is asked to act.
 const PATIENCE_MS: i64 = 5_000;
@@ -176,15 +181,28 @@ fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
     promote(FailoverBasis::ConnectionRefused)
 }
 
-/// Returns the evidence that the majority of the slot owners has lost a primary that does not reply.
+/// Returns the evidence that the majority of the slot owners has lost a primary that does not
+/// reply.
 fn lost_by_majority(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<FailoverBasis> {
     if primary.is_suspected(v) {
         return Some(FailoverBasis::MajoritySuspects);
     }
-    // Keys that have just arrived may be on the primary alone, so a short cut must not depose it.
-    let is_importing = |m: &&Member<'_>| m.node().is_some_and(|n| !n.open_slots.incoming.is_empty());
-    (primary.is_host_unreachable(v) && !primary.replicas.iter().any(is_importing))
+    (primary.is_host_unreachable(v) && !may_lose_copied_writes(v, primary))
         .then_some(FailoverBasis::HostUnreachable)
+}
+
+/// Whether a failover may lose what two nodes had, so that a short cut must not cause one. A silent
+/// replica may still get the writes of the primary, and migrated keys may be on the primary alone.
+fn may_lose_copied_writes(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+    let has_open_slots = |m: &&Member<'_>| m.node().is_some_and(NodeReport::is_moving_slots);
+    let migrates_with_it = |n: &NodeReport| {
+        let mut jobs = n.slot_migrations.iter().filter(|job| job.other.as_ref() == Some(primary.id));
+        n.open_slots.outgoing.contains_key(primary.id)
+            || jobs.any(|job| job.state == MigrationState::Running || job.age_ms < REPLICATED_MS)
+    };
+    possibly_alive_replicas(v, primary).next().is_some()
+        || primary.replicas.iter().any(has_open_slots)
+        || answering_owners(v).any(migrates_with_it)
 }
 
 /// Decides where the primary is proven dead and no replica is known to have been in sync.

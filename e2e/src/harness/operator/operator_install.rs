@@ -41,8 +41,8 @@ const PULLED: Duration = Duration::from_mins(3);
 /// Limit for a rollout whose image is present: the Pods are Ready within seconds.
 const ROLLOUT: Duration = Duration::from_mins(1);
 
-/// Applies `manifests/install.yaml`, and [`PROTECTION`] if Kubernetes has its kinds. Waits until two
-/// Pods are Ready.
+/// Applies `manifests/install.yaml`, and [`PROTECTION`] if Kubernetes has its kinds. Waits until
+/// two Pods are Ready.
 ///
 /// # Errors
 /// If the API server refuses, or the Pods do not become Ready.

@@ -21,8 +21,8 @@ fn is_retired(node: &Node) -> bool {
 }
 
 impl World {
-    /// Checks the disruption budget when a replacement is created, a prestarted one joins, or a role
-    /// moves in an unimpaired shard.
+    /// Checks the disruption budget when a replacement is created, a prestarted one joins, or a
+    /// role moves in an unimpaired shard.
     ///
     /// All impaired shards use up the budget, whatever the cause. The shard itself is exempt if it
     /// was impaired before, or if the operator cannot reach all its copies. On a drained worker,

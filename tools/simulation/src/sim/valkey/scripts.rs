@@ -1,5 +1,5 @@
-//! Simulates long scripts: the node replies to nothing and reads nothing until its script ends. That
-//! is so below `busy-reply-threshold`, and also stands for a fork or a slow command.
+//! Simulates long scripts: the node replies to nothing and reads nothing until its script ends.
+//! That is so below `busy-reply-threshold`, and also stands for a fork or a slow command.
 //!
 //! Observed on 9.1.2: a primary that is deposed meanwhile ends the script with an error. It keeps
 //! what the script has written, passes it to no replica, and continues with a partial sync.
