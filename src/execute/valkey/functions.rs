@@ -8,11 +8,11 @@ use super::{Target, ValkeyExecutor, guard};
 use crate::model::functions::{LibraryDigest, library_digest};
 use crate::valkey::connection::Connection;
 use crate::valkey::functions::{self, Sources};
-use crate::valkey::protocol::Flag;
 use crate::valkey::protocol::error::ValkeyError;
+use crate::valkey::protocol::{Flag, NodeLine};
 
-/// Slot owners that are queried in turn for their libraries.
-const ASKED: usize = 3;
+/// Nodes that are queried in turn for their libraries.
+const ASKED: usize = 8;
 
 impl ValkeyExecutor {
     /// Gives a primary without slots exactly the libraries of this slot owner, so that a function
@@ -42,13 +42,11 @@ impl ValkeyExecutor {
         there: &dyn Connection,
         facts: &guard::NodeFacts,
     ) {
-        let is_alive = |n: &&crate::valkey::protocol::NodeLine| {
-            !n.slots.is_empty() && n.connected && !n.has_flag(Flag::Failed) && !n.has_flag(Flag::Suspected)
-        };
-        let owners: Vec<IpAddr> =
-            facts.others.iter().filter(is_alive).filter_map(|n| n.ip).take(ASKED).collect();
-        for ip in owners {
+        for ip in possible_owners(facts) {
             let Ok(owner) = self.node(ip).await else { continue };
+            if !guard::NodeFacts::read(owner.as_ref()).await.is_ok_and(|its| !its.own.slots.is_empty()) {
+                continue;
+            }
             let Ok(wanted) = functions::list_libraries(owner.as_ref()).await else { continue };
             if let Err(StepError::Stale(why) | StepError::Failed(why)) =
                 sync_libraries(to, there, &wanted).await
@@ -91,6 +89,15 @@ impl ValkeyExecutor {
         }
         .map_err(|e| refusal_error(on, &e))
     }
+}
+
+/// Returns the addresses of the nodes that may own slots, the likeliest first. A node that has just
+/// joined knows the addresses of the others before their slots.
+fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
+    let is_alive = |n: &&NodeLine| !n.has_flag(Flag::Failed) && !n.has_flag(Flag::Suspected);
+    let mut nodes: Vec<&NodeLine> = facts.others.iter().filter(is_alive).collect();
+    nodes.sort_by_key(|n| (!n.connected, n.slots.is_empty(), n.primary.is_some()));
+    nodes.into_iter().filter_map(|n| n.ip).take(ASKED).collect()
 }
 
 /// Returns the error for libraries that could not be read. A node that an earlier operator has

@@ -122,3 +122,11 @@ async fn check_lost_shard(w: &mut World, left: usize) {
     w.done(NodeStep::ReassignLostSlots { on: w.on(new), slots }).await;
     assert_eq!(called(w, new, KEYS[1]).await, "two");
 }
+
+#[test]
+fn a_node_that_has_not_learned_of_slots_yet_still_has_nodes_to_ask() {
+    use crate::execute::valkey::guard::testing::{facts, ip};
+    let view =
+        ["a1 master", "b2 master 0-9 !", "c3 slave:d", "d4 master", "e5 master,fail 10-19", "f6 master 20"];
+    assert_eq!(super::possible_owners(&facts(0, &view)), [6, 4, 3, 2].map(ip));
+}
