@@ -5,7 +5,7 @@
 //! join. See docs/contribute/design/member-replacement.md.
 
 use crate::model::step::DeletionPrecondition;
-use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Shard, Step};
+use crate::model::{ApiStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
 use crate::plan::analysis::prestarted::{
     LONGEST_WAIT_MS, prestarted_in, reason_against, reason_against_all, replacements_left,
 };
@@ -43,7 +43,8 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether an upgrade of small shards is making progress, and has found room so far.
+/// Whether an upgrade of small shards is making progress, has found room so far, and has lost no
+/// member.
 fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     let is_small = |shard: Shard| {
@@ -54,6 +55,8 @@ fn is_worthwhile(v: &ClusterView<'_>) -> bool {
         && v.shards().all(|(shard, _)| s.desired.wants(shard) && is_small(shard))
         && v.shards().all(|(shard, _)| v.staying(shard).all(|m| m.pod.worker.is_some()))
         && v.all_members().any(|m| has_just_started(v, m))
+        && v.all_members()
+            .all(|m| *m.observed != Observed::Unreachable(ProbeFailure::Timeout) || !m.is_staying())
 }
 
 /// Whether the member shows that Pods of the present spec start. A wrong image therefore costs a
