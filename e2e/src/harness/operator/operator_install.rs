@@ -34,6 +34,10 @@ const MANIFEST: &str = "manifests/install.yaml";
 pub(crate) const PROTECTION: &str = "manifests/deletion-protection.yaml";
 /// The default image on the sandbox, which does not have the version of [`DEFAULT_IMAGE`].
 pub(crate) const SANDBOX_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
+/// The operator's request for processor time in the manifests, and on the sandbox. The workers of a
+/// sandbox share few cores, and most nodes of the scenarios request nothing. With its own request,
+/// a busy operator would leave the nodes on its worker 2 % of the time, and cause gaps of seconds.
+const CPU_REQUEST: (&str, &str) = ("cpu: 100m", "cpu: 10m");
 /// Limit for applying a manifest, which takes seconds.
 const APPLY: Duration = Duration::from_mins(1);
 /// Limit for pulling the image from a registry over a slow connection.
@@ -41,13 +45,14 @@ const PULLED: Duration = Duration::from_mins(3);
 /// Limit for a rollout whose image is present: the Pods are Ready within seconds.
 const ROLLOUT: Duration = Duration::from_mins(1);
 
-/// Applies `manifests/install.yaml`, and [`PROTECTION`] if Kubernetes has its kinds. Waits until
-/// two Pods are Ready.
+/// Applies `manifests/install.yaml` with the [`CPU_REQUEST`] of the sandbox, and [`PROTECTION`] if
+/// Kubernetes has its kinds. Waits until two Pods are Ready.
 ///
 /// # Errors
 /// If the API server refuses, or the Pods do not become Ready.
 pub(crate) async fn install_operator(sandbox: &Sandbox, client: &Client) -> Result<()> {
-    apply_manifest(sandbox, &std::fs::read_to_string(crate::root().join(MANIFEST))?)?;
+    let manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
+    apply_manifest(sandbox, &manifest.replace(CPU_REQUEST.0, CPU_REQUEST.1))?;
     if has_admission_policies(client).await? {
         apply_manifest(sandbox, &std::fs::read_to_string(crate::root().join(PROTECTION))?)?;
     }
