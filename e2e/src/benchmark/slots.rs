@@ -79,7 +79,7 @@ async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
 async fn slots_by_key(context: &TestContext, table: &Table) -> Result<()> {
     let cluster = three_shards(context, json!({ "image": OLD_IMAGE }), SMALL_KEYS).await?;
     let (took, gap) = scale(context, &cluster, 4).await?;
-    pause(&cluster).await?;
+    pause(&cluster, 4).await?;
     let (cli_took, cli_gap) = reshard_with_cli(context, &cluster).await?;
     let rate = |slots, took| Figure::new(f64::from(SMALL_KEYS.0) * share_a_second(slots, took), "keys/s");
     let (work, cli) = ("slots with 2 million small keys on 8.x", "`valkey-cli --cluster reshard`");
@@ -101,7 +101,7 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
         changes = out_and_in => changes?,
         killed = memory.until_kill() => match killed? {},
     };
-    pause(&cluster).await?;
+    pause(&cluster, 3).await?;
     let (plain_took, plain_gap) = migrate_there_and_back(context, &cluster).await?;
     let plain = "one plain `CLUSTER MIGRATESLOTS`";
     for ((took, _), shards) in changes.iter().zip(["3 to 4", "4 to 3"]) {
@@ -289,7 +289,9 @@ async fn ask(node: &mut Connection, command: &[&str]) -> Result<String> {
 }
 
 /// Pauses the operator, which would move the slots back.
-async fn pause(cluster: &Cluster) -> Result<()> {
+async fn pause(cluster: &Cluster, shards: usize) -> Result<()> {
+    // A paused operator would not forget the nodes that have left.
+    cluster.whole(shards, 1, LIMIT).await?;
     let paused = Patch::Merge(json!({ "spec": { "paused": true } }));
     cluster.api().patch(&cluster.name, &PatchParams::default(), &paused).await?;
     Ok(())
