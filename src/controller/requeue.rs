@@ -114,8 +114,9 @@ fn may_end_by_itself(blocked: &Blocked) -> bool {
 fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
     Duration::from_millis(match stage {
         Stage::Electing => 30,
-        Stage::HandingOver | Stage::MovingSlots | Stage::DroppingKeys => 50,
+        Stage::HandingOver | Stage::DroppingKeys => 50,
         Stage::JoiningNodes
+        | Stage::MovingSlots
         | Stage::Agreeing
         | Stage::AssigningSlots
         | Stage::SwitchingTls

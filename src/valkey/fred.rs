@@ -40,6 +40,10 @@ use super::protocol::reply::Reply;
 /// Added to fred's own time limit: fred's is more precise, this one always takes effect.
 const SLACK: Duration = Duration::from_millis(250);
 
+/// From this number of commands on, a `PING` is queued behind a burst. fred sends a packet for each
+/// command of a pipeline unless another command waits.
+const LONG_BURST: usize = 32;
+
 /// Opens connections over TCP.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FredConnector;
@@ -164,7 +168,13 @@ impl FredNode {
             // This only adds the command to the pipeline; its reply comes from `try_all`.
             pipeline.custom::<Value, _>(name, rest).await.map_err(|e| from_fred(&e))?;
         }
-        let answers = with_timeout(limit, async { Ok(pipeline.try_all::<Value>().await) }).await?;
+        let trailer = async {
+            if commands.len() >= LONG_BURST {
+                drop(Box::pin(self.call_one(&["PING"])).await);
+            }
+        };
+        let sent = futures::future::join(pipeline.try_all::<Value>(), trailer);
+        let (answers, ()) = with_timeout(limit, Box::pin(sent).map(Ok)).await?;
         Ok(answers.into_iter().map(|a| a.map(from_value).map_err(|e| from_fred(&e))).collect())
     }
 

@@ -10,9 +10,12 @@ const GROUP_KEYS: u64 = 4000;
 /// target, so they fall no further behind.
 const GROUP_BYTES: u64 = 8 << 20;
 
+/// Most keys of one slot that are listed at once.
+const LISTED_KEYS: usize = 1000;
+
 /// Most keys in one burst: both nodes are blocked meanwhile (measured: 1.3 ms for 100 keys of
 /// 100 bytes, 7 ms for 1000).
-const BURST_KEYS: usize = 500;
+const BURST_KEYS: usize = 200;
 
 /// Most bytes in one burst, by `MEMORY USAGE`. A larger key is sent alone.
 const BURST_BYTES: u64 = 2 << 20;
@@ -35,7 +38,7 @@ pub(super) fn group_size(counts: &[u64], key_bytes: u64) -> usize {
 /// of a group has.
 pub(super) fn keys_to_list(slots: usize) -> usize {
     let in_all = usize::try_from(2 * GROUP_KEYS).unwrap_or(usize::MAX);
-    (in_all / slots.max(1)).clamp(1, 2 * BURST_KEYS)
+    (in_all / slots.max(1)).clamp(1, LISTED_KEYS)
 }
 
 /// Divides the keys of some slots into the portions that are measured together. A portion of small
