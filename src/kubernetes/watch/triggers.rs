@@ -2,6 +2,7 @@
 //!
 //! A trigger without a receiver is dropped: a controller starts with every existing object.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
@@ -132,10 +133,12 @@ impl ReconcileTriggers {
             }
             Concerned::OwnersOf(pods) => {
                 let owner = |pod: &Arc<Pod>| {
-                    clusters.get(&ObjectRef::new(&owning_cluster(&**pod)?.name).within(&pod.namespace()?))
+                    Some(ObjectRef::new(&owning_cluster(&**pod)?.name).within(&pod.namespace()?))
                 };
-                for cluster in pods.iter().filter_map(owner).filter(|cluster| matters_to(change, cluster)) {
-                    self.cluster(ObjectRef::from_obj(&*cluster));
+                for key in pods.iter().filter_map(owner).collect::<HashSet<_>>() {
+                    if clusters.get(&key).is_some_and(|cluster| matters_to(change, &cluster)) {
+                        self.cluster(key);
+                    }
                 }
             }
         }
