@@ -29,6 +29,9 @@ pub const FORMING_TIMEOUT_LARGE_MS: u32 = 1000;
 /// long.
 pub const MANUAL_FAILOVER_TIMEOUT_MS: u32 = 2000;
 
+/// `repl-timeout` in seconds: for so long a replication link may carry nothing and still be up.
+pub const REPLICATION_TIMEOUT_S: u32 = 20;
+
 /// Setting with the milliseconds between two pings to each other node. It is hidden: `CONFIG GET`
 /// shows it only by its full name.
 pub const PING_INTERVAL: &str = "cluster-ping-interval";

@@ -11,6 +11,7 @@ use super::quantity;
 use super::tls::secret;
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::memory_budget::{MemoryBudget, USUAL_BACKLOG};
+use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{Desired, valkey_config};
 
 /// Port for clients.
@@ -73,7 +74,7 @@ rdbcompression no
 
 # Replication.
 repl-backlog-size {backlog}
-repl-timeout 20
+repl-timeout {REPLICATION_TIMEOUT_S}
 repl-ping-replica-period 2
 client-output-buffer-limit replica {replica_buffer}
 dual-channel-replication-enabled yes

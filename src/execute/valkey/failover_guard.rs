@@ -124,11 +124,16 @@ fn check_suspected(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     })
 }
 
-/// Checks that all replicas of the primary and the majority of the slot owners wait for its reply.
+/// Checks that all replicas of the primary and the majority of the slot owners wait for its reply,
+/// and that it has opened no slots meanwhile: migrated keys may be on the primary alone.
 fn check_unanswered(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     let waits = |f: &NodeFacts| listed_node(f, dead).is_some_and(|n| !f.reaches(n));
     let nodes = s.others.iter().map(|(f, _)| f).chain([&s.candidate]);
-    if let Some(replica) = nodes.filter(|f| f.own.primary.as_ref() == Some(dead)).find(|f| !waits(f)) {
+    let is_replica = |f: &&NodeFacts| f.own.primary.as_ref() == Some(dead);
+    if nodes.clone().any(|f| f.own.open_slots.iter().any(|open| is_replica(&f) || open.other == *dead)) {
+        return Err(format!("slots of {dead} are migrating"));
+    }
+    if let Some(replica) = nodes.filter(is_replica).find(|f| !waits(f)) {
         return Err(format!("{dead} still answers its replica {}", replica.own.id));
     }
     check_majority(s, &format!("wait for {dead}"), waits)

@@ -25,6 +25,7 @@ use std::collections::BTreeSet;
 
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis};
+use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{
     BlockReason, Blocked, MigrationState, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Slots, Stage,
     Target, Waiting,
@@ -44,9 +45,8 @@ const WITNESSES: usize = 8;
 /// only after four node timeouts.
 const ELECTION_MS: i64 = 10_000;
 
-/// Milliseconds after a slot migration for which the replicas of its target may still lack keys. It
-/// is `repl-timeout`.
-const REPLICATED_MS: i64 = 20_000;
+/// Milliseconds after a slot migration for which the replicas of its target may still lack keys.
+const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
 
 /// Milliseconds that a node must have been unreachable before a user is asked to act.
 const PATIENCE_MS: i64 = 5_000;

@@ -3,6 +3,7 @@
 use super::*;
 use crate::execute::valkey::guard::testing::{facts, id, slots};
 use crate::model::ReplicationLink;
+use crate::valkey::protocol::{Direction, OpenSlot};
 
 const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
 const DOWN: ReplicationLink = ReplicationLink { up: false, syncing: false, offset: 50, idle_seconds: 0 };
@@ -149,6 +150,10 @@ fn unreachable_host_needs_unanswered_pings_of_the_replicas_and_a_majority() {
     assert!(go(&with_waits([5, 500, 500, 500])).unwrap_err().contains("still answers its replica b"));
     assert!(go(&with_waits([500, 5, 500, 500])).unwrap_err().contains("still answers its replica c"));
     assert!(go(&with_waits([500, 500, 5, 500])).unwrap_err().starts_with("1 slot owners wait"));
+    let mut migrating = with_waits([500; 4]);
+    let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };
+    migrating.others[1].0.own.open_slots.push(open);
+    assert!(go(&migrating).unwrap_err().ends_with("are migrating"));
     let is_back = FailoverFacts { there: AddressOwner::Itself, ..with_waits([500; 4]) };
     assert!(go(&is_back).unwrap_err().ends_with("it is alive"));
 }
