@@ -9,6 +9,7 @@ pub mod valkey;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::sync::OnceCell;
 
@@ -54,6 +55,7 @@ fn valkey_executor(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) -> Op
         replication_password: Some(memory.credentials.system_users.as_ref()?.replication.clone()),
         migration_pool: memory.connections.migration.clone(),
         interrupt: ctx.monitors.lost_since(&snapshot.desired.key),
+        large_key_limit: Duration::from_millis(snapshot.desired.large_key_ms().into()),
     };
     Some(ValkeyExecutor::new(options).with_guards(memory.connections.guards.clone()))
 }

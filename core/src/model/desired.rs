@@ -266,18 +266,23 @@ impl Desired {
     /// Returns the `cluster-node-timeout` in milliseconds: from `spec.config`, or the default.
     /// Formation may use a lower one.
     pub fn node_timeout_ms(&self) -> u32 {
-        self.config
-            .get("cluster-node-timeout")
-            .and_then(|v| v.parse().ok())
-            .unwrap_or_else(|| self.default_node_timeout_ms())
+        self.timeout_ms_or_at_least(NODE_TIMEOUT_MS)
     }
 
-    /// Returns a node timeout that allows for the fork of the largest node, and keeps the traffic
-    /// on the cluster bus bounded.
-    fn default_node_timeout_ms(&self) -> u32 {
+    /// Returns for how many milliseconds a large key may block the two nodes of its migration. It
+    /// is the node timeout, without the part of its default that only serves busy primaries.
+    pub fn large_key_ms(&self) -> u32 {
+        self.timeout_ms_or_at_least(LARGE_KEY_MS)
+    }
+
+    /// Returns the node timeout of the spec. Without one, it returns a time that allows for the fork
+    /// of the largest node, and keeps the traffic on the cluster bus bounded.
+    fn timeout_ms_or_at_least(&self, shortest_ms: u32) -> u32 {
         let needed =
             ((self.node_size >> 30) * TIMEOUT_MS_A_GIB).max(self.members() as u64 * TIMEOUT_MS_A_NODE);
-        u32::try_from(needed).unwrap_or(u32::MAX).clamp(NODE_TIMEOUT_MS, LONGEST_DEFAULT_TIMEOUT_MS)
+        let default =
+            u32::try_from(needed).unwrap_or(u32::MAX).clamp(shortest_ms, LONGEST_DEFAULT_TIMEOUT_MS);
+        self.config.get("cluster-node-timeout").and_then(|v| v.parse().ok()).unwrap_or(default)
     }
 }
 
@@ -286,6 +291,10 @@ impl Desired {
 /// answers pings again. It is no higher because a primary that is cut off accepts writes for as
 /// long, and a failover without an operator takes as long.
 pub const NODE_TIMEOUT_MS: u32 = 6000;
+
+/// Milliseconds that a large key gets at least by default. A failover in another shard waits for
+/// it, and small nodes have no memory for a key that takes longer.
+const LARGE_KEY_MS: u32 = 2000;
 
 /// Highest default of `cluster-node-timeout` in milliseconds: that of Valkey.
 const LONGEST_DEFAULT_TIMEOUT_MS: u32 = 15_000;
@@ -301,6 +310,15 @@ const TIMEOUT_MS_A_NODE: u64 = 50;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_key_gets_the_node_timeout_unless_that_is_only_the_lowest_default() {
+        let of_size = |gib: u64| Desired { node_size: gib << 30, ..Desired::default() };
+        assert_eq!([1, 32, 64].map(|gib| of_size(gib).large_key_ms()), [2000, 4000, 8000]);
+        assert_eq!([1, 32, 64].map(|gib| of_size(gib).node_timeout_ms()), [6000, 6000, 8000]);
+        let config = [("cluster-node-timeout".to_owned(), "6000".to_owned())].into();
+        assert_eq!(Desired { config, ..of_size(1) }.large_key_ms(), 6000);
+    }
 
     #[test]
     fn a_new_pod_is_pinned_by_its_shard_and_index() {

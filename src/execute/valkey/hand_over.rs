@@ -186,6 +186,7 @@ mod tests {
             replication_password: None,
             migration_pool: ConnectionPool::default(),
             interrupt: Arc::new(|| false),
+            large_key_limit: Duration::MAX,
         });
         let step = NodeStep::HandOver { on: target(&b, second.addr), from: target(&a, first.addr) };
         let outcome = executor.run(&step).await;

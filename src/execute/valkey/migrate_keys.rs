@@ -53,10 +53,6 @@ const BURST_TIME: Duration = Duration::from_secs(4);
 /// machine with four times the load that it can carry, 53 MB/s and more elsewhere.
 const BYTES_A_SECOND: u64 = 32 << 20;
 
-/// Time that one large key may take under the lowest default node timeout. A failover in another
-/// shard waits for it.
-const LARGE_KEY_TIME: Duration = Duration::from_secs(2);
-
 /// The setting that says how long other nodes wait for a node before they suspect it.
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
@@ -227,8 +223,9 @@ impl ValkeyExecutor {
             patience =
                 patience.min(node_timeout(end.node.as_ref()).await.map_err(|e| refusal_error(end.at, &e))?);
         }
-        if stands > time_for_large_key(patience) {
-            return Err(StepError::Failed(too_large(on.at, key, bytes, stands, patience)));
+        let allowed = patience.min(self.large_key_limit);
+        if stands > allowed {
+            return Err(StepError::Failed(too_large(on.at, key, bytes, stands, allowed)));
         }
         // The target holds the key in the buffer of a client, and would disconnect it. The next
         // pass restores the limit.
@@ -319,20 +316,14 @@ async fn node_timeout(node: &dyn Connection) -> Result<Duration, ValkeyError> {
     ms.map(Duration::from_millis).ok_or_else(missing)
 }
 
-/// Returns how long one key may block its nodes: their node timeout. The lowest default is so long
-/// only for busy primaries, and small nodes have no memory for a key that would take all of it.
-fn time_for_large_key(node_timeout: Duration) -> Duration {
-    if node_timeout.as_millis() == u128::from(NODE_TIMEOUT_MS) { LARGE_KEY_TIME } else { node_timeout }
-}
-
-fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, patience: Duration) -> String {
+fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, allowed: Duration) -> String {
     let name = String::from_utf8_lossy(key.get(..SHOWN).unwrap_or(key));
     format!(
         "{}: the key {name:?} has {bytes} bytes and is not migrated: Valkey 8 would block both nodes for about {stands:.1?}, which is \
-         too long for their {NODE_TIMEOUT} ({patience:.1?}). Set {NODE_TIMEOUT} to {} or more in spec.config during the migration, \
+         longer than the allowed {allowed:.1?}. Set {NODE_TIMEOUT} to {} or more in spec.config during the migration, \
          make the key smaller, or upgrade to 9.0 first",
         on.pod,
-        (stands.as_millis() * 3 / 2).max(u128::from(NODE_TIMEOUT_MS) + 1000)
+        (stands.as_millis() * 3 / 2).max(NODE_TIMEOUT_MS.into())
     )
 }
 

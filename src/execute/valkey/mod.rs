@@ -20,6 +20,7 @@ mod users;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -64,6 +65,8 @@ pub struct ExecutorOptions {
     /// Whether something more urgent has happened. Work that can wait is then left to the next
     /// pass.
     pub interrupt: Interrupt,
+    /// How long a large key may block the nodes of its migration, if their node timeout allows it.
+    pub large_key_limit: Duration,
 }
 
 /// Executes the Valkey steps of one pass over one cluster.
@@ -75,6 +78,7 @@ pub struct ValkeyExecutor {
     replication_password: Option<String>,
     migration_pool: ConnectionPool,
     interrupt: Interrupt,
+    large_key_limit: Duration,
     guards: ForkGuards,
     lanes: Mutex<BTreeMap<NodeId, Arc<Lanes>>>,
     open: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
@@ -102,6 +106,7 @@ impl ValkeyExecutor {
             replication_password: options.replication_password,
             migration_pool: options.migration_pool,
             interrupt: options.interrupt,
+            large_key_limit: options.large_key_limit,
             guards: ForkGuards::default(),
             lanes: Mutex::default(),
             open: Mutex::default(),

@@ -46,6 +46,7 @@ impl World {
             replication_password: None,
             migration_pool: ConnectionPool::default(),
             interrupt: Arc::new(|| false),
+            large_key_limit: Duration::MAX,
         });
         Self {
             servers: Vec::new(),
