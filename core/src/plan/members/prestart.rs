@@ -70,10 +70,14 @@ fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && v.snapshot.now.since(m.pod.created) <= LONGEST_WAIT_MS
 }
 
-/// Returns how many more Pods may be prestarted now.
+/// Returns how many more Pods may be prestarted now. A member that leaves holds its place until its
+/// Pod terminates.
 fn free_places(v: &ClusterView<'_>) -> usize {
-    let taken = disrupted_shards(v).len() + v.all_members().filter(|m| m.is_prestarted()).count();
-    (usize::from(v.snapshot.desired.max_disrupted_shards) + MOST_AHEAD).saturating_sub(taken)
+    let desired = &v.snapshot.desired;
+    let mut replacing = disrupted_shards(v);
+    replacing.extend(desired.shards().filter(|shard| v.staying(*shard).count() > desired.copies()));
+    let taken = replacing.len() + v.all_members().filter(|m| m.is_prestarted()).count();
+    (usize::from(desired.max_disrupted_shards) + MOST_AHEAD).saturating_sub(taken)
 }
 
 /// Returns a step for each replacement of the shard that has no Pod yet.
@@ -91,8 +95,9 @@ fn create_steps(v: &ClusterView<'_>, shard: Shard) -> impl Iterator<Item = Propo
 
 /// Returns the deletion of a prestarted Pod; `None` while it is unknown whether its node runs.
 fn delete_step(m: &Member<'_>, note: &str) -> Option<Proposal> {
-    let only_if = match m.pod.phase {
-        Phase::Pending => DeletionPrecondition::NotRunning,
+    let only_if = match (&m.pod.phase, m.observed) {
+        (Phase::Pending, _) => DeletionPrecondition::NotRunning,
+        (_, Observed::Unreachable(ProbeFailure::Refused)) => DeletionPrecondition::Unresponsive,
         _ => m.is_unused().then_some(DeletionPrecondition::Unused)?,
     };
     let step = ApiStep::DeletePod { pod: m.pod.reference(), only_if };
