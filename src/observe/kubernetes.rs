@@ -11,6 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::{container_exit, pod_identity};
+use crate::model::pod::RoleLabel;
 use crate::model::{
     Fingerprint, Moment, Phase, Pod, PodName, PodPlacement, PodProblem, PodUid, Revision, WorkerName, Zone,
     ambient_mesh,
@@ -55,7 +56,7 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         has_host_name: spec.is_some_and(|s| s.hostname.is_some() && s.subdomain.is_some()),
         has_exporter: spec.is_some_and(|s| s.init_containers.iter().flatten().any(|c| c.name == EXPORTER)),
         notified_certificates: annotation(labels::CERTIFICATES).map(Fingerprint::new),
-        labelled_primary: p.labels().get(labels::ROLE).is_some_and(|r| r == labels::PRIMARY),
+        role_label: p.labels().get(labels::ROLE).and_then(|text| RoleLabel::parse(text)),
         placement: PodPlacement {
             requested_worker: annotation(labels::WORKER).map(WorkerName::new),
             pinned: spec.and_then(|s| s.node_selector.as_ref()?.get(ZONE)).map(Zone::new),

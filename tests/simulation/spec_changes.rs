@@ -102,7 +102,7 @@ fn shape(w: &World) -> Shape {
         (
             of(shard).count(),
             of(shard).filter(leads).count(),
-            of(shard).filter(|o| o.pod.labelled_primary).count(),
+            of(shard).filter(|o| o.pod.is_labelled_primary()).count(),
             revisions,
         )
     };

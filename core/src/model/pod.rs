@@ -47,8 +47,8 @@ pub struct Pod {
     pub has_exporter: bool,
     /// The certificates that its kubelet was last notified of.
     pub notified_certificates: Option<Fingerprint>,
-    /// Whether its role label marks it as the primary of its shard. The label follows the role.
-    pub labelled_primary: bool,
+    /// The value of its role label; a replica has none.
+    pub role_label: Option<RoleLabel>,
     /// Placement that was requested when it was created.
     pub placement: PodPlacement,
     /// Record of the labels and annotations that the spec has set on it.
@@ -77,6 +77,11 @@ pub struct Pod {
 }
 
 impl Pod {
+    /// Whether it is labelled as the primary of its shard.
+    pub fn is_labelled_primary(&self) -> bool {
+        self.role_label == Some(RoleLabel::Primary)
+    }
+
     /// Returns how a step refers to this Pod.
     pub fn reference(&self) -> PodRef {
         PodRef { name: self.name.clone(), uid: self.uid.clone(), shard: self.shard }
@@ -102,7 +107,7 @@ impl Pod {
             has_host_name: true,
             has_exporter: false,
             notified_certificates: None,
-            labelled_primary: false,
+            role_label: None,
             placement: PodPlacement::default(),
             applied_metadata: String::new(),
             in_ambient_mesh: false,
@@ -198,4 +203,29 @@ pub fn running_pods_by_address(pods: &BTreeMap<PodName, Pod>) -> BTreeMap<IpAddr
         }
     }
     at
+}
+
+/// A value of the label `valkey.io/role`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum RoleLabel {
+    /// The primary of its shard.
+    Primary,
+    /// A former primary that was replaced while it did not reply. The label tells a later operator
+    /// that its keys may differ from those of its successor.
+    Deposed,
+}
+
+impl RoleLabel {
+    /// Returns the text of the label.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Primary => "primary",
+            Self::Deposed => "deposed",
+        }
+    }
+
+    /// Returns the value with this text, if there is one.
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Primary, Self::Deposed].into_iter().find(|role| role.as_str() == text)
+    }
 }

@@ -7,6 +7,7 @@ use kube::Resource;
 
 use crate::api::ValkeyCluster;
 use crate::api::crd::OPERATOR_LABEL;
+use crate::model::pod::RoleLabel;
 use crate::model::transfer::TransferKind;
 use crate::model::{ClusterKey, Desired, PodName, Shard};
 
@@ -24,7 +25,7 @@ pub const NODE_INDEX: &str = "valkey.io/node-index";
 /// the scale subresource matches, so that selector must match one Pod per shard.
 pub const ROLE: &str = "valkey.io/role";
 /// Value of [`ROLE`].
-pub const PRIMARY: &str = "primary";
+pub const PRIMARY: &str = RoleLabel::Primary.as_str();
 /// Label: the Pod counts as one of the copies of its shard that the scheduler keeps apart. Set only
 /// if the spec requires that.
 pub const APART: &str = "valkey.io/apart";

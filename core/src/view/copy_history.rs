@@ -7,7 +7,7 @@ use crate::model::full_sync::{CopyHistory, MeasuredSync, SyncAttempts};
 use crate::model::history::{ObservationHistory, SyncRecord};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::node::{NodeReport, Role, one_per_peer_list};
-use crate::model::pod::Pod;
+use crate::model::pod::{Pod, RoleLabel};
 use crate::model::snapshot::Snapshot;
 
 /// How long a primary has to run without a replica until that one counts as behind, in
@@ -33,7 +33,7 @@ pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
 /// Records the replicas whose Pods are labelled as primaries, at the first observation of an
 /// operator. It cannot know whether they have handed over or were deposed.
 pub(super) fn record_former_primaries(past: &mut CopyHistory, s: &Snapshot) {
-    let labelled = s.kubernetes.pods.values().filter(|pod| pod.labelled_primary);
+    let labelled = s.kubernetes.pods.values().filter(|pod| pod.is_labelled_primary());
     let nodes = labelled.filter_map(|pod| s.valkey.nodes.get(&pod.uid)?.reported());
     past.silent_owners
         .extend(nodes.filter(|node| matches!(node.role, Role::Replica { .. })).map(|node| node.id.clone()));
@@ -101,8 +101,10 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
 }
 
 /// Records the slot owners that do not reply, until they lead undisputed, begin a full sync, or are
-/// marked as stale.
+/// marked as stale. Their role labels keep the record for a later operator.
 fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
+    let labelled = nodes.values().filter(|(pod, _)| pod.role_label == Some(RoleLabel::Deposed));
+    past.silent_owners.extend(labelled.map(|(_, node)| node.id.clone()));
     past.silent_owners.retain(|id| {
         let Some((pod, node)) = nodes.get(id) else { return true };
         let is_rival = |other: &NodeReport| other.id != *id && other.slots().overlaps(node.slots());

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use testkit::defaults::{self, START};
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::plan::FailureBackoff;
+use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     ClusterKey, Desired, FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed, OpenSlots,
     Outcome, Peer, Phase, Plan, Pod, PodName, PodUid, RecordedState, ReplicationLink, Revision, Role,
@@ -158,7 +159,7 @@ pub(crate) fn formed(replicas: u16) -> Snapshot {
     for (shard, index) in places(replicas) {
         let mut running = pod(shard, index, Phase::Running);
         running.gate = Some(true);
-        running.labelled_primary = index == 0;
+        running.role_label = (index == 0).then_some(RoleLabel::Primary);
         s.kubernetes.pods.insert(pod_name(shard, index), running);
         s.valkey.nodes.insert(pod_uid(shard, index), Observed::Reported(node(replicas, shard, index)));
     }

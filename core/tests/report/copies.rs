@@ -1,6 +1,7 @@
 //! Tests what passes remember and report about copies: failed and slow syncs, deposed primaries,
 //! stale copies, budgets that do not fit, and nodes of a lost worker.
 
+use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     Memory, NodeStep, Observed, ProbeFailure, ReplicationLink, Role, Slots, Snapshot, Step, WorkerName,
 };
@@ -92,7 +93,7 @@ fn a_former_primary_is_stale_unless_it_has_handed_over() {
     change(&mut after, 0, 0, |n| n.keys = 1);
     let mut handed_over = after.clone();
     pass(&mut handed_over, 1000);
-    handed_over.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().labelled_primary = true;
+    handed_over.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Primary);
     pass(&mut handed_over, 1000);
     assert!(!marks_as_stale(&handed_over));
 
@@ -104,8 +105,14 @@ fn a_former_primary_is_stale_unless_it_has_handed_over() {
     pass(&mut while_silent, 1000);
     assert!(marks_as_stale(&Snapshot { history: while_silent.history, ..after.clone() }));
 
+    let mut after_restart = after.clone();
+    pass(&mut after_restart, 1000);
+    after_restart.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Deposed);
+    pass(&mut after_restart, 1000);
+    assert!(marks_as_stale(&after_restart));
+
     let mut without_operator = after;
-    without_operator.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().labelled_primary = true;
+    without_operator.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Primary);
     pass(&mut without_operator, 1000);
     assert!(marks_as_stale(&without_operator));
 }

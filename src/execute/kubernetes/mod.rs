@@ -19,6 +19,7 @@ use super::Executor;
 use super::valkey::guard;
 use crate::api::ValkeyCluster;
 use crate::kubernetes::watch::triggers::owning_cluster;
+use crate::model::pod::RoleLabel;
 use crate::model::step::DeletionPrecondition;
 use crate::model::transfer::TransferKind;
 use crate::model::{ApiStep, Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates};
@@ -73,8 +74,8 @@ impl Executor<'_> {
             }
             ApiStep::DeletePod { pod, only_if } => self.delete_pod(&pod.name, &pod.uid, *only_if).await,
             ApiStep::SetGate { pod, ready } => self.set_gate(&pod.name, &pod.uid, *ready).await,
-            ApiStep::SetRole { pod: PodRef { name, uid, .. }, leads } => {
-                self.set_label(name, uid, labels::ROLE, leads.then_some(labels::PRIMARY)).await
+            ApiStep::SetRole { pod: PodRef { name, uid, .. }, role } => {
+                self.set_label(name, uid, labels::ROLE, role.map(RoleLabel::as_str)).await
             }
             ApiStep::SetAntiAffinityLabel { pod: PodRef { name, uid, .. }, counts } => {
                 self.set_label(name, uid, labels::APART, counts.then_some("true")).await

@@ -83,7 +83,7 @@ pub(crate) fn describe_simulated(script: &Script, world: &World) -> String {
         shard: o.pod.shard.0,
         worker: o.pod.worker.as_ref().map(ToString::to_string).unwrap_or_default(),
         ready: o.pod.gate == Some(true),
-        role_label: o.pod.labelled_primary,
+        role_label: o.pod.is_labelled_primary(),
         named: !o.pod.mislabelled,
         node: node(o),
     };

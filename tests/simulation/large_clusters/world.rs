@@ -298,7 +298,7 @@ impl Large {
                     ip: None,
                     phase: Phase::Pending,
                     gate: None,
-                    labelled_primary: false,
+                    role_label: None,
                     created: self.s.now,
                     placement: PodPlacement { prestarted: constraints.prestarted, ..PodPlacement::default() },
                     ..large_cluster::pod(*shard, *index, "")
@@ -315,8 +315,8 @@ impl Large {
             Step::Api(ApiStep::SetGate { pod, ready }) => {
                 self.s.kubernetes.pods.get_mut(&pod.name).unwrap().gate = Some(*ready);
             }
-            Step::Api(ApiStep::SetRole { pod, leads }) => {
-                self.s.kubernetes.pods.get_mut(&pod.name).unwrap().labelled_primary = *leads;
+            Step::Api(ApiStep::SetRole { pod, role }) => {
+                self.s.kubernetes.pods.get_mut(&pod.name).unwrap().role_label = *role;
             }
             Step::Node(NodeStep::Configure { on, settings, .. }) => {
                 self.node(on).config.extend(settings.clone());
@@ -440,7 +440,7 @@ impl Large {
             self.s.kubernetes.pods.values().all(|p| p.revision == self.s.revision && p.gate == Some(true))
         );
         assert_eq!(
-            self.s.kubernetes.pods.values().filter(|p| p.labelled_primary).count(),
+            self.s.kubernetes.pods.values().filter(|p| p.is_labelled_primary()).count(),
             usize::from(d.shards)
         );
         let owners: Vec<u16> = self

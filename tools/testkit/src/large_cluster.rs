@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use valkey_cluster_core::model::acl::SystemUserHashes;
+use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed, OpenSlots, Peer, Peers, Phase, Pod,
     PodName, PodUid, ProbeFailure, RecordedState, ReplicationLink, Revision, Role, SecretState, Shard, Slots,
@@ -190,7 +191,7 @@ pub fn pod(shard: Shard, index: u16, revision: &str) -> Pod {
         ip: Some(ip(shard, index)),
         phase: Phase::Running,
         gate: Some(true),
-        labelled_primary: index == 0,
+        role_label: (index == 0).then_some(RoleLabel::Primary),
         created: Moment(NOW - 500_000),
         ..Pod::new(
             PodName::new(format!("valkey-c-{shard}-{index}")),

@@ -9,6 +9,7 @@ use crate::model::certificates::PublishedCertificates;
 use crate::model::data_layout::DataLayout;
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
 use crate::model::placement::PlacementConstraints;
+use crate::model::pod::RoleLabel;
 use crate::model::transfer::{Task, TransferKind};
 
 /// A step that writes to the Kubernetes API server.
@@ -66,12 +67,12 @@ pub enum ApiStep {
         /// The new certificates.
         of: Fingerprint,
     },
-    /// Sets or removes the label that marks a Pod as the primary of its shard.
+    /// Sets or removes the role label of a Pod.
     SetRole {
         /// The Pod.
         pod: PodRef,
-        /// Whether it is the primary.
-        leads: bool,
+        /// The value; `None` removes the label.
+        role: Option<RoleLabel>,
     },
     /// Sets or removes the label that includes a Pod in the anti-affinity of its shard.
     SetAntiAffinityLabel {
@@ -221,8 +222,8 @@ impl fmt::Display for ApiStep {
             Self::NotifyKubelet { pod: PodRef { name, .. }, of } => {
                 write!(f, "notify the kubelet of {name} about {of}")
             }
-            Self::SetRole { pod: PodRef { name, .. }, leads } => {
-                write!(f, "role {name} {}", if *leads { "primary" } else { "none" })
+            Self::SetRole { pod: PodRef { name, .. }, role } => {
+                write!(f, "role {name} {}", role.map_or("none", RoleLabel::as_str))
             }
             Self::SetAntiAffinityLabel { pod: PodRef { name, .. }, counts } => {
                 write!(f, "anti-affinity label {name} {counts}")

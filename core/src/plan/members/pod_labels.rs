@@ -1,6 +1,7 @@
 //! Labels and annotations of running Pods: which copies keep others away, which Pod leads, and what
 //! the spec asks for.
 
+use crate::model::pod::RoleLabel;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason};
 use crate::plan::analysis::shards::has_slots;
 use crate::resources::metadata::encode_added;
@@ -32,7 +33,7 @@ pub(crate) fn set_anti_affinity_labels(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Sets the role label: exactly one Pod per shard has it, its primary. The label follows the role.
+/// Sets the role label: exactly one Pod per shard has the value `primary`. It follows the role.
 ///
 /// The selector of the scale subresource includes this label, because an autoscaler multiplies by
 /// the number of Pods that the selector matches.
@@ -47,18 +48,30 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
         if has_slots(v, shard) && leader.is_none() {
             continue;
         }
-        let leads = |m: &Member<'_>| Some(&m.pod.uid) == leader;
-        let wrong = members.iter().filter(|m| m.is_staying() && m.pod.labelled_primary != leads(m));
-        plan.steps.extend(wrong.map(|m| {
-            let step = ApiStep::SetRole { pod: m.pod.reference(), leads: leads(m) };
-            Proposal::new(
-                step,
-                Reason::Report,
-                if leads(m) { "primary of its shard" } else { "not the primary of its shard" },
-            )
-        }));
+        for m in members.iter().filter(|m| m.is_staying()) {
+            let (role, note) = if Some(&m.pod.uid) == leader {
+                (Some(RoleLabel::Primary), "primary of its shard")
+            } else if is_deposed(v, m) {
+                (Some(RoleLabel::Deposed), "it was replaced as the primary while it did not reply")
+            } else {
+                (None, "not the primary of its shard")
+            };
+            if m.pod.role_label != role {
+                let step = ApiStep::SetRole { pod: m.pod.reference(), role };
+                plan.steps.push(Proposal::new(step, Reason::Report, note));
+            }
+        }
     }
     plan
+}
+
+/// Whether a member that does not lead was the primary until it fell silent, and is neither marked
+/// as stale nor getting a full sync.
+fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    match m.node() {
+        Some(node) => v.snapshot.history.copies.silent_owners.contains(&node.id),
+        None => m.pod.role_label.is_some(),
+    }
 }
 
 /// Adds and removes labels and annotations of the spec on running Pods. Labels that identify a

@@ -1,6 +1,7 @@
 //! Parses the lines that change the initial cluster. Unknown words are errors, so that no case
 //! tests less than it states.
 
+use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     Moment, NodeId, NodeReport, Object, Observed, Peer, Phase, PodName, PodProblem, PodUid, ReplicationLink,
     Revision, Role, Shard, Slots, Snapshot, WorkerName, Zone,
@@ -212,7 +213,8 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
         }
         "ip" => pod.ip = if value == "none" { None } else { Some(parse(value)?) },
         "worker" => pod.worker = (value != "none").then(|| WorkerName::new(value)),
-        "leads" => pod.labelled_primary = parse(value)?,
+        "leads" => pod.role_label = parse::<bool>(value)?.then_some(RoleLabel::Primary),
+        "role" => pod.role_label = RoleLabel::parse(value),
         "given" => value.clone_into(&mut pod.applied_metadata),
         "mislabelled" => pod.mislabelled = true,
         "asked" => pod.placement.requested_worker = Some(WorkerName::new(value)),

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
 use valkey_cluster_core::model::announcement::HOST_NAME;
+use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     FullSyncs, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer,
     Peers, Phase, Pod, PodName, PodUid, ReplicationLink, Revision, Role, SecretState, Shard, Slots, Snapshot,
@@ -133,7 +134,7 @@ pub(super) fn member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
         phase: if started { Phase::Running } else { Phase::Pending },
         gate: (state == State::Healthy).then_some(true),
         has_exporter: true,
-        labelled_primary: state == State::Healthy && index == 0,
+        role_label: (state == State::Healthy && index == 0).then_some(RoleLabel::Primary),
         created: Moment(NOW - 5000),
         ..Pod::new(
             pod_name(shard, index),

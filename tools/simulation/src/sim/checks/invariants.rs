@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use valkey_cluster_operator::model::pod::RoleLabel;
 use valkey_cluster_operator::model::valkey_config::{FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS};
 use valkey_cluster_operator::model::{
     Blocked, NodeId, Phase, Plan, PodName, Shard, Slots, SpreadMode, WorkerName,
@@ -325,9 +326,10 @@ impl World {
         if let Some(why) = self.wrong_slots(shard, &owned).filter(|_| !(going && self.is_in_round())) {
             return Some(why);
         }
-        if let Some(o) =
-            pods.iter().find(|o| o.pod.labelled_primary != self.process(&o.pod.name).is_some_and(Node::leads))
-        {
+        if let Some(o) = pods.iter().find(|o| {
+            o.pod.role_label
+                != self.process(&o.pod.name).is_some_and(Node::leads).then_some(RoleLabel::Primary)
+        }) {
             return Some(format!("the role label of {} is wrong", o.pod.name));
         }
         let leaders = pods.iter().filter_map(|o| self.process(&o.pod.name)).filter(|n| n.leads()).count();

@@ -102,9 +102,9 @@ impl World {
                     }
                 }
             }
-            ApiStep::SetRole { pod: PodRef { name, uid, .. }, leads } => {
+            ApiStep::SetRole { pod: PodRef { name, uid, .. }, role } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.labelled_primary = *leads;
+                object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.role_label = *role;
             }
             ApiStep::SetMetadata { pod: PodRef { name, uid, .. }, added } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);

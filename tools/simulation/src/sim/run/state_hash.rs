@@ -17,6 +17,7 @@ use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
 
 use valkey_cluster_operator::model::NodeId;
+use valkey_cluster_operator::model::pod::RoleLabel;
 
 use crate::sim::valkey::{Entry, Node};
 use crate::sim::world::World;
@@ -129,7 +130,7 @@ impl<'w> Canon<'w> {
                 going,
                 p.gate,
                 &p.original_config,
-                p.labelled_primary,
+                p.role_label.map_or("", RoleLabel::as_str),
                 p.failures,
             );
             let _ =
