@@ -28,7 +28,12 @@ pub(crate) fn expected_members<'v, 'a>(
 /// Whether the member is stale, or retired without slots. It counts as removed: what follows its
 /// removal need not wait for it.
 pub(crate) fn is_leaving(m: &Member<'_>) -> bool {
-    m.is_stale() || m.node().is_some_and(|n| n.is_retiring() && n.slots().is_empty())
+    m.is_stale() || is_retired(m)
+}
+
+/// Whether the node owns no slots and is excluded from elections, as is one that is marked as stale.
+pub(crate) fn is_retired(m: &Member<'_>) -> bool {
+    m.node().is_some_and(|n| n.is_retiring() && n.slots().is_empty())
 }
 
 /// Returns the workers with a missing member. New members are not placed there, whatever Kubernetes

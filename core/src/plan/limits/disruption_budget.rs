@@ -20,7 +20,7 @@ fn is_impaired(v: &ClusterView<'_>, shard: Shard) -> bool {
     let desired = &v.snapshot.desired;
     // A stopping or retired member without slots does not count: its shard has all its copies
     // without it.
-    let remaining = v.staying(shard).filter(|m| !members::is_leaving(m));
+    let remaining = v.staying(shard).filter(|m| !members::is_retired(m));
     v.primary(shard).is_none_or(|(m, _)| !m.is_staying())
         || v.synced_replicas(shard).len() < usize::from(desired.replicas)
         || remaining.count() != desired.copies()
