@@ -44,6 +44,7 @@ impl CopyHistory {
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.attempts.retain(|id, _| is_known(id));
         self.silent_owners.retain(&is_known);
+        self.sound_replicas.retain(&is_known);
         self.unlinked_since.retain(|id, _| is_known(id));
         self.behind.retain(&is_known);
         self.copying_since.retain(|id, _| is_known(id));
@@ -104,7 +105,8 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
 /// marked as stale. Their role labels keep the record for a later operator.
 fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let labelled = nodes.values().filter(|(pod, _)| pod.role_label == Some(RoleLabel::Deposed));
-    past.silent_owners.extend(labelled.map(|(_, node)| node.id.clone()));
+    let unseen = labelled.map(|(_, node)| &node.id).filter(|id| !past.sound_replicas.contains(id));
+    past.silent_owners.extend(unseen.cloned());
     past.silent_owners.retain(|id| {
         let Some((pod, node)) = nodes.get(id) else { return true };
         let is_rival = |other: &NodeReport| other.id != *id && other.slots().overlaps(node.slots());
@@ -114,6 +116,13 @@ fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot)
             None => node.slots().is_empty() || nodes.values().any(|(_, other)| is_rival(other)),
         }
     });
+    for (id, (_, node)) in nodes {
+        if matches!(node.role, Role::Primary { .. }) || past.silent_owners.contains(id) {
+            past.sound_replicas.remove(id);
+        } else if !past.sound_replicas.contains(id) {
+            past.sound_replicas.insert((*id).clone());
+        }
+    }
     if !s.recorded.formation_started {
         return;
     }

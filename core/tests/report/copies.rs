@@ -105,10 +105,14 @@ fn a_former_primary_is_stale_unless_it_has_handed_over() {
     pass(&mut while_silent, 1000);
     assert!(marks_as_stale(&Snapshot { history: while_silent.history, ..after.clone() }));
 
+    let label_as_deposed = |s: &mut Snapshot| {
+        s.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Deposed);
+        pass(s, 1000);
+    };
+    label_as_deposed(&mut handed_over);
+    assert!(!marks_as_stale(&handed_over), "what the operator has seen itself holds over the label");
     let mut after_restart = after.clone();
-    pass(&mut after_restart, 1000);
-    after_restart.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Deposed);
-    pass(&mut after_restart, 1000);
+    label_as_deposed(&mut after_restart);
     assert!(marks_as_stale(&after_restart));
 
     let mut without_operator = after;
