@@ -172,9 +172,11 @@ async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(D
     let target = watch.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no owner")?;
     let password = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?.operator;
     let pod = cluster.primary_of(0).await?;
+    // It passes this address on to the sources, which would connect to themselves at `localhost`.
+    let address = cluster.address(&pod).await?;
     let command = format!(
         "exec -n {} {pod} -c server -- valkey-cli --user {OPERATOR_USER} --pass {password} --no-auth-warning \
-         --cluster reshard 127.0.0.1:6379 --cluster-from all --cluster-to {} --cluster-slots {RESHARDED} --cluster-yes",
+         --cluster reshard {address} --cluster-from all --cluster-to {} --cluster-slots {RESHARDED} --cluster-yes",
         cluster.namespace, target.id
     );
     let words: Vec<&str> = command.split_whitespace().collect();
