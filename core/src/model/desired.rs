@@ -275,8 +275,8 @@ impl Desired {
         self.timeout_ms_or_at_least(LARGE_KEY_MS)
     }
 
-    /// Returns the node timeout of the spec. Without one, it returns a time that allows for the fork
-    /// of the largest node, and keeps the traffic on the cluster bus bounded.
+    /// Returns the node timeout of the spec. Without one, it returns a time that allows for the
+    /// fork of the largest node, and keeps the traffic on the cluster bus bounded.
     fn timeout_ms_or_at_least(&self, shortest_ms: u32) -> u32 {
         let needed =
             ((self.node_size >> 30) * TIMEOUT_MS_A_GIB).max(self.members() as u64 * TIMEOUT_MS_A_NODE);

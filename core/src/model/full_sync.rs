@@ -53,8 +53,8 @@ pub struct CopyHistory {
     pub attempts: BTreeMap<NodeId, SyncAttempts>,
     /// Slot owners that did not reply. One that comes back as a replica was deposed while it ran.
     pub silent_owners: BTreeSet<NodeId>,
-    /// Replicas that were last seen outside of `silent_owners`. A role label that still calls one of
-    /// them deposed is outdated.
+    /// Replicas that were last seen outside of `silent_owners`. A role label that still calls one
+    /// of them deposed is outdated.
     pub sound_replicas: BTreeSet<NodeId>,
     /// Replica that was in sync → since when its primary runs without it.
     pub unlinked_since: BTreeMap<NodeId, Moment>,

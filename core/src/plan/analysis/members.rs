@@ -31,7 +31,8 @@ pub(crate) fn is_leaving(m: &Member<'_>) -> bool {
     m.is_stale() || is_retired(m)
 }
 
-/// Whether the node owns no slots and is excluded from elections, as is one that is marked as stale.
+/// Whether the node owns no slots and is excluded from elections, as is one that is marked as
+/// stale.
 pub(crate) fn is_retired(m: &Member<'_>) -> bool {
     m.node().is_some_and(|n| n.is_retiring() && n.slots().is_empty())
 }
