@@ -61,7 +61,8 @@ fn is_harmless(step: &Step, s: &Snapshot) -> bool {
 type Allowed = (&'static str, &'static [&'static str], usize);
 
 /// One serving member may be evicted while every shard is whole, and none while a shard has a
-/// stopping member or lacks a copy. A drain goes on with the members of whole shards.
+/// stopping member or lacks a copy. A drain goes on with the members of whole shards, unless a
+/// shard is about to get its second copy.
 #[test]
 fn evictions_wait_for_the_data() {
     let cases: &[Allowed] = &[
@@ -86,6 +87,28 @@ fn evictions_wait_for_the_data() {
         (
             "cluster 3x1 healthy",
             &["pod 0-1 absent", "pod 0-0 worker=w1", "pod 1-1 worker=w2", "worker w2 cordoned"],
+            0,
+        ),
+        (
+            "cluster 3x1 healthy",
+            &[
+                "pod 0-1 pending",
+                "pod 0-1 worker=none trouble=Unschedulable",
+                "pod 0-0 worker=w1",
+                "pod 1-1 worker=w2",
+                "worker w2 cordoned",
+            ],
+            1,
+        ),
+        (
+            "cluster 3x2 healthy",
+            &[
+                "pod 0-2 absent",
+                "pod 0-0 worker=w1",
+                "pod 0-1 worker=w3",
+                "pod 1-1 worker=w2",
+                "worker w2 cordoned",
+            ],
             1,
         ),
         (

@@ -13,12 +13,17 @@ use crate::view::{ClusterView, Member};
 ///
 /// While a shard is exposed there are none, with one exception: a drain goes on if only members of
 /// whole shards are left on the draining workers. Otherwise a copy that finds no worker would stop
-/// every drain for good.
+/// every drain for good. The budget then protects no shard against evictions from other workers,
+/// so even a drain waits for a second copy that can be made.
 pub fn allowed_evictions(v: &ClusterView<'_>) -> Evictions {
     let wanted = wanted_shards(v);
     let served = v.shards().map(|(shard, _)| shard).filter(|shard| has_slots(v, *shard));
     let (exposed, whole): (Vec<Shard>, Vec<Shard>) = served.partition(|shard| is_exposed(v, *shard, wanted));
-    let drain_goes_on = || is_any_drained(v, &whole) && !is_any_drained(v, &exposed);
+    let drain_goes_on = || {
+        is_any_drained(v, &whole)
+            && !is_any_drained(v, &exposed)
+            && !exposed.iter().any(|shard| awaits_second_copy(v, *shard))
+    };
     if !v.snapshot.recorded.formation_complete || exposed.is_empty() || drain_goes_on() {
         Evictions::OneOf(v.snapshot.serving())
     } else {
@@ -30,6 +35,12 @@ pub fn allowed_evictions(v: &ClusterView<'_>) -> Evictions {
 fn is_any_drained(v: &ClusterView<'_>, shards: &[Shard]) -> bool {
     let mut members = shards.iter().flat_map(|shard| v.staying(*shard));
     members.any(|m| v.replacement_reason(m) == Some(Reason::Evacuate))
+}
+
+/// Whether the shard has no replica in sync, and not because one finds no worker.
+fn awaits_second_copy(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let lacks_worker = v.staying(shard).any(|m| m.pod.is_unschedulable());
+    v.synced_replicas(shard).is_empty() && !lacks_worker
 }
 
 /// Whether the eviction of a member could cost the shard its data: another one is stopping, a copy
