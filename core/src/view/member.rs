@@ -36,9 +36,16 @@ impl<'a> Member<'a> {
 
     /// Whether the Pod was created before its turn and still waits for it. It is no copy of its
     /// shard then. A node that may have joined does not count, such as one that is silent.
+    ///
+    /// It may list other nodes: they contact it if it has the address of a removed node.
     pub fn is_prestarted(&self) -> bool {
         let waits = || match self.observed {
-            Observed::Reported(node) => !node.replication_enabled && self.is_unused(),
+            Observed::Reported(node) => {
+                !node.replication_enabled
+                    && node.slots().is_empty()
+                    && node.keys == 0
+                    && self.link().is_none()
+            }
             Observed::NotProbed | Observed::Unreachable(ProbeFailure::Refused) => true,
             Observed::Unreachable(_) => self.pod.phase == Phase::Pending,
         };

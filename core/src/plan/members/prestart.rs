@@ -98,7 +98,9 @@ fn delete_step(m: &Member<'_>, note: &str) -> Option<Proposal> {
     let only_if = match (&m.pod.phase, m.observed) {
         (Phase::Pending, _) => DeletionPrecondition::NotRunning,
         (_, Observed::Unreachable(ProbeFailure::Refused)) => DeletionPrecondition::Unresponsive,
-        _ => m.is_unused().then_some(DeletionPrecondition::Unused)?,
+        _ if m.is_unused() => DeletionPrecondition::Unused,
+        (_, Observed::Reported(_)) => DeletionPrecondition::Empty,
+        _ => return None,
     };
     let step = ApiStep::DeletePod { pod: m.pod.reference(), only_if };
     Some(Proposal::new(step, Reason::Surplus, format!("it was prestarted, and {note}")))

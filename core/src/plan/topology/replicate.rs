@@ -42,7 +42,7 @@ fn replicate_step(
     by_name: bool,
 ) -> Option<Proposal> {
     let node = m.node()?;
-    if by_name && !is_presentable(v, node) {
+    if m.is_prestarted() || (by_name && !is_presentable(v, node)) {
         return None;
     }
     let knows = || node.peers.get(&primary.id).is_some_and(|p| !p.handshake);
