@@ -84,17 +84,15 @@ pub(crate) fn replicates_no_slot_owner(v: &ClusterView<'_>, role: &Role) -> bool
 pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some(node) = m.node() else { return false };
     let shard = m.pod.shard;
+    let is_shard_removed = || !v.snapshot.desired.wants(shard) && !has_slots(v, shard);
     let alone = match &node.role {
-        // Without another owner in its shard, the member may hold all that is left of the shard, or
-        // be about to get its first slots.
+        // Otherwise the member may hold all that is left of the shard, or be about to get its first
+        // slots.
         Role::Primary { slots } => {
-            slots.is_empty()
-                && v.primary(shard).is_some_and(|(_, n)| n.id != node.id && !n.slots().is_empty())
+            slots.is_empty() && (v.primary(shard).is_some_and(|(_, n)| n.id != node.id) || is_shard_removed())
         }
         // In a shard that has an owner, the replica is attached to that owner instead.
-        role @ Role::Replica { .. } => {
-            !has_slots(v, shard) && !v.snapshot.desired.wants(shard) && replicates_no_slot_owner(v, role)
-        }
+        role @ Role::Replica { .. } => is_shard_removed() && replicates_no_slot_owner(v, role),
     };
     // Slots that are being imported go to the current owner of the shard by now.
     let busy = if m.link().is_none() { node.is_exporting_slots() } else { has_migrating_slots(v, m) };
