@@ -214,7 +214,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
         "ip" => pod.ip = if value == "none" { None } else { Some(parse(value)?) },
         "worker" => pod.worker = (value != "none").then(|| WorkerName::new(value)),
         "leads" => pod.role_label = parse::<bool>(value)?.then_some(RoleLabel::Primary),
-        "role" => pod.role_label = RoleLabel::parse(value),
+        "role" => pod.role_label = Some(RoleLabel::parse(value).ok_or("primary or deposed")?),
         "given" => value.clone_into(&mut pod.applied_metadata),
         "mislabelled" => pod.mislabelled = true,
         "asked" => pod.placement.requested_worker = Some(WorkerName::new(value)),

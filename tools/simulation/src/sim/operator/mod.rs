@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use rand::Rng;
 use valkey_cluster_operator::model::{
-    ExecutionLane, FailureBackoff, NodeReport, Observed, Outcome, Plan, Proposal, SecretState, Snapshot,
-    StepResult, ValkeyState,
+    BlockReason, ExecutionLane, FailureBackoff, NodeReport, Observed, Outcome, Plan, Proposal, SecretState,
+    Snapshot, StepResult, ValkeyState,
 };
 
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
@@ -72,8 +72,9 @@ impl World {
             operator = self.successor(number, operator);
         } else {
             operator.history.record_plan(&snapshot, &plan, &results);
-            // All changes that were asked for are done.
-            self.watch.purgeable &= !(plan.quiet() && fresh && !self.resource.desired.paused);
+            let is_held_back = plan.blocked.iter().any(|blocked| blocked.code == BlockReason::WouldNotFit);
+            let is_spec_met = plan.quiet() && fresh && !self.resource.desired.paused && !is_held_back;
+            self.watch.purgeable &= !is_spec_met;
             operator.next_pass = self.now + World::period(plan.quiet());
         }
         self.operators[number] = operator;
@@ -111,6 +112,8 @@ impl World {
 
     fn observe(&mut self, operator: &mut Operator) -> (Arc<Snapshot>, bool) {
         if let Some(seen) = self.look_without_api(operator) {
+            // A stale read afterwards must not have reports of nodes from before the outage.
+            operator.past.clear();
             return (Arc::new(seen), false);
         }
         let fresh = Arc::new(self.snapshot(&operator.applied, &mut operator.history));
