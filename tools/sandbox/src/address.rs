@@ -13,6 +13,11 @@ pub const MOST_WORKERS: u8 = 50;
 /// The port of the API server inside the sandbox.
 pub const API_PORT: u16 = 6443;
 
+/// The address of clients outside Kubernetes, in the network of the workers.
+pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 200, 0, 250);
+/// The network of 256 addresses that scenarios give to Services of the type `LoadBalancer`.
+pub const BALANCERS: Ipv4Addr = Ipv4Addr::new(10, 203, 0, 0);
+
 /// The address families of a sandbox.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]

@@ -32,6 +32,8 @@ pub enum Machine {
     Control,
     /// containerd, kubelet, kube-proxy and the pods.
     Worker(Worker),
+    /// Clients outside Kubernetes. It has only a network, and no init process.
+    Outside,
 }
 
 impl std::fmt::Display for Machine {
@@ -39,6 +41,7 @@ impl std::fmt::Display for Machine {
         match self {
             Self::Control => write!(f, "ctl"),
             Self::Worker(worker) => write!(f, "{worker}"),
+            Self::Outside => write!(f, "out"),
         }
     }
 }

@@ -39,6 +39,7 @@ pub use crate::actions::{logs, status};
 pub use crate::address::{IpFamily, Worker};
 use crate::build_cache::Cache;
 use crate::command::run_for_output;
+pub use crate::components::outside::Outside;
 use crate::components::{addons, cluster, kubectl, load_images, relay};
 pub use crate::host::cgroup::PodMemory;
 pub use crate::host::{background, init, suite};
@@ -47,7 +48,7 @@ use crate::instance::{Instance, Machine, Shape};
 pub use crate::programs::helm::HelmVersion;
 pub use crate::programs::kubernetes::Kubernetes;
 pub use crate::programs::{crd, image_archive, images, servers, valkey_releases};
-use crate::programs::{golang, packages};
+use crate::programs::{golang, haproxy, packages};
 use crate::progress::Progress;
 pub use crate::wait::{wait_for, wait_shown};
 pub use start::root;
@@ -228,6 +229,22 @@ impl Sandbox {
         self.import_into_running_workers(&[images::operator_image(program, &Cache::open()?)?])
     }
 
+    /// Gives the workers an image of a series of Valkey, such as `9.1`, that has more files by their
+    /// absolute paths. Returns the name of the image.
+    ///
+    /// # Errors
+    /// If there is no such series, or an import fails.
+    pub fn load_valkey_with_files(
+        &self,
+        series: &str,
+        files: &std::collections::BTreeMap<&str, &[u8]>,
+    ) -> Result<String> {
+        let _lock = self.instance.lock()?;
+        let archive = images::valkey_with_files(series, files, &Cache::open()?)?;
+        self.import_into_running_workers(std::slice::from_ref(&archive))?;
+        archive.names.into_iter().next().context("the image has no name")
+    }
+
     fn import_into_running_workers(&self, archives: &[image_archive::Archive]) -> Result<usize> {
         let running = |worker: &Worker| machine::is_running(&self.instance, Machine::Worker(*worker));
         let workers: Vec<Worker> = self.workers().filter(running).collect();
@@ -244,6 +261,23 @@ impl Sandbox {
         let archive = images::metrics_server_image(&Cache::open()?, progress)?;
         self.import_into_running_workers(&[archive])?;
         addons::apply_metrics(&self.instance)
+    }
+
+    /// Imports the image of `HAProxy`, which the sample of the gateway needs.
+    ///
+    /// # Errors
+    /// If its packages cannot be downloaded, or a worker cannot import it.
+    pub fn load_haproxy(&self, progress: &Progress) -> Result<()> {
+        let _lock = self.instance.lock()?;
+        self.import_into_running_workers(&[haproxy::haproxy_image(&Cache::open()?, progress)?]).map(drop)
+    }
+
+    /// Returns the network of a client outside Kubernetes, and creates it if it is missing.
+    ///
+    /// # Errors
+    /// If `ip` fails.
+    pub fn outside(&self) -> Result<Outside> {
+        Outside::create_missing(&self.instance)
     }
 
     /// Disconnects a worker from the network. Its Pods keep running but are unreachable.

@@ -7,5 +7,6 @@ pub(crate) mod control_plane;
 pub(crate) mod kubeconfig;
 pub(crate) mod kubectl;
 pub(crate) mod load_images;
+pub(crate) mod outside;
 pub(crate) mod relay;
 pub(crate) mod worker;

@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::io::Write as _;
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use nix::sched::{CloneFlags, setns};
 
-use crate::address::{IpFamily, Worker};
+use crate::address::{BALANCERS, IpFamily, OUTSIDE, Worker};
 use crate::command::run_for_stdout;
 use crate::host::machine::search_path;
 use crate::instance::{Instance, Machine, Shape, netns_dir, write_atomically};
@@ -52,7 +53,7 @@ fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Resul
     if ensure_netns(instance, machine)? {
         configure(instance, machine, family)?;
     }
-    if !cable_exists(instance, worker) {
+    if !cable_exists(instance, &worker.cable()) {
         let (cable, netns) = (worker.cable(), instance.netns(machine));
         let script = format!(
             "link add {cable} type veth peer name eth0 netns {netns}\nlink set {cable} master br0\nlink set {cable} up\n"
@@ -66,6 +67,30 @@ fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Resul
         batch(instance, machine, &script)?;
     }
     set_cable(instance, worker, true)
+}
+
+/// Creates the network of clients outside Kubernetes. It has no default route. Packets for load
+/// balancers go to the first worker, whose kube-proxy forwards them as it does behind a real one.
+///
+/// # Errors
+/// If `ip` fails.
+pub(crate) fn ensure_outside(instance: &Instance) -> Result<()> {
+    const CABLE: &str = "out";
+    ensure_netns(instance, Machine::Outside)?;
+    if !cable_exists(instance, CABLE) {
+        let netns = instance.netns(Machine::Outside);
+        let script = format!(
+            "link add {CABLE} type veth peer name eth0 netns {netns}\nlink set {CABLE} master br0 up\n"
+        );
+        batch(instance, Machine::Control, &script)?;
+    }
+    let addresses = IpFamily::Ipv4.primary();
+    let mut script =
+        format!("link set lo up\nlink set eth0 up\naddr replace {OUTSIDE}/{} dev eth0\n", addresses.prefix);
+    for worker in Worker::first(1) {
+        let _ = writeln!(script, "route replace {BALANCERS}/24 via {}", addresses.worker(worker));
+    }
+    batch(instance, Machine::Outside, &script)
 }
 
 /// Returns the commands that add the routes to the Pods of these workers.
@@ -106,9 +131,9 @@ pub(crate) fn is_plugged(instance: &Instance, worker: Worker) -> bool {
     run_for_stdout(command.env("PATH", search_path()), LIMIT).is_ok_and(|text| !text.trim().is_empty())
 }
 
-fn cable_exists(instance: &Instance, worker: Worker) -> bool {
+fn cable_exists(instance: &Instance, cable: &str) -> bool {
     let mut command = Command::new("ip");
-    command.args(["-n", &instance.netns(Machine::Control), "link", "show", "dev", &worker.cable()]);
+    command.args(["-n", &instance.netns(Machine::Control), "link", "show", "dev", cable]);
     run_for_stdout(command.env("PATH", search_path()), LIMIT).is_ok()
 }
 
@@ -133,10 +158,23 @@ pub(crate) fn inside_with_names(
     worker: Worker,
     program: impl AsRef<std::ffi::OsStr>,
 ) -> Result<Command> {
-    let resolver = instance.path("pods-resolv.conf");
     let family = instance.shape()?.context("there is no sandbox")?.ip_family;
-    write_atomically(&resolver, format!("nameserver {}\n", family.primary().dns_service).as_bytes())?;
-    let mut command = command_inside(instance, Machine::Worker(worker), "unshare");
+    inside_with_resolver(instance, Machine::Worker(worker), family.primary().dns_service, program)
+}
+
+/// As [`command_inside`], and the DNS server at this address resolves names.
+///
+/// # Errors
+/// If the configuration of the resolver cannot be written.
+pub(crate) fn inside_with_resolver(
+    instance: &Instance,
+    machine: Machine,
+    server: IpAddr,
+    program: impl AsRef<std::ffi::OsStr>,
+) -> Result<Command> {
+    let resolver = instance.path(format!("{machine}-resolv.conf"));
+    write_atomically(&resolver, format!("nameserver {server}\n").as_bytes())?;
+    let mut command = command_inside(instance, machine, "unshare");
     command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /etc/resolv.conf && exec "$@""#]);
     command.arg(resolver).arg(program);
     Ok(command)
@@ -178,7 +216,8 @@ pub(crate) fn list_namespaces(instance: &Instance) -> Vec<PathBuf> {
     let prefix = instance.netns_prefix();
     let ours = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        name.strip_prefix(&prefix).is_some_and(|rest| rest == "ctl" || rest.parse::<Worker>().is_ok())
+        let is_machine = |rest: &str| matches!(rest, "ctl" | "out") || rest.parse::<Worker>().is_ok();
+        name.strip_prefix(&prefix).is_some_and(is_machine)
     };
     entries.flatten().map(|entry| entry.path()).filter(ours).collect()
 }

@@ -3,12 +3,13 @@
 //! apt resolves the packages in directories of its own, and dpkg-deb unpacks them there. The
 //! package database of the host is never changed.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::command::{run_for_stdout, run_shown};
 use crate::progress::Step;
@@ -32,6 +33,73 @@ pub(super) enum Dependencies {
     All,
     /// None: the programs use the libraries of the host.
     None,
+}
+
+/// The root of packages that are unpacked with all that they need.
+#[derive(Clone, Copy)]
+pub(super) struct FileTree<'a>(pub(super) &'a Path);
+
+impl FileTree<'_> {
+    /// Returns the path of one of its programs.
+    pub(super) fn program(self, name: &str) -> Result<PathBuf> {
+        let mut paths = ["usr/bin", "bin", "usr/sbin"].into_iter().map(|dir| self.0.join(dir).join(name));
+        paths
+            .find(|path| path.exists())
+            .with_context(|| format!("there is no program {name} in {}", self.0.display()))
+    }
+
+    /// Returns the dynamic linker of its libc.
+    pub(super) fn linker(self) -> Result<PathBuf> {
+        for dir in self.library_dirs()? {
+            for entry in fs::read_dir(&dir)? {
+                let path = entry?.path();
+                let name = path.file_name().unwrap_or_default().to_string_lossy();
+                if name.starts_with("ld-linux") && path.is_file() {
+                    return Ok(path);
+                }
+            }
+        }
+        bail!("there is no dynamic linker in {}", self.0.display())
+    }
+
+    /// Returns the directories that contain its libraries.
+    pub(super) fn library_dirs(self) -> Result<Vec<PathBuf>> {
+        let mut found = Vec::new();
+        for parent in ["lib", "usr/lib"] {
+            let parent = self.0.join(parent);
+            if !parent.is_dir() {
+                continue;
+            }
+            for entry in fs::read_dir(&parent)? {
+                let path = entry?.path();
+                if path.is_dir() && path.to_string_lossy().ends_with("-linux-gnu") {
+                    found.push(path);
+                }
+            }
+        }
+        found.sort();
+        Ok(found)
+    }
+
+    /// Returns the libraries that one of its programs needs, as reported by its own dynamic linker.
+    pub(super) fn libraries_of(self, program: &str) -> Result<BTreeSet<PathBuf>> {
+        let mut list = Command::new(self.linker()?);
+        list.arg("--library-path").arg(std::env::join_paths(self.library_dirs()?)?);
+        list.arg("--list").arg(self.program(program)?);
+        let text = run_for_stdout(&mut list, UNPACK)?;
+        let mut found = BTreeSet::new();
+        for line in text.lines() {
+            let Some((name, rest)) = line.trim().split_once(" => ") else { continue };
+            let path = rest.split(" (").next().unwrap_or(rest);
+            if !Path::new(path).starts_with(self.0) {
+                bail!("{program} needs {name}, which is not among the unpacked packages ({path})");
+            }
+            // Keep the name that the program uses, not the target of the link. Links are followed
+            // when the file is read.
+            found.insert(Path::new(path).to_owned());
+        }
+        Ok(found)
+    }
 }
 
 /// Unpacks packages into a new folder in `dir`, and returns that. They come from the last of the

@@ -1,7 +1,7 @@
 //! The images on the workers: Valkey under the names of the public images, the operator and the
 //! write checker of this repository, and the images that Kubernetes needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,6 +14,7 @@ use crate::build_cache::{Cache, content_key};
 use crate::command::{
     cargo_command, command_line, last_lines, run_for_output, run_for_stdout, succeeds_within,
 };
+use crate::programs::debian::FileTree;
 use crate::programs::golang;
 use crate::programs::golang::{COREDNS, GoProgram};
 use crate::programs::image_archive::{Archive, Image, Item};
@@ -28,6 +29,8 @@ pub const OPERATOR: &str = "localhost/valkey-cluster-operator:dev";
 pub const LEDGER: &str = "localhost/valkey-ledger:dev";
 /// The name of the public images of Valkey.
 pub const VALKEY: &str = "docker.io/valkey/valkey";
+/// The name of the images of Valkey with more files, such as modules.
+const EXTENDED_VALKEY: &str = "localhost/valkey-extended";
 const DNS: &str = "localhost/coredns:1.12.2";
 const METRICS: &str = "localhost/metrics-server:0.9.0";
 
@@ -186,6 +189,26 @@ fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archi
     })
 }
 
+/// Returns an image of a series of Valkey, such as `9.1`, with more files by their absolute paths.
+pub(crate) fn valkey_with_files(
+    series: &str,
+    files: &BTreeMap<&str, &[u8]>,
+    cache: &Cache,
+) -> Result<Archive> {
+    let root = valkey_roots(cache, &Progress::hidden())?.into_iter().find(|root| root.series() == series);
+    let root = root.with_context(|| format!("the sandbox has no Valkey {series}"))?;
+    let mut parts = vec![RECIPE.as_bytes(), ENTRYPOINT.as_bytes(), root.root.as_os_str().as_encoded_bytes()];
+    parts.extend(files.iter().flat_map(|(path, content)| [path.as_bytes(), content]));
+    cached(cache, &format!("image-valkey-extended-{}", root.line), &content_key(&parts), |_| {
+        let mut image = valkey_image(&root)?;
+        image.names = vec![format!("{EXTENDED_VALKEY}:{}", root.version)];
+        for (path, content) in files {
+            image.tree.insert(path.trim_start_matches('/').to_owned(), Item::Text(content.to_vec(), 0o755));
+        }
+        Ok(image)
+    })
+}
+
 fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
     let mut tree = BTreeMap::new();
     let busybox = root.program("busybox")?;
@@ -195,7 +218,7 @@ fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
     tree.insert("bin/busybox".to_owned(), Item::File(busybox, 0o755));
     for program in ["valkey-server", "valkey-cli", "valkey-benchmark"] {
         tree.insert(format!("usr/local/bin/{program}"), Item::File(root.program(program)?, 0o755));
-        for library in libraries(root, program)? {
+        for library in FileTree(&root.root).libraries_of(program)? {
             let name = library.file_name().unwrap_or_default().to_string_lossy().into_owned();
             tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
         }
@@ -228,28 +251,8 @@ fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
     })
 }
 
-/// Returns the libraries that a program of the root needs, as reported by its own dynamic linker.
-fn libraries(root: &ValkeyRoot, program: &str) -> Result<BTreeSet<PathBuf>> {
-    let mut list = Command::new(root.linker()?);
-    list.arg("--library-path").arg(std::env::join_paths(root.libraries()?)?);
-    list.arg("--list").arg(root.program(program)?);
-    let text = run_for_stdout(&mut list, SHORT)?;
-    let mut found = BTreeSet::new();
-    for line in text.lines() {
-        let Some((name, rest)) = line.trim().split_once(" => ") else { continue };
-        let path = rest.split(" (").next().unwrap_or(rest);
-        if !Path::new(path).starts_with(&root.root) {
-            bail!("{program} needs {name}, which is not among the unpacked packages ({path})");
-        }
-        // Keep the name that the program uses, not the target of the link. Links are followed when
-        // the file is read.
-        found.insert(Path::new(path).to_owned());
-    }
-    Ok(found)
-}
-
 /// Returns the path at which programs of this architecture expect their dynamic linker.
-fn interpreter() -> Result<&'static str> {
+pub(super) fn interpreter() -> Result<&'static str> {
     match std::env::consts::ARCH {
         "x86_64" => Ok("lib64/ld-linux-x86-64.so.2"),
         "aarch64" => Ok("lib/ld-linux-aarch64.so.1"),
@@ -265,7 +268,7 @@ struct Facts {
 }
 
 /// Returns the archive of an image, and writes it only if it is not in the cache.
-fn cached(
+pub(super) fn cached(
     cache: &Cache,
     kind: &str,
     id: &str,

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::build_cache::{Cache, content_key};
 use crate::command::run_for_stdout;
-use crate::programs::debian::{Dependencies, unpack_packages};
+use crate::programs::debian::{Dependencies, FileTree, unpack_packages};
 use crate::progress::{Progress, Step};
 
 /// A release line of Valkey, and the suites that contain it. The last suite has Valkey; the others
@@ -68,10 +68,7 @@ impl ValkeyRoot {
     /// # Errors
     /// If the tree does not contain it.
     pub fn program(&self, name: &str) -> Result<PathBuf> {
-        let path = ["usr/bin", "bin"].into_iter().map(|dir| self.root.join(dir).join(name));
-        path.into_iter()
-            .find(|path| path.exists())
-            .with_context(|| format!("there is no program {name} in {}", self.root.display()))
+        FileTree(&self.root).program(name)
     }
 
     /// Returns the dynamic linker of its libc.
@@ -79,16 +76,7 @@ impl ValkeyRoot {
     /// # Errors
     /// If there is none.
     pub fn linker(&self) -> Result<PathBuf> {
-        for dir in self.libraries()? {
-            for entry in fs::read_dir(&dir)? {
-                let path = entry?.path();
-                let name = path.file_name().unwrap_or_default().to_string_lossy();
-                if name.starts_with("ld-linux") && path.is_file() {
-                    return Ok(path);
-                }
-            }
-        }
-        bail!("there is no dynamic linker in {}", self.root.display())
+        FileTree(&self.root).linker()
     }
 
     /// Returns the directories that contain its libraries.
@@ -96,21 +84,7 @@ impl ValkeyRoot {
     /// # Errors
     /// If the tree cannot be read.
     pub fn libraries(&self) -> Result<Vec<PathBuf>> {
-        let mut found = Vec::new();
-        for parent in ["lib", "usr/lib"] {
-            let parent = self.root.join(parent);
-            if !parent.is_dir() {
-                continue;
-            }
-            for entry in fs::read_dir(&parent)? {
-                let path = entry?.path();
-                if path.is_dir() && path.to_string_lossy().ends_with("-linux-gnu") {
-                    found.push(path);
-                }
-            }
-        }
-        found.sort();
-        Ok(found)
+        FileTree(&self.root).library_dirs()
     }
 }
 

@@ -1,0 +1,55 @@
+//! The image of `HAProxy`, built from the packages of Debian, under the name of the public image.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use anyhow::{Context as _, Result};
+
+use crate::build_cache::{Cache, content_key};
+use crate::programs::debian::{Dependencies, FileTree, unpack_packages};
+use crate::programs::image_archive::{Archive, Image, Item};
+use crate::programs::images::{cached, interpreter};
+use crate::progress::Progress;
+
+/// The image that the sample of the gateway names.
+const NAME: &str = "docker.io/library/haproxy:3.0";
+/// Debian 13 has that release line.
+const SUITE: &str = "trixie";
+/// Change this whenever the way to build the image changes.
+const RECIPE: &str = "1";
+
+/// Returns the image. Besides the server it has `sleep`, which the sample runs before a Pod ends.
+///
+/// # Errors
+/// If the packages cannot be downloaded, or the image cannot be written.
+pub(crate) fn haproxy_image(cache: &Cache, progress: &Progress) -> Result<Archive> {
+    let id = content_key(&[RECIPE.as_bytes(), NAME.as_bytes(), SUITE.as_bytes()]);
+    let unpacked = cache.entry("haproxy", &id, |dir| {
+        let step = progress.step("HAProxy from Debian");
+        unpack_packages(&[SUITE], &["haproxy", "busybox-static"], Dependencies::All, dir, &step)?;
+        step.done("");
+        Ok(())
+    });
+    let root = unpacked.context("cannot get HAProxy")?.join("root");
+    cached(cache, "image-haproxy", &id, |_| image_of(FileTree(&root)))
+}
+
+fn image_of(files: FileTree<'_>) -> Result<Image> {
+    let mut tree = BTreeMap::from([
+        ("bin/haproxy".to_owned(), Item::File(files.program("haproxy")?, 0o755)),
+        ("bin/sleep".to_owned(), Item::File(files.program("busybox")?, 0o755)),
+        (interpreter()?.to_owned(), Item::File(fs::canonicalize(files.linker()?)?, 0o755)),
+    ]);
+    for library in files.libraries_of("haproxy")? {
+        let name = library.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
+    }
+    Ok(Image {
+        names: vec![NAME.to_owned()],
+        command: vec!["haproxy".to_owned()],
+        environment: vec!["PATH=/bin".to_owned()],
+        directory: "/".to_owned(),
+        tree,
+        ..Image::default()
+    })
+}
