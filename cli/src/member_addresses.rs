@@ -1,5 +1,6 @@
 //! Finds the Pod behind a host name that a node announces. Only the DNS server of the cluster knows
-//! such a name, but it begins with the name of the Pod.
+//! such a name, but it begins with the name of the Pod. The announced port may be that of a gateway
+//! or Service, so it is not used.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,6 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use ledger::AddressMap;
 use tokio::sync::{mpsc, watch};
+use valkey_cluster_core::model::tls_mode::CLIENT_PORT;
 
 use crate::connection::Connection;
 
@@ -37,7 +39,7 @@ pub fn member_addresses(connection: &Connection, cluster: &str, members: &[Pod])
             let _ = ask.try_send(());
             known.borrow().get(endpoint.host.split('.').next()?).copied()
         };
-        Some(SocketAddr::new(endpoint.host.parse().ok().or_else(of_pod)?, endpoint.port))
+        Some(SocketAddr::new(endpoint.host.parse().ok().or_else(of_pod)?, CLIENT_PORT))
     })
 }
 

@@ -142,7 +142,12 @@ pub fn known_certificates(
     memory: &ClusterMemory,
 ) -> Option<Certificates> {
     let host_domain = labels::host_domain(desired);
-    involves_tls(desired, pods).then(|| memory.credentials.certificates.observed(host_domain.as_deref()))
+    let known = &memory.credentials.certificates;
+    let certificates = involves_tls(desired, pods).then(|| known.observed(host_domain.as_deref()))?;
+    Some(match &desired.access.external {
+        Some(external) => known.with_outside_names(certificates, &external.domain),
+        None => certificates,
+    })
 }
 
 async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) -> Result<()> {

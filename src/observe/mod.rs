@@ -18,6 +18,7 @@ mod podless;
 mod records;
 pub mod sampled;
 pub mod secrets;
+mod services;
 mod transfers;
 pub mod valkey;
 
@@ -46,6 +47,7 @@ pub async fn observe(
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {
         objects::add_outdated_objects(ctx, &mut snapshot).await?;
+        services::add_missing_services(ctx, &mut snapshot).await?;
     }
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
@@ -91,11 +93,13 @@ async fn observe_members(
         ..ValkeyState::default()
     };
     let desired = effective_spec::effective_spec(ctx, spec, &pods, &valkey, memory);
-    let passwords = secrets::observe_passwords(ctx, &desired, memory, is_urgent).await;
-    let kubernetes = KubernetesState {
+    let mut kubernetes = KubernetesState {
         transfers: transfers::observe_transfers(ctx, &desired.key, memory),
         ..members::kubernetes_state(ctx, &desired, CachedPods { pods, other_names }, memory)
     };
+    kubernetes.services = services::cached_services(ctx, &desired, kubernetes.is_deserted());
+    let desired = resources::exposure::with_present_protection(desired, &kubernetes, &valkey, &recorded);
+    let passwords = secrets::observe_passwords(ctx, &desired, memory, is_urgent).await;
     let snapshot = Snapshot {
         now,
         revision: resources::pod_revision(&desired),

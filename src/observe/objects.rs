@@ -84,6 +84,9 @@ async fn compare_object<K: Owned>(
     cached: Option<Arc<K>>,
 ) -> Result<Comparison> {
     if let Some(live) = cached {
+        if let Some(why) = ownership::other_cluster_conflict(&K::kind(&()), live.meta(), &desired.key.name) {
+            return Ok(Comparison::Foreign(why));
+        }
         return Ok(if resources::has_drifted(wanted, live.as_ref()) {
             Comparison::Outdated
         } else {

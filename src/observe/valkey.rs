@@ -13,6 +13,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::model::acl::Digest;
+use crate::model::endpoint::Endpoint;
 use crate::model::node::{self, ClusterCounters};
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{
@@ -181,6 +182,7 @@ pub(super) async fn read_report_and_counters(
             "memory",
             "errorstats",
             "stats",
+            "modules",
         ],
         vec!["ACL", "GETUSER", REPLICATION_USER],
         vec!["CLUSTER", "GETSLOTMIGRATIONS"],
@@ -265,6 +267,7 @@ fn assemble_report(
         online_replicas,
         syncs: info.full_syncs(),
         writes: info.write_state(),
+        modules: info.modules(),
         keys: info.keys()?,
         loading: info.is_loading(),
         replication_enabled: admitted,
@@ -312,9 +315,9 @@ fn peer_from_line(line: NodeLine, now_ms: i64) -> Peer {
         suspected: line.has_flag(Flag::Suspected),
         connected: line.connected,
         answers: line.answers_pings(now_ms),
-        has_host_name: line.hostname.is_some(),
         ip: line.ip.filter(|_| !line.has_flag(Flag::NoAddress)),
         replica_of: line.primary,
+        endpoint: line.hostname.map(|host| Arc::new(Endpoint { host, port: line.port })),
         slots: line.slots,
         epoch: line.epoch,
     }

@@ -141,7 +141,27 @@ impl CertificateState {
         });
         let is_outdated = self.node_secret.as_ref().is_some_and(|r| r.outdated);
         let missing = given.is_some() && (self.version().is_none() || is_outdated);
-        Certificates { wanted, without_names, published: given, missing, expires }
+        Certificates {
+            wanted,
+            without_names,
+            without_outside_names: None,
+            published: given,
+            missing,
+            expires,
+        }
+    }
+
+    /// Adds to these facts whether the wanted certificate lacks the names of this outside domain.
+    /// It is refused if the published one has them, because it would lock out their clients.
+    pub(crate) fn with_outside_names(&self, facts: Certificates, domain: &str) -> Certificates {
+        let stock = self.known_certificates();
+        let lack = |set: &CertificateSet| certificates::check_outside_names(&stock, &set.leaf, domain).err();
+        match facts.wanted.as_ref().ok().and_then(lack) {
+            Some(why) if facts.published.as_ref().is_some_and(|p| lack(&p.current).is_none()) => {
+                Certificates { wanted: Err(why), ..facts }
+            }
+            without_outside_names => Certificates { without_outside_names, ..facts },
+        }
     }
 
     /// Updates the transport if its certificates have changed. Without a usable certificate it is
@@ -288,5 +308,26 @@ mod tests {
         let why = shown.without_names.unwrap();
         assert!(why.contains("lacks the DNS name *.nodes.ns.svc"), "{why}");
         assert_eq!(state.observed(None).without_names, None);
+    }
+
+    #[test]
+    fn a_renewal_must_not_drop_the_outside_names() {
+        let (ca, mut store) = (Ca::new("nodes").unwrap(), CertificateStore::default());
+        let authorities = store.add_authorities(&ca.pem).unwrap();
+        let [with, without] = ["*.example.com", "*.example.org"].map(|name| {
+            let issued = ca.issue(&request("valkey-c", &[name.to_owned()]).unwrap()).unwrap();
+            let leaf = store.add_leaf(&issued.pem, &issued.key).unwrap();
+            CertificateSet { authorities: authorities.clone(), leaf }
+        });
+        let source = Some(source(Ok((store, without.clone())), BTreeSet::new()));
+        let state = CertificateState { source, ..CertificateState::default() };
+        let after = |current| {
+            let published = Some(PublishedCertificates { current, previous: None });
+            state.with_outside_names(Certificates { published, ..state.observed(None) }, "example.com")
+        };
+        assert!(after(with).wanted.unwrap_err().contains("lacks the DNS name *.example.com"));
+        let never_had = after(without.clone());
+        assert_eq!(never_had.wanted, Ok(without));
+        assert!(never_had.without_outside_names.is_some());
     }
 }

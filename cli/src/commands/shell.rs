@@ -108,7 +108,8 @@ fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<Strin
 }
 
 /// Returns the options that the encryption of the cluster needs. A node that requires certificates
-/// can be reached by its socket only.
+/// can be reached by its socket only. Redirects to outside names are shown and not followed, since
+/// a Pod may have no way to them.
 pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
     let tls = cluster.spec.networking.as_ref().and_then(|networking| networking.tls.as_ref());
     let words: &[&str] = match tls.map(|tls| tls.client_auth) {
@@ -116,7 +117,9 @@ pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
         Some(ClientAuthSpec::Required) => &["-s", SOCKET],
         Some(ClientAuthSpec::Optional | ClientAuthSpec::Disabled) => &["-c", "--tls", "--insecure"],
     };
-    words.iter().map(|word| (*word).to_owned()).collect()
+    let is_external =
+        cluster.spec.networking.as_ref().is_some_and(|networking| networking.external.is_some());
+    words.iter().filter(|word| !is_external || **word != "-c").map(|word| (*word).to_owned()).collect()
 }
 
 /// Connects the streams of this process to those in the Pod, after the password.

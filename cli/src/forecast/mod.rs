@@ -200,6 +200,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     if before.template.tls.is_some() != after.template.tls.is_some() {
         notes.push("all nodes switch between plain text and TLS together: clients must reconnect".to_owned());
     }
+    notes.extend(external_note(before, after));
     if after.replicas == 0 && before.replicas > 0 {
         notes.push(ONE_COPY.to_owned());
     }
@@ -213,6 +214,18 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
         notes.push("another change is under way: the numbers are those after it".to_owned());
     }
     notes
+}
+
+/// Returns what a change of the outside names or ports means for clients.
+fn external_note(before: &Desired, after: &Desired) -> Option<String> {
+    let way = |desired: &Desired| desired.access.external.as_ref().map(|e| (e.mode, e.domain.clone()));
+    let now = way(after);
+    (way(before) != now).then(|| match now {
+        Some((_, domain)) => {
+            format!("all clients, also those inside Kubernetes, must be able to reach *.{domain}")
+        }
+        None => "clients outside Kubernetes lose their access".to_owned(),
+    })
 }
 
 /// Returns the value of `spec.restartedAt` and of annotations that request something once.

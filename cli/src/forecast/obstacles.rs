@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Node;
+use valkey_cluster_core::api::external::OPEN;
+use valkey_cluster_core::model::external::CLIENT_PORTS_SINCE;
 use valkey_cluster_core::model::valkey_config::MAXMEMORY;
 use valkey_cluster_core::model::{Desired, SpreadMode, Version, Worker, known_faults, setting_values};
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
@@ -16,7 +18,19 @@ pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
     let image = &desired.template.image;
     let is_too_old = known_faults::version_of_image(image).is_some_and(|version| version < OLDEST);
     let old = is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
-    old.into_iter().chain(maxmemory_obstacle(desired)).collect()
+    old.into_iter().chain(maxmemory_obstacle(desired)).chain(external_obstacle(desired)).collect()
+}
+
+fn external_obstacle(desired: &Desired) -> Option<String> {
+    let external = desired.access.external.as_ref()?;
+    if desired.is_open() {
+        return Some(OPEN.to_owned());
+    }
+    let version = known_faults::version_of_image(&desired.template.image)?;
+    (external.mode.has_own_ports() && version < CLIENT_PORTS_SINCE).then(|| {
+        "networking.external: a port other than 6379 needs Valkey 9.0 or newer; choose a newer image"
+            .to_owned()
+    })
 }
 
 fn maxmemory_obstacle(desired: &Desired) -> Option<String> {

@@ -28,6 +28,9 @@ const MEMBERS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORK
 pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &Style) -> Vec<String> {
     let mut lines = vec![header_line(cluster, inactive.is_some(), style)];
     lines.extend(render_summary(cluster, inactive, style));
+    if let Some(status) = cluster.status.as_ref().filter(|status| !status.endpoints.is_empty()) {
+        lines.push(format!("Clients outside Kubernetes connect to {}", status.endpoints.join(", ")));
+    }
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.topology.is_empty()) {
         lines.push(String::new());
         lines.extend(render_members(cluster, status, style));

@@ -6,12 +6,15 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 
 use super::config_keys::{self, Owner};
+use super::external::desired_external;
+use super::modules::desired_modules;
 use super::networking::{EndpointTypeSpec, NetworkingSpec, TlsSpec, desired_egress};
 use super::spec::{DisruptionBudgetMode, ValkeyCluster};
 use super::validation::NODE_TIMEOUT_MS;
 use super::{backup, balance, pod_template, restore, scheduling, tool_defaults, users, valkey_io};
 use crate::api::annotations;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
+use crate::model::external::Access;
 use crate::model::{ClusterKey, Desired, Template, TlsSettings};
 
 /// Returns what the custom resource asks for.
@@ -53,6 +56,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         replicas,
         template: Template {
             image: spec.image.clone(),
+            modules: desired_modules(&spec.modules, networking.external.is_some())?,
             image_pull_secrets: spec.image_pull_secrets.clone(),
             resources: spec.resources.clone().unwrap_or_default(),
             pod_security_context: spec.pod_security_context.clone().unwrap_or_default(),
@@ -79,6 +83,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         purge: spec.purge_keys_on_rebalance,
         users: users::desired_users(&cr.name_any(), &valkey_io::users(&spec.users, spec.acl.as_ref())?)?,
         host_names: host_names(&networking),
+        access: desired_access(&networking)?,
         allowed_clients: networking.allowed_clients,
         egress: desired_egress(networking.egress),
         rotation: cr.annotations().get(annotations::ROTATE).cloned(),
@@ -104,7 +109,21 @@ fn tls_settings(given: &TlsSpec) -> TlsSettings {
 /// Returns the DNS domain of the host names, if clients are to connect to them.
 fn host_names(given: &NetworkingSpec) -> Option<String> {
     let by_name = given.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
-    by_name.then(|| given.cluster_domain.clone().unwrap_or_else(|| super::DEFAULT_CLUSTER_DOMAIN.to_owned()))
+    by_name.then(|| cluster_domain(given))
+}
+
+fn cluster_domain(given: &NetworkingSpec) -> String {
+    given.cluster_domain.clone().unwrap_or_else(|| super::DEFAULT_CLUSTER_DOMAIN.to_owned())
+}
+
+fn desired_access(given: &NetworkingSpec) -> Result<Access, String> {
+    let convert = |external| desired_external(external, given.tls.is_some(), host_names(given).is_some());
+    Ok(Access {
+        external: given.external.as_ref().map(convert).transpose()?,
+        has_node_services: given.per_node_services.is_some(),
+        cluster_domain: cluster_domain(given),
+        hold: None,
+    })
 }
 
 fn in_range(field: &str, value: i32, least: u16, most: u16) -> Result<u16, String> {
@@ -135,8 +154,8 @@ fn check_config(desired: &Desired) -> Result<(), String> {
                 "spec.config.{key} is one of the operator's {class} settings: remove it from spec.config"
             ));
         }
-        if value.chars().any(char::is_control) || !key.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-        {
+        let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        if value.chars().any(char::is_control) || !is_plain {
             return Err(format!("spec.config.{key} is not one line of text under a plain name: correct it"));
         }
     }

@@ -7,6 +7,7 @@ use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPee
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
+use super::external::{ExternalSpec, PerNodeServicesSpec};
 use super::schema;
 use super::valkey_io::WrittenClientAuth;
 pub use super::valkey_io::{ClientAuthSpec, ClientCertificatesSpec};
@@ -47,6 +48,19 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub cluster_domain: Option<String>,
+
+    /// Creates a Service of the type `ClusterIP` for each Pod, with the name of the Pod. Write it
+    /// as `perNodeServices: {}`. The Services exist ahead for the indexes from 0 to `replicas` + 1,
+    /// so that routes of a gateway can name them. A change is applied live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_node_services: Option<PerNodeServicesSpec>,
+
+    /// Lets clients outside Kubernetes connect. All clients, also those inside, are then referred
+    /// to the outside names. It needs `Hostname` in `discovery`, and either passwords for all users
+    /// or required client certificates. A change is applied live, and `status.endpoints` shows what
+    /// to give to a client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalSpec>,
 }
 
 /// The connections that the Pods may open.

@@ -88,6 +88,8 @@ reasons! {
         AddressInUse: "The address of a new Pod is still listed for a removed node.", "";
         NoWayBack: "A replica cannot copy from a primary of a newer version, for example after `HEXPIRE`.",
             "set `spec.image` to the newer version again, or delete the keys that need it";
+        ModuleMissing: "New Pods lack a module whose data a shard has, so that shard gets no new copy. Or a shard gets no slots, because it lacks a module of their owner.",
+            "put the module back into `spec.modules`, or delete its data";
         NodeSilent: "A node has not responded to the operator for 10 s.",
             "check the process, its worker and the network (port 6379 from the operator); `CLIENT PAUSE ALL` looks the same";
         NodeRefuses: "A node has refused connections for 10 s.",
@@ -148,6 +150,8 @@ reasons! {
             "correct the policy or webhook that refuses the change";
         SettingRefused: "Valkey does not accept a setting. The former value stays.", "correct `spec.config`";
         UserRefused: "A user cannot be set as the spec asks. The message says why.", "correct the user or its Secret";
+        ExternalRefused: "`spec.networking.external` would expose an open cluster, or needs a newer Valkey. The nodes keep their names, and an exposed cluster stays closed.",
+            "set passwords or require client certificates, or set `spec.image` to Valkey 9.0 or newer, as the message says";
         UsersACLError: "The name of `UserRefused` in the condition `UsersReady`.", "correct the user or its Secret";
     }
     Notice {
@@ -161,6 +165,9 @@ reasons! {
             "raise `spec.terminationGracePeriodSeconds`";
         WritesSlowed: "The operator delays the writers of a full or very busy node.",
             "wait for the copy; if this lasts, add memory or shards";
+        ModulesNotLoaded: "The image is `valkey-bundle`, and the spec loads none of its modules.",
+            "list the modules in `spec.modules`, or use the image `valkey`";
+        ModuleLimited: "A module may keep replicas from syncing, or searches only one shard.", "do what the message says";
         RestoreIgnored: "`spec.restore` was added to a cluster that existed already, and has no effect.",
             "create a new cluster with this field, or remove it";
         Unbalanced: "With `spec.balance`, a shard stays above the tolerance, or the load cannot be measured. The condition has the reason `HotSlot`, `NoRoom`, `ReportOnly`, `Waiting` or `NoStatistics`.",
@@ -188,7 +195,7 @@ reasons! {
             "remove the cause that the message names, and run `kubectl valkey backup now NAME -n NAMESPACE`";
         RetentionFailed: "A backup is complete, but older ones could not be deleted.",
             "allow the deletion of objects in the storage";
-        RestoreIncomplete: "Shards were opened with fewer keys than their source had, or without any.",
+        RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, or without its search indexes.",
             "read `status.lastRestore.warning`; if you need the keys, restore into a new cluster";
         HandOverRefused: "The request in the annotation `valkey.io/hand-over` is impossible.", "correct the annotation";
         VouchRefused: "A node in the annotation `valkey.io/gone` may still run.", "remove its id from the annotation";

@@ -61,6 +61,12 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
 
+    /// What to give to a client outside Kubernetes, as `HOST:PORT`. The field appears when all
+    /// nodes can be reached as `spec.networking.external` says, and is absent without that field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub endpoints: Vec<String>,
+
     /// Whether slots have ever been assigned. It never returns to false: from then on the operator
     /// repairs the cluster, and does not form it again.
     #[serde(default)]
@@ -294,7 +300,8 @@ pub struct Operation {
     /// `spec.purgeKeysOnRebalance` requests.
     ///
     /// `RotatingCertificates` loads new certificates on the nodes. `SwitchingTls` switches from
-    /// plain text to TLS or back, and `SwitchingEndpoints` from addresses to host names or back.
+    /// plain text to TLS or back, and `SwitchingEndpoints` between addresses, host names and
+    /// outside names.
     ///
     /// `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup is all
     /// that happens, and the cluster stays Ready during it.

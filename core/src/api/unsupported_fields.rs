@@ -119,14 +119,13 @@ pub const FIELDS: &[Refused] = &[
     spec_field(
         "externalAccess",
         Kind::Object,
-        "externalAccess is not supported: clients must reach the addresses of the pods; remove spec.externalAccess",
+        "externalAccess is not supported: write spec.networking.external for clients outside Kubernetes; remove spec.externalAccess",
     ),
     spec_field(
         "restoreFrom",
         Kind::Object,
         "restoreFrom is not supported: write spec.restore to load a backup or to import a server; remove spec.restoreFrom",
     ),
-    spec_field("modules", Kind::List, "modules are not supported; remove spec.modules"),
     spec_field(
         "valkeyConfig",
         Kind::Text,
@@ -184,12 +183,6 @@ pub const FIELDS: &[Refused] = &[
         field: "shards",
         kind: Kind::Object,
         sentence: "shards is called shard here: write spec.scheduling.node.spread.shard",
-    },
-    Refused {
-        within: NETWORKING,
-        field: "perNodeServices",
-        kind: Kind::Object,
-        sentence: "perNodeServices are not supported: clients reach each node at the address of its pod; remove spec.networking.perNodeServices",
     },
     Refused {
         within: &["spec", "networking", "tls"],

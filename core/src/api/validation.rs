@@ -6,7 +6,7 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 use super::config_keys::{MANAGED, ManagedClass};
-use super::{MAX_NAME, backup, pod_template, restore, unsupported_fields, users};
+use super::{MAX_NAME, backup, external, modules, pod_template, restore, unsupported_fields, users};
 
 /// Smallest memory limit, as a Kubernetes quantity. A container with 2Mi does not even start. An
 /// empty node that is part of a cluster and copies to a replica needs several times the memory of
@@ -46,7 +46,7 @@ pub fn all() -> Vec<Placed> {
         added_volumes(),
         exporter_changed(),
     ]);
-    rules.extend([config_names(), config_name_length()]);
+    rules.extend([modules_once(), modules_outside(), config_names(), config_name_length()]);
     rules.extend(MANAGED.iter().map(managed_settings_rule));
     rules.extend([node_timeout(), diskless_load()]);
     rules.extend([user_names(), user_permissions(), user_passwords(), user_databases()]);
@@ -56,6 +56,7 @@ pub fn all() -> Vec<Placed> {
     rules.extend([least_memory(), requests_within_limits()]);
     rules.extend(STORAGES.iter().flat_map(|(id, path)| storage_rules(id, path)));
     rules.extend(transfer_rules());
+    rules.extend(external_rules());
     rules
 }
 
@@ -76,6 +77,7 @@ const ZONE: &[&str] = &["spec", "scheduling", "zone"];
 const PINNING: &[&str] = &["spec", "scheduling", "zone", "pinning"];
 const SPEC: &[&str] = &["spec"];
 const CONTAINERS: &[&str] = &["spec", "containers"];
+const MODULES: &[&str] = &["spec", "modules"];
 const CONFIG: &[&str] = &["spec", "config"];
 const USERS: &[&str] = &["spec", "users"];
 const ACL_USERS: &[&str] = &["spec", "acl", "users"];
@@ -119,12 +121,38 @@ fn max_disrupted() -> Placed {
     )
 }
 
-fn cluster_domain() -> Placed {
+/// Returns the rule that a text is a DNS domain.
+fn domain_rule() -> String {
     let label = "[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?";
+    format!("self.matches('^{label}([.]{label})*$')")
+}
+
+fn external_rules() -> [Placed; 8] {
+    const NETWORKING: &[&str] = &["spec", "networking"];
+    const EXTERNAL: &[&str] = &["spec", "networking", "external"];
+    let placed = |id, path, (rule, sentence)| rule_at(id, path, rule, sentence);
+    [
+        rule_at(
+            "external-domain",
+            &["spec", "networking", "external", "domain"],
+            &domain_rule(),
+            external::DOMAIN,
+        ),
+        placed("external-by-name", NETWORKING, external::BY_NAME),
+        placed("external-sni-needs-tls", NETWORKING, external::SNI_NEEDS_TLS),
+        placed("external-tls-stays", NETWORKING, external::TLS_STAYS),
+        placed("external-port", EXTERNAL, external::PORT),
+        placed("external-annotations", EXTERNAL, external::ANNOTATIONS),
+        placed("external-source-ranges", EXTERNAL, external::SOURCE_RANGES),
+        placed("external-closed", SPEC, external::CLOSED),
+    ]
+}
+
+fn cluster_domain() -> Placed {
     rule_at(
         "cluster-domain",
         CLUSTER_DOMAIN,
-        &format!("self.matches('^{label}([.]{label})*$')"),
+        &domain_rule(),
         "networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower case and without a dot at its end; leave it out for cluster.local",
     )
 }
@@ -239,12 +267,25 @@ fn exporter_changed() -> Placed {
     )
 }
 
+fn modules_once() -> Placed {
+    rule_at(
+        "modules-once",
+        MODULES,
+        "self.all(m, self.exists_one(n, n.path == m.path))",
+        "modules: name each path once; a node that loads a module twice does not start",
+    )
+}
+
+fn modules_outside() -> Placed {
+    rule_at("modules-outside", SPEC, modules::NO_COORDINATOR_OUTSIDE.0, modules::NO_COORDINATOR_OUTSIDE.1)
+}
+
 fn config_names() -> Placed {
     rule_at(
         "config-names",
         CONFIG,
-        "self.all(k, k.matches('^[a-z][a-z0-9-]*$'))",
-        "config: names of settings are lower case letters, digits and '-', as in valkey.conf, such as maxmemory-policy",
+        "self.all(k, k.matches('^[a-z]([a-z0-9-]*|[a-z0-9_-]*[.][a-z0-9_.-]*[a-z0-9])$'))",
+        "config: names of settings are lower case letters, digits and '-', as in valkey.conf, such as maxmemory-policy; those of modules have a dot, such as json.max-document-size",
     )
 }
 

@@ -52,7 +52,8 @@ pub const NAMESPACED: &[Right] = &[
         &["services", "configmaps"],
         &["get", "list", "watch", "create", "patch", "delete"],
         "Server-side apply is patch, and create when the object is new; get finds another manager's object of the same name. \
-         Where OwnerReferencesPermissionEnforcement is enabled, taking over an object of an earlier cluster requires the right to delete it.",
+         Where OwnerReferencesPermissionEnforcement is enabled, taking over an object of an earlier cluster requires the right to delete it. \
+         The Services of single nodes are deleted when they are not needed any more.",
     ),
     Right::new(
         "policy",

@@ -24,6 +24,18 @@ pub struct User {
     pub databases: Option<BTreeSet<u32>>,
 }
 
+impl User {
+    /// Whether any password is accepted, by its field or by one of the rules.
+    pub fn is_open(&self) -> bool {
+        self.passwords == Passwords::Any || needs_no_password(self.rules.iter().map(String::as_str))
+    }
+}
+
+/// Whether one of these rules makes any password valid.
+pub fn needs_no_password<'a>(mut rules: impl Iterator<Item = &'a str>) -> bool {
+    rules.any(|rule| rule.eq_ignore_ascii_case("nopass"))
+}
+
 /// The passwords that a user can log in with.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Passwords {

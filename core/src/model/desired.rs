@@ -12,7 +12,9 @@ use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPee
 use super::acl::User;
 use super::balance::BalanceSettings;
 use super::certificates::ClientCertificates;
+use super::external::Access;
 use super::ids::{ClusterKey, Shard, Zone};
+use super::modules::Module;
 use super::transfer::{BackupSettings, RestoreSettings};
 
 /// The wanted cluster. Built from the custom resource by `api::desired`; created directly only in
@@ -49,6 +51,8 @@ pub struct Desired {
     /// DNS domain of the Kubernetes cluster if clients are to connect to host names; `None`: to
     /// addresses.
     pub host_names: Option<String>,
+    /// Access from outside, and Services of single nodes.
+    pub access: Access,
     /// Value of the annotation that requests new passwords for the system users. A different value
     /// is a new request.
     pub rotation: Option<String>,
@@ -83,6 +87,8 @@ pub struct Egress {
 pub struct Template {
     /// Image of the container `server`.
     pub image: String,
+    /// Modules that a node loads, in this order.
+    pub modules: Vec<Module>,
     /// Secrets for pulling the images.
     pub image_pull_secrets: Vec<LocalObjectReference>,
     /// Requests and limits of the container `server`.
@@ -232,6 +238,17 @@ impl Desired {
     /// Whether `spec.config` gives nodes threads for input and output.
     pub fn has_io_threads(&self) -> bool {
         self.config.get("io-threads").is_some_and(|threads| threads.trim_matches('"') != "1")
+    }
+
+    /// Whether a user needs no password. The user `default` needs none unless the spec lists it.
+    pub fn has_open_user(&self) -> bool {
+        !self.users.contains_key("default") || self.users.values().any(User::is_open)
+    }
+
+    /// Whether a client needs neither a password nor a certificate.
+    pub fn is_open(&self) -> bool {
+        let tls = self.template.tls.as_ref();
+        self.has_open_user() && tls.is_none_or(|tls| tls.client_auth != ClientAuth::Required)
     }
 
     /// Returns the message about a paused cluster.

@@ -139,7 +139,7 @@ fn common_peer(a: &Peer, b: &Peer) -> Peer {
         slots: a.slots.and(&b.slots),
         epoch: a.epoch.min(b.epoch),
         handshake: a.handshake || b.handshake,
-        has_host_name: a.has_host_name && b.has_host_name,
+        endpoint: a.endpoint.clone().filter(|_| a.endpoint == b.endpoint),
         ..a.clone()
     }
 }

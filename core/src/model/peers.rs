@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::endpoint::Endpoint;
 use super::ids::NodeId;
 use crate::model::slots::Slots;
 
@@ -131,8 +132,8 @@ pub struct Peer {
     pub connected: bool,
     /// Whether no ping from the reporting node has been waiting long for its reply.
     pub answers: bool,
-    /// Whether the reporting node knows a host name of this node.
-    pub has_host_name: bool,
+    /// Listed host name and port for clients; `None` if the reporting node knows no host name.
+    pub endpoint: Option<Arc<Endpoint>>,
 }
 
 impl Peer {

@@ -123,6 +123,8 @@ pub enum BlockReason {
     SlotsStuck,
     /// Full syncs of a shard fail again and again.
     SyncFails,
+    /// Members lack a module that the data needs.
+    ModuleMissing,
     /// Too few copies are in sync to remove one.
     WouldLoseCopy,
     /// The number of shards that lack a copy or have one replaced has reached
@@ -144,6 +146,8 @@ pub enum BlockReason {
     ForeignOperator,
     /// The certificate that the spec names is missing or cannot be used.
     CertificateRefused,
+    /// The cluster is open or too old for the outside access of its spec.
+    ExternalRefused,
     /// A slot owner is unreachable, its replicas cannot be elected, and there is no proof that it
     /// is dead.
     Unproven,

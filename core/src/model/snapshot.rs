@@ -8,6 +8,7 @@ use super::balance::{BalanceRecord, LoadObservation};
 use super::certificates::Certificates;
 use super::data_layout::DataLayout;
 use super::desired::Desired;
+use super::external::{ServiceState, ServiceTarget};
 use super::functions::Functions;
 use super::hand_over_request::HandOverRequest;
 use super::history::ObservationHistory;
@@ -58,6 +59,9 @@ pub struct KubernetesState {
     pub unavailable_pod_names: BTreeSet<PodName>,
     /// The workers of the Kubernetes cluster.
     pub workers: BTreeMap<WorkerName, Worker>,
+    /// The Services of single nodes and for the first contact from outside. Of one that is not
+    /// listed, it is not known whether its name is free.
+    pub services: BTreeMap<ServiceTarget, ServiceState>,
     /// Objects other than Pods that are missing or differ from the wanted state.
     pub outdated_objects: BTreeSet<Object>,
     /// The other manager of objects with the names of this cluster's objects, as a sentence.
@@ -66,6 +70,17 @@ pub struct KubernetesState {
 }
 
 impl KubernetesState {
+    /// Whether Kubernetes counts no member as ready although some have been: each is terminating,
+    /// has a failing container, or is on an unreachable worker.
+    pub fn is_deserted(&self) -> bool {
+        let worker_of = |p: &Pod| self.workers.get(p.worker.as_ref()?);
+        let is_reachable = |p: &Pod| worker_of(p).is_none_or(|w| w.unreachable_since.is_none());
+        let runs = |p: &&Pod| p.gate.is_some() && p.phase == Phase::Running;
+        let mut members = self.pods.values().filter(runs).peekable();
+        members.peek().is_some()
+            && members.all(|p| p.gate != Some(true) || p.unready || p.terminating || !is_reachable(p))
+    }
+
     /// Whether Karpenter manages workers that the spec allows.
     pub fn has_karpenter(&self) -> bool {
         self.workers.values().any(|worker| worker.is_of_karpenter && worker.excluded_by.is_none())
@@ -132,6 +147,8 @@ pub struct RecordedState {
     pub shape: Option<DataLayout>,
     /// The message of the condition `KnownFault`; empty if the status has none.
     pub known_faults: String,
+    /// The port in `status.endpoints`, which clients from outside were given.
+    pub outside_port: Option<u16>,
     /// The wanted owners of the slots (`status.balance`).
     pub balance: Option<BalanceRecord>,
     /// The last backup that has ended (`status.backup`).
@@ -170,13 +187,8 @@ impl Snapshot {
         count_serving(&self.kubernetes.pods)
     }
 
-    /// Whether Kubernetes counts no member as ready although some have been: each is terminating,
-    /// has a failing container, or is on an unreachable worker.
+    /// See [`KubernetesState::is_deserted`].
     pub fn is_deserted(&self) -> bool {
-        let is_reachable = |p: &Pod| self.worker_of(p).is_none_or(|w| w.unreachable_since.is_none());
-        let runs = |p: &&Pod| p.gate.is_some() && p.phase == Phase::Running;
-        let mut members = self.kubernetes.pods.values().filter(runs).peekable();
-        members.peek().is_some()
-            && members.all(|p| p.gate != Some(true) || p.unready || p.terminating || !is_reachable(p))
+        self.kubernetes.is_deserted()
     }
 }

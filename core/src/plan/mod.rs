@@ -30,6 +30,7 @@ const RULES: &[(&str, Rule)] = &[
     ("certificates", configuration::certificates::publish_certificates),
     ("live settings", configuration::settings::apply_live_settings),
     ("host names and zones", configuration::announcements::update_announcements),
+    ("Services of nodes", configuration::services::apply_node_services),
     ("users", configuration::users::apply_users),
     ("function libraries", configuration::functions::copy_function_libraries),
     ("TLS mode", configuration::tls_mode::switch_tls_mode),

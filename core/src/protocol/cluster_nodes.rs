@@ -7,12 +7,16 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::error::ValkeyError;
+use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{NodeId, SLOTS, SlotRange, Slots};
 
 /// Longest normal time for a reply on the cluster bus, in milliseconds; usually it takes less than
 /// 1 ms. While packets are lost, TCP retransmits after pauses that double each time. So a message
 /// that has waited this long may wait as long again after the network has recovered.
 const LATE_MS: i64 = 250;
+
+/// Distance from the client port of a member to that of its cluster bus.
+const BUS_PORT_OFFSET: u16 = 10_000;
 
 /// More lines than a cluster can have relevant nodes: 16384 slot owners, and as many replicas.
 const MAX_LINES: usize = 2 * SLOTS as usize;
@@ -52,6 +56,20 @@ impl NodeLine {
     /// Whether it has this flag.
     pub fn has_flag(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
+    }
+
+    /// Returns the port at its address, for one who has reached the queried node at `asked_at`.
+    ///
+    /// With `spec.networking.external`, a member is listed with the port of its gateway or Service.
+    /// Members are known by their host names, which begin with the names of their Pods.
+    pub fn port_at_address(&self, asked_at: Option<u16>) -> u16 {
+        let pod = self.hostname.as_deref().and_then(|name| name.split('.').next()?.strip_prefix("valkey-"));
+        let has_place = |pod: &str| pod.rsplitn(3, '-').take(2).all(|number| number.parse::<u16>().is_ok());
+        if pod.is_some_and(has_place) && self.bus_port == CLIENT_PORT + BUS_PORT_OFFSET {
+            asked_at.filter(|port| *port == SEPARATE_TLS_PORT).unwrap_or(CLIENT_PORT)
+        } else {
+            self.port
+        }
     }
 
     /// Whether no ping has waited too long for its reply at this time of the queried node's clock.
@@ -337,5 +355,17 @@ mod tests {
         ] {
             assert!(parse_cluster_nodes(&bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_member_is_reached_at_its_usual_port_whatever_it_tells_clients() {
+        let port = |address: &str, asked_at| {
+            let line = format!("{} {address} master - 0 0 1 connected", "a".repeat(40));
+            parse_cluster_nodes(&line).unwrap()[0].port_at_address(Some(asked_at))
+        };
+        assert_eq!(port("10.0.0.1:30001@16379,valkey-c-0-1.example.com", 6379), 6379);
+        assert_eq!(port("10.0.0.1:443@16379,valkey-c-0-1.example.com", 6380), 6380);
+        assert_eq!(port("10.0.0.1:6390@16379,valkey-cache.example.com", 6379), 6390);
+        assert_eq!(port("10.0.0.1:7001@17001", 7000), 7001);
     }
 }

@@ -143,6 +143,8 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
     let written = if new { "Created the" } else { "Updated the" };
     Some(match step {
         ApiStep::Apply(object) => (0, apply_reason(*object, new)?, written, format!("{object:?}")),
+        ApiStep::ApplyService { name, .. } => (0, "ServiceWritten", "Wrote the Services", name.clone()),
+        ApiStep::DeleteService { name } => (8, "ServiceDeleted", "Deleted the Services", name.clone()),
         ApiStep::PublishCertificates(_) => {
             (0, "CertificatesGiven", "Published node certificates:", p.note.clone())
         }

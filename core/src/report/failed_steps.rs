@@ -29,7 +29,10 @@ pub(super) fn reason_of(kind: StepKind) -> Option<StatusReason> {
         StepKind::CreatePod => StatusReason::PodCreateFailed,
         StepKind::DeletePod => StatusReason::PodDeleteFailed,
         StepKind::SetMetadata => StatusReason::PodUpdateFailed,
-        StepKind::Apply | StepKind::PublishCertificates => StatusReason::ApplyFailed,
+        StepKind::Apply
+        | StepKind::ApplyService
+        | StepKind::DeleteService
+        | StepKind::PublishCertificates => StatusReason::ApplyFailed,
         StepKind::MarkFormed => StatusReason::StatusFailed,
         StepKind::RotatePasswords | StepKind::DropPreviousPassword => StatusReason::PasswordsFailed,
         StepKind::MigrateSlotsByKey => StatusReason::SlotsStuck,

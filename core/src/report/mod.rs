@@ -14,6 +14,7 @@ mod events;
 mod failed_steps;
 mod health;
 mod losses;
+mod modules;
 mod notices;
 mod operation;
 mod problems;
@@ -30,7 +31,7 @@ use crate::api::status::{GoneNode, GoneState, HandOver, HandOverState};
 use crate::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus};
 use crate::model::{ApiStep, DataLayout, Moment, Outcome, Plan, Snapshot, Step, StepResult};
 use crate::plan::analysis::requested_hand_over::{HandOverProgress, request_progress};
-use crate::plan::analysis::{declared_dead, purge};
+use crate::plan::analysis::{declared_dead, endpoints, purge};
 use crate::report::types::{Gauges, Report};
 use crate::resources::labels::primary_selector;
 use crate::view::ClusterView;
@@ -65,6 +66,7 @@ pub fn report(
         ready_shards: count(health.ready.len()),
         replicas: count(snapshot.kubernetes.pods.len()),
         selector: Some(primary_selector(&snapshot.desired.key)),
+        endpoints: outside_endpoints(&view, previous),
         formed: snapshot.recorded.formation_started
             || marked_formed(done)
             || previous.is_some_and(|p| p.formed),
@@ -100,6 +102,16 @@ pub fn can_write_status(done: &[StepResult]) -> bool {
             (Step::Api(ApiStep::PurgeKeys { .. }), Outcome::Failed(_))
         )
     })
+}
+
+/// Returns what clients from outside are given. It stays while members come and go, and while a
+/// change of the spec is not complete.
+fn outside_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterStatus>) -> Vec<String> {
+    let kept = previous.filter(|_| view.snapshot.desired.access.external.is_some());
+    match endpoints::first_contact(view) {
+        Some(endpoint) => vec![endpoint.to_string()],
+        None => kept.map(|status| status.endpoints.clone()).unwrap_or_default(),
+    }
 }
 
 /// Returns the state of the hand-over that a user requests, if there is one.

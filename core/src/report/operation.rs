@@ -8,8 +8,9 @@ use super::types::api_time;
 use crate::api::{Operation, OperationBytes, OperationKind, ValkeyClusterStatus};
 use crate::model::transfer::TransferKind;
 use crate::model::{BlockReason, Reason, SLOTS, Stage};
+use crate::plan::analysis::endpoints::WantedEndpoints;
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{purge, slot_ownership, tls};
+use crate::plan::analysis::{outside, purge, slot_ownership, tls};
 use crate::view::{ClusterView, Member};
 
 /// Returns the current operation, if there is one. Its kind stays the same while the work
@@ -228,7 +229,12 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
             (count(tls::count_members_to_switch(v)), count(v.all_members().count()), "nodes")
         }
         Stage::SwitchingEndpoints => {
-            (count(host_names::count_members_to_switch(v)), count(v.all_members().count()), "nodes")
+            let unreached = v.responding().filter(|(_, n)| {
+                v.snapshot.desired.access.external.is_some() && outside::outside_endpoint(v, n).is_none()
+            });
+            let on_the_way = WantedEndpoints::new(v).count_members_on_the_way(v);
+            let left = host_names::count_members_to_switch(v).max(on_the_way).max(unreached.count());
+            (count(left), count(v.all_members().count()), "nodes")
         }
         Stage::HandingOver | Stage::Restoring => (1, 1, "shards"),
         Stage::Electing => {

@@ -252,6 +252,7 @@ impl From<BlockReason> for StatusReason {
             BlockReason::MigrationFailed => Self::MigrationFailed,
             BlockReason::SlotsStuck => Self::SlotsStuck,
             BlockReason::SyncFails => Self::SyncFails,
+            BlockReason::ModuleMissing => Self::ModuleMissing,
             BlockReason::WouldLoseCopy => Self::WouldLoseCopy,
             BlockReason::DisruptionBudget => Self::DisruptionBudget,
             BlockReason::NoWorker => Self::NoWorker,
@@ -262,6 +263,7 @@ impl From<BlockReason> for StatusReason {
             BlockReason::CredentialsLost => Self::CredentialsLost,
             BlockReason::ForeignOperator => Self::ForeignOperator,
             BlockReason::CertificateRefused => Self::CertificateRefused,
+            BlockReason::ExternalRefused => Self::ExternalRefused,
             BlockReason::Unproven => Self::Unproven,
             BlockReason::RestoreFailed => Self::RestoreFailed,
         }

@@ -121,7 +121,9 @@ fn stage_advice(stage: Stage) -> &'static str {
             "check that the kubelets update the Secret in the Pods"
         }
         Stage::RemovingPods => "check the workers and the finalizers of the terminating Pods",
-        Stage::SwitchingEndpoints => "check that the host names of the Pods resolve",
+        Stage::SwitchingEndpoints => {
+            "check that the host names of the Pods resolve, and read the events of the Services"
+        }
         Stage::Restoring => "read the log of the Pod that loads the data",
     }
 }

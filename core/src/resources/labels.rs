@@ -43,6 +43,8 @@ pub const WORKER: &str = "valkey.io/worker";
 /// Annotation of a Pod: `spec.image` as it was written. A webhook may change the name in the
 /// container to that of a mirror or to a digest.
 pub const IMAGE: &str = "valkey.io/image";
+/// Annotation of a Pod with modules: their paths, one in each line.
+pub const MODULES: &str = "valkey.io/modules";
 /// Annotation of a Pod: UID of the member that it replaces, if that member only has to move.
 pub const INSTEAD_OF: &str = "valkey.io/instead-of";
 /// Annotation of a Pod: `true` if it was created as a replacement before its turn.
@@ -89,6 +91,9 @@ pub const OPERATOR: &str = "valkey-cluster-operator";
 /// Recommended label: the version of Valkey. It is the only one that the spec may override, because
 /// nothing selects by it.
 pub const VERSION: &str = "app.kubernetes.io/version";
+
+/// Recommended label: what the object is within its installation.
+pub const COMPONENT: &str = "app.kubernetes.io/component";
 
 /// Recommended label: the installation that the object belongs to.
 const INSTANCE: &str = "app.kubernetes.io/instance";

@@ -2,9 +2,11 @@
 //! the same bytes.
 
 pub mod diff;
+pub mod exposure;
 pub mod labels;
 pub mod metadata;
 pub mod network_policy;
+pub mod node_services;
 pub mod objects;
 pub mod ownership;
 pub mod pod;

@@ -120,9 +120,9 @@ pub fn build_password_secret(desired: &Desired, credentials: &Credentials) -> Se
 }
 
 /// Whether the user `default` is open when a node starts. If the spec contains this user, it is
-/// closed at start and set together with all other users.
+/// closed at start and set together with all other users. An exposed cluster keeps it closed.
 pub fn is_default_user_open(desired: &Desired) -> bool {
-    !desired.users.contains_key("default")
+    !desired.users.contains_key("default") && desired.access.hold.is_none()
 }
 
 fn owned_metadata(desired: &Desired) -> ObjectMeta {

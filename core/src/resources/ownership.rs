@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::labels::{CLUSTER_UID, MANAGED_BY, OPERATOR};
+use super::labels::{CLUSTER, CLUSTER_UID, MANAGED_BY, OPERATOR};
 
 /// Returns why this object must be left alone, and what a user can do; `None` if this operator has
 /// made it, for the cluster with this UID or for an earlier one of the same name.
@@ -23,6 +23,16 @@ pub fn ownership_conflict(kind: &str, object: &ObjectMeta, cluster_uid: &str) ->
     Some(format!("{kind} {name} {whose}, so it is not changed; delete it, or give the cluster another name"))
 }
 
+/// Returns why an object of this operator must be left alone: it belongs to a cluster with another
+/// name. The Service of the Pod `valkey-a-0-1` has the same name as that of the cluster `a-0-1`.
+pub fn other_cluster_conflict(kind: &str, object: &ObjectMeta, cluster: &str) -> Option<String> {
+    let other = object.labels.as_ref()?.get(CLUSTER).filter(|other| *other != cluster)?;
+    let name = object.name.as_deref().unwrap_or_default();
+    Some(format!(
+        "{kind} {name} belongs to the cluster {other}, so it is not changed; give one of the two another name"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -41,5 +51,17 @@ mod tests {
         assert_eq!(of(json!({ "labels": { MANAGED_BY: OPERATOR } })), None);
         assert_eq!(of(json!({ "labels": { MANAGED_BY: "Helm" }, "ownerReferences": owner("u") })), None);
         assert_eq!(of(json!({ "annotations": { CLUSTER_UID: "u" } })), None);
+    }
+
+    #[test]
+    fn an_object_of_a_cluster_with_another_name_is_left_alone() {
+        let object =
+            serde_json::from_value(json!({ "name": "valkey-a-0-1", "labels": { CLUSTER: "a" } })).unwrap();
+        assert_eq!(other_cluster_conflict("Service", &object, "a"), None);
+        assert!(
+            other_cluster_conflict("Service", &object, "a-0-1")
+                .unwrap()
+                .contains("belongs to the cluster a,")
+        );
     }
 }

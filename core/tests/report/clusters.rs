@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr};
 
 use testkit::defaults::{self, START};
+use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::pod::RoleLabel;
@@ -107,7 +108,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
             suspected: false,
             connected: true,
             answers: true,
-            has_host_name: false,
+            endpoint: None,
         };
         (id(s, i), peer)
     });
@@ -128,6 +129,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
         epoch: u64::from(shard * 10 + index + 1),
         peers: peers.collect(),
         syncs: FullSyncs::default(),
+        modules: LoadedModules::default(),
         writes: WriteState::default(),
         online_replicas: if index == 0 {
             (1..=replicas).map(|i| ip(shard, i)).collect()

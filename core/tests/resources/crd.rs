@@ -36,7 +36,11 @@ fn documents(path: &Path) -> (String, Vec<Value>) {
 }
 
 fn refusals(object: &Value) -> Vec<String> {
-    match Validator::new().validate_with_defaults(&judged(), object, None) {
+    refusals_of_change(None, object)
+}
+
+fn refusals_of_change(stored: Option<&Value>, object: &Value) -> Vec<String> {
+    match Validator::new().validate_with_defaults(&judged(), object, stored) {
         Ok(()) => Vec::new(),
         Err(errors) => errors.into_vec().into_iter().map(|e| e.message).collect(),
     }
@@ -69,7 +73,8 @@ fn every_rule_has_an_accepted_and_a_refused_example() {
         let sentence = text.lines().next().unwrap().strip_prefix("# refused with: ").unwrap();
         let [accepted, refused] = documents.as_slice() else { panic!("{id}: two documents") };
         assert_eq!(refusals(accepted), Vec::<String>::new(), "{id}");
-        let said = refusals(refused);
+        // A rule about changes refuses the second document as a change of the first.
+        let said = refusals_of_change(Some(accepted), refused);
         assert_eq!(said.len(), 1, "{id}: one refusal, not {said:?}");
         assert!(said[0].contains(sentence), "{id}: {said:?} does not say {sentence:?}");
     }

@@ -9,10 +9,12 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde::Serialize;
 use serde_json::Value;
 use testkit::golden;
+use valkey_cluster_core::model::external::{External, ExternalMode, ServiceKind, ServiceTarget};
 use valkey_cluster_core::model::{
     ClientAuth, ClusterKey, Desired, Evictions, Exporter, Metadata, PlacementConstraints, Scheduling, Shard,
     Spread, SpreadMode, Template, TlsSettings,
 };
+use valkey_cluster_core::resources::node_services::build_node_service;
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan, labels};
 
 fn yaml(object: &impl Serialize) -> String {
@@ -106,6 +108,21 @@ fn service() {
     // The Service as an earlier operator version created it, and as it is while no member is ready.
     let [all, _] = resources::build_services(&minimal(), true);
     assert!(resources::has_drifted(&clients, &all) && resources::has_drifted(&all, &clients));
+}
+
+#[test]
+fn services_for_outside_clients() {
+    let mut desired = minimal();
+    desired.access.external = Some(External {
+        mode: ExternalMode::LoadBalancer,
+        domain: "valkey.example.com".to_owned(),
+        service_annotations: [("example.com/scheme".to_owned(), "internal".to_owned())].into(),
+        source_ranges: vec!["192.0.2.0/24".to_owned()],
+    });
+    let services = [ServiceTarget::Member(Shard(1), 2), ServiceTarget::AnyMember]
+        .map(|target| yaml(&build_node_service(&desired, target, ServiceKind::LoadBalancer, false)));
+    golden::check("core/tests/golden/services-external.yaml", &services.join("---\n"));
+    assert_eq!(resources::pod_revision(&desired), resources::pod_revision(&minimal()));
 }
 
 /// The budget is a number that follows the serving members and selects Pods by the UID of their

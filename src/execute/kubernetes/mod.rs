@@ -52,6 +52,10 @@ impl Executor<'_> {
             ApiStep::Apply(Object::Service) => self.apply_services().await,
             ApiStep::Apply(Object::Policy) => self.apply_policies().await,
             ApiStep::Apply(Object::Budget) => self.apply_disruption_budget().await,
+            ApiStep::ApplyService { target, kind, node_port, .. } => {
+                self.apply_node_service(*target, *kind, *node_port).await
+            }
+            ApiStep::DeleteService { name } => self.delete_node_service(name).await,
             ApiStep::PublishCertificates(given) => {
                 self.if_all_pods_are_seen(self.publish_certificates(given)).await
             }
@@ -429,6 +433,7 @@ fn creates_object(step: &ApiStep) -> bool {
     matches!(
         step,
         ApiStep::Apply(_)
+            | ApiStep::ApplyService { .. }
             | ApiStep::PublishCertificates(_)
             | ApiStep::CreatePod { .. }
             | ApiStep::StartTransfer(_)

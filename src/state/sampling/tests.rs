@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::*;
+use crate::model::modules::LoadedModules;
 use crate::model::Peer;
 use crate::model::node_summary::NodeSummary;
 use crate::model::step::Target;
@@ -60,7 +61,7 @@ impl Cluster {
             suspected: false,
             connected: true,
             answers: true,
-            has_host_name: false,
+            endpoint: None,
         };
         Self {
             looks: ReportSampler::default(),
@@ -89,6 +90,7 @@ impl Cluster {
             peers: Peers::shared(Arc::new(self.lines.clone()), id(n)),
             online_replicas: BTreeSet::new(),
             syncs: FullSyncs::default(),
+            modules: LoadedModules::default(),
             writes: WriteState::default(),
             keys: 0,
             loading: false,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::acl::SystemUserHashes;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
@@ -133,7 +134,7 @@ pub fn line(id: &NodeId) -> Peer {
         suspected: false,
         connected: true,
         answers: true,
-        has_host_name: false,
+        endpoint: None,
     }
 }
 
@@ -239,6 +240,7 @@ pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
         peers: Peers::default(),
         online_replicas: BTreeSet::new(),
         syncs: FullSyncs::default(),
+        modules: LoadedModules::default(),
         writes: WriteState::default(),
         keys: 10,
         loading: false,

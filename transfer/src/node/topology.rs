@@ -32,9 +32,10 @@ pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) 
 /// Returns the shards that have these slots, in the order of their slots.
 pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<Vec<ShardNodes>> {
     let lines = read_lines(node)?;
+    let asked_at = node.address().rsplit(':').next().and_then(|port| port.parse().ok());
     // A node that has never met another one does not know its address.
     let address = |line: &NodeLine| match line.ip {
-        Some(ip) => Some(SocketAddr::new(ip, line.port).to_string()),
+        Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(asked_at)).to_string()),
         None => line.has_flag(Flag::Myself).then(|| node.address().to_owned()),
     };
     let is_fit = |line: &&NodeLine| {

@@ -154,7 +154,7 @@ networking:
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, serverName: b}}",
         Sentence("remove spec.networking.tls.serverName"),
     ),
-    ("shards: 1\nnetworking: {perNodeServices: {}}", Sentence("remove spec.networking.perNodeServices")),
+    ("shards: 1\nnetworking: {perNodeServices: {}}", Cluster(|d| d.access.has_node_services)),
     ("shards: 1\ntls: {certificate: {secretName: a}}", Sentence("write spec.networking.tls")),
     (
         r"
@@ -227,7 +227,6 @@ users:
     ("shards: 1\nexternalAccess: {enabled: true}", Sentence("remove spec.externalAccess")),
     ("shards: 1\nbackup: {storage: {}}", Sentence("exactly one of s3 and persistentVolumeClaim")),
     ("shards: 1\nrestoreFrom: {path: a}", Sentence("remove spec.restoreFrom")),
-    ("shards: 1\nmodules: [{name: json}]", Sentence("remove spec.modules")),
     ("shards: 1\nvalkeyConf: 1", Sentence("unknown field spec.valkeyConf")),
     ("shards: 1\nvalkeyConfig: maxmemory 50mb", Sentence("an entry of spec.config")),
 ];

@@ -1,6 +1,7 @@
 use std::net::Ipv4Addr;
 
 use super::*;
+use crate::model::modules::LoadedModules;
 use crate::model::{FullSyncs, OpenSlots, Version, WriteState};
 
 fn ip(n: u8) -> IpAddr {
@@ -22,7 +23,7 @@ fn line(n: u8, slots: &str, of: Option<u8>) -> (NodeId, Peer) {
         suspected: false,
         connected: true,
         answers: true,
-        has_host_name: false,
+        endpoint: None,
     };
     (id(n), line)
 }
@@ -48,6 +49,7 @@ fn last(n: u8) -> NodeReport {
         peers: Peers::default(),
         online_replicas: BTreeSet::new(),
         syncs: FullSyncs::default(),
+        modules: LoadedModules::default(),
         writes: WriteState::default(),
         keys: 0,
         loading: false,

@@ -7,6 +7,7 @@ use super::preconditions::DeletionPrecondition;
 use super::target::{Object, Target};
 use crate::model::certificates::PublishedCertificates;
 use crate::model::data_layout::DataLayout;
+use crate::model::external::{ServiceKind, ServiceTarget};
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
@@ -19,6 +20,22 @@ pub enum ApiStep {
     MarkFormed,
     /// Creates or updates one object as the spec requires.
     Apply(Object),
+    /// Creates or updates the Service of a node, or the one for the first contact from outside.
+    ApplyService {
+        /// Its name.
+        name: String,
+        /// Where it leads.
+        target: ServiceTarget,
+        /// Its type.
+        kind: ServiceKind,
+        /// The node port that clients know already. The Service gets another one if it is taken.
+        node_port: Option<u16>,
+    },
+    /// Deletes such a Service.
+    DeleteService {
+        /// Its name.
+        name: String,
+    },
     /// Writes the certificates that the nodes have to load into the Secret that their Pods mount.
     PublishCertificates(PublishedCertificates),
     /// Creates the Pod of a member.
@@ -133,6 +150,8 @@ impl ApiStep {
             | Self::SetAntiAffinityLabel { pod, .. } => Some((&pod.name, pod.shard)),
             Self::MarkFormed
             | Self::Apply(_)
+            | Self::ApplyService { .. }
+            | Self::DeleteService { .. }
             | Self::PublishCertificates(_)
             | Self::PurgeKeys { .. }
             | Self::RotatePasswords
@@ -151,7 +170,8 @@ impl ApiStep {
                 "Writing the Secret of the system users"
             }
             Self::Apply(Object::ConfigMap) => "Writing the ConfigMap",
-            Self::Apply(Object::Service) => "Writing the Services",
+            Self::Apply(Object::Service) | Self::ApplyService { .. } => "Writing the Services",
+            Self::DeleteService { .. } => "Deleting a Service",
             Self::Apply(Object::Policy) => "Writing the NetworkPolicy",
             Self::Apply(Object::Budget) => "Writing the PodDisruptionBudget",
             Self::PublishCertificates(_) => "Writing the Secret with the certificates of the nodes",
@@ -181,6 +201,8 @@ impl ApiStep {
             Self::PurgeKeys { shape, .. } => format!("purge for {shape}"),
             Self::MarkFormed
             | Self::Apply(_)
+            | Self::ApplyService { .. }
+            | Self::DeleteService { .. }
             | Self::RotatePasswords
             | Self::DropPreviousPassword
             | Self::DeletePod { .. }
@@ -201,6 +223,11 @@ impl fmt::Display for ApiStep {
         match self {
             Self::MarkFormed => write!(f, "mark formed"),
             Self::Apply(object) => write!(f, "apply {object:?}"),
+            Self::ApplyService { name, kind, node_port, .. } => {
+                write!(f, "apply Service {name} {kind}")?;
+                node_port.map_or(Ok(()), |port| write!(f, " at {port}"))
+            }
+            Self::DeleteService { name } => write!(f, "delete Service {name}"),
             Self::PublishCertificates(added) => {
                 let list: Vec<&str> = added.current.authorities.iter().map(Fingerprint::as_str).collect();
                 let kept = if added.previous.is_some() { ", former files stay" } else { "" };

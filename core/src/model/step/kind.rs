@@ -46,6 +46,8 @@ step_kinds! {
     Api(ApiStep) {
         MarkFormed = "Latch", "Records that the formation has started";
         Apply = "Apply", "Creates or updates an object other than a Pod";
+        ApplyService = "ApplyService", "Creates or updates a Service of a node or for outside clients";
+        DeleteService = "DeleteService", "Deletes a Service of a node or for outside clients";
         PublishCertificates = "Certify", "Writes the Secret with the certificates of the nodes";
         CreatePod = "CreatePod", "Creates the Pod of a member";
         DeletePod = "DeletePod", "Deletes a Pod";

@@ -59,6 +59,8 @@ impl Step {
                     | ApiStep::DeletePod { .. }
                     | ApiStep::PurgeKeys { .. }
                     | ApiStep::Apply(Object::Budget)
+                    | ApiStep::ApplyService { .. }
+                    | ApiStep::DeleteService { .. }
                     | ApiStep::StartTransfer(_)
                     | ApiStep::StopTransfer { .. }
                     | ApiStep::CutOver { .. }

@@ -19,8 +19,9 @@
 //! Valkey 9.1.2, with a replica that had been attached 0.2 s before).
 //!
 //! Nor is it a candidate while a node that refers clients to host names does not know its name,
-//! or while it lacks users that the other members have.
+//! while clients from outside cannot reach it, or while it lacks users that the other members have.
 
+use super::outside;
 use super::settings::host_names;
 use super::slot_ownership::is_migrating_slots;
 use super::users::admits_clients;
@@ -50,6 +51,7 @@ pub(crate) fn electable_replicas<'v, 'a>(
             && can_win_election(v, node, primary)
             && has_met_followers(v.members(m.pod.shard), node, primary)
             && host_names::is_known_by_name(v, node)
+            && outside::can_take_clients(v, m)
             && admits_clients(v, m)
     };
     let mut found: Vec<_> = replicas.into_iter().filter(would_win).collect();

@@ -119,8 +119,14 @@ pub(crate) fn admits_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     member.is_in_service() || member.node().is_some_and(|node| UserRules::new(v).has_all_users(node))
 }
 
-/// Returns the rules of a user of the spec, or `None` while its passwords are missing.
+/// Returns the rules of a user of the spec; `None` while its passwords are missing, or while it
+/// would open an exposed cluster.
 pub(crate) fn wanted_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String>> {
+    if v.snapshot.desired.access.hold.is_some()
+        && v.snapshot.desired.users.get(user).is_none_or(User::is_open)
+    {
+        return None;
+    }
     let Some(spec) = v.snapshot.desired.users.get(user) else {
         return Some(["reset", "on", "nopass", "~*", "&*", "+@all"].map(str::to_owned).to_vec());
     };

@@ -5,6 +5,7 @@ pub mod certificates;
 pub(crate) mod functions;
 pub(crate) mod objects;
 mod password_rotation;
+pub(crate) mod services;
 pub(crate) mod settings;
 pub mod tls_mode;
 pub mod users;

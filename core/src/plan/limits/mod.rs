@@ -41,7 +41,12 @@ pub(super) fn apply_limits(v: &ClusterView<'_>, mut proposed: Plan, attempts: &F
         waiting.clear();
         balance_record = None;
     }
-    let is_mistake = |b: &Blocked| matches!(b.code, BlockReason::SettingRefused | BlockReason::UserRefused);
+    let is_mistake = |b: &Blocked| {
+        matches!(
+            b.code,
+            BlockReason::SettingRefused | BlockReason::UserRefused | BlockReason::ExternalRefused
+        )
+    };
     let has_other_work = limits.busy || !blocked.iter().all(is_mistake);
     balance_record.take_if(|record| record.is_running_round() && has_other_work);
     blocked.sort();

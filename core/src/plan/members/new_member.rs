@@ -1,15 +1,14 @@
 //! Creates a member: the step that the rules for missing, outdated and unreachable members share.
 
-use crate::model::{ApiStep, PlacementConstraints, PodName, Proposal, Reason, Shard};
+use crate::model::external::ServiceTarget;
+use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, known_faults};
+use crate::plan::analysis::{outside, services};
 use crate::plan::limits::replacement_backoff;
 use crate::resources::labels::pod_name;
 use crate::view::ClusterView;
 
 /// Returns the step for the `nth` new member of the shard in this pass. `placement::assign` chooses
 /// the worker.
-///
-/// Its name is the first free one. If clients use host names, that of a Pod that has just left is
-/// not free: clients would connect to the old address, which may belong to another cluster by now.
 pub(crate) fn create_step(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -17,15 +16,8 @@ pub(crate) fn create_step(
     why: Reason,
     note: String,
 ) -> Option<Proposal> {
-    let s = v.snapshot;
-    let is_cached = |name: &PodName| s.desired.host_names.is_some() && s.history.is_cached(name, s.now);
-    let is_used = |name: &PodName| {
-        s.kubernetes.pods.contains_key(name) || s.kubernetes.unavailable_pod_names.contains(name)
-    };
-    let free = (0..=u16::MAX)
-        .map(|i| (i, pod_name(&s.desired.key.name, shard, i)))
-        .filter(|(_, name)| !is_used(name) && !is_cached(name));
-    let (index, name) = free.take(nth + 1).last()?;
+    let index = next_index(v, shard, nth, why)?;
+    let name = pod_name(&v.snapshot.desired.key.name, shard, index);
     let failures = replacement_backoff::failures_before_next_pod(v, shard);
     let step = ApiStep::CreatePod {
         name,
@@ -36,4 +28,36 @@ pub(crate) fn create_step(
         failures,
     };
     Some(Proposal::new(step, why, note))
+}
+
+/// Returns the index of that member: the first free one. If clients use host names, that of a Pod
+/// that has just left is not free: clients would connect to the old address, which may belong to
+/// another cluster by now.
+///
+/// If clients come through the Services of the nodes, the indexes that have one go first. A planned
+/// replacement waits for one with an address, whereas a missing copy never waits.
+fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Option<u16> {
+    let s = v.snapshot;
+    let name = |index: &u16| pod_name(&s.desired.key.name, shard, *index);
+    let is_cached = |index: &u16| s.desired.host_names.is_some() && s.history.is_cached(&name(index), s.now);
+    let is_free = |index: &u16| {
+        let name = name(index);
+        !s.kubernetes.pods.contains_key(&name) && !s.kubernetes.unavailable_pod_names.contains(&name)
+    };
+    let mut unused = (0..=u16::MAX).filter(|index| is_free(index) && !is_cached(index));
+    let version = || known_faults::version_of_image(&s.desired.template.image);
+    if why == Reason::Upgrade && version().is_some_and(|version| outside::ignores_ports(v, version)) {
+        return None;
+    }
+    if !services::carry_clients(v) {
+        return unused.nth(nth);
+    }
+    let has_address = |index: &u16| services::has_address(v, ServiceTarget::Member(shard, *index));
+    let range = services::usual_indexes(&s.desired);
+    let mut usual: Vec<u16> = range.clone().filter(is_free).collect();
+    usual.sort_by_key(|index| (!has_address(index), is_cached(index)));
+    if matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
+        return usual.into_iter().filter(has_address).nth(nth);
+    }
+    usual.into_iter().chain(unused.filter(|index| !range.contains(index))).nth(nth)
 }

@@ -10,6 +10,7 @@
 
 use crate::model::{ApiStep, Plan, Proposal, Reason};
 use crate::plan::analysis::members::check_serving;
+use crate::plan::analysis::outside;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::users::UserRules;
 use crate::view::ClusterView;
@@ -29,6 +30,9 @@ pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
         // A member that is already in service stays in service while this changes.
         if by_name && member.pod.gate != Some(true) && host_names::needs_switch(v, by_name, member, node) {
             verdict = verdict.and(Err("it does not refer clients to host names yet"));
+        }
+        if outside::ignores_ports(v, node.version) {
+            verdict = verdict.and(Err("its version cannot refer clients to the outside ports"));
         }
         let ready = verdict.is_ok();
         if member.pod.gate == Some(ready) || (member.pod.gate.is_none() && !ready) {

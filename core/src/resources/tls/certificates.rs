@@ -250,14 +250,29 @@ fn check_certificates(store: &CertificateStore, trust: &CertificateSet, now: Mom
 /// # Errors
 /// A sentence with the missing name.
 pub fn check_names(store: &CertificateStore, leaf: &Fingerprint, host_domain: &str) -> Result<(), String> {
-    let name = format!("*.{host_domain}");
+    check_wildcard(store, leaf, host_domain, "preferredEndpointType Hostname")
+}
+
+/// Checks the same for the domain of `spec.networking.external`.
+///
+/// # Errors
+/// A sentence with the missing name.
+pub fn check_outside_names(store: &CertificateStore, leaf: &Fingerprint, domain: &str) -> Result<(), String> {
+    check_wildcard(store, leaf, domain, "networking.external")
+}
+
+fn check_wildcard(
+    store: &CertificateStore,
+    leaf: &Fingerprint,
+    domain: &str,
+    field: &str,
+) -> Result<(), String> {
+    let name = format!("*.{domain}");
     let names = store.leaves.get(leaf).into_iter().flat_map(|leaf| &leaf.names);
     if names.into_iter().any(|n| n.eq_ignore_ascii_case(&name)) {
         return Ok(());
     }
-    Err(format!(
-        "{CERTIFICATE} lacks the DNS name {name}, which preferredEndpointType Hostname needs: issue it with that name"
-    ))
+    Err(format!("{CERTIFICATE} lacks the DNS name {name}, which {field} needs: issue it with that name"))
 }
 
 /// Checks for the two kinds of certificate that `openssl` makes unless it is asked for extensions.

@@ -548,7 +548,7 @@ versions:
                 pattern: ^[^\x00-\x1f\x7f]*$
                 x-kubernetes-int-or-string: true
               description: |-
-                Settings of Valkey by their names in `valkey.conf`, such as `maxmemory-policy: allkeys-lru`. A value is a text or a number. Put `yes` and `no` into quotes, because YAML reads them as booleans. The settings for ports, membership, persistence, users, the process and TLS belong to the operator and are refused.
+                Settings of Valkey by their names in `valkey.conf`, such as `maxmemory-policy: allkeys-lru`. A value is a text or a number. Put `yes` and `no` into quotes, because YAML reads them as booleans. The settings for ports, membership, persistence, users, the process and TLS belong to the operator and are refused. Settings of modules have a dot in their names, such as `json.max-document-size`, and are only applied live.
                 
                 A setting that a running node accepts is applied live, and it returns to its earlier value when you remove it from the spec. A change of a setting that Valkey reads only at its start replaces the Pods. Examples are `tcp-backlog`, `cluster-databases`, and `io-threads` before Valkey 9.0. Two spellings of one value, such as `100mb` and `104857600`, are no change.
                 
@@ -558,15 +558,15 @@ versions:
                 
                 The memory limit in `spec.resources` decides the defaults of `maxmemory` (65 % of the limit), `maxmemory-clients`, `repl-backlog-size` and the output buffer of replicas. A `maxmemory` above the limit is refused, and 0 means that the data has no limit.
                 
-                Three settings are accepted, but give way to the safety of a full sync. `repl-diskless-load` is always `swapdb`. Under a memory limit, `repl-diskless-sync-delay` has no effect, and `rdbcompression` is off during a copy.
+                Three settings are accepted, but give way to the safety of a full sync. `repl-diskless-load` is `swapdb`, unless a module needs `on-empty-db`. Under a memory limit, `repl-diskless-sync-delay` has no effect, and `rdbcompression` is off during a copy.
                 
                 The setting `databases` has no effect, because a cluster uses `cluster-databases` (Valkey 9.0 and newer). The operator lowers `cluster-databases` only when the databases that would disappear are empty, and reports `SettingRefused` until then.
               maxProperties: 100
               nullable: true
               type: object
               x-kubernetes-validations:
-              - message: "config: names of settings are lower case letters, digits and '-', as in valkey.conf, such as maxmemory-policy"
-                rule: self.all(k, k.matches('^[a-z][a-z0-9-]*$'))
+              - message: "config: names of settings are lower case letters, digits and '-', as in valkey.conf, such as maxmemory-policy; those of modules have a dot, such as json.max-document-size"
+                rule: self.all(k, k.matches('^[a-z]([a-z0-9-]*|[a-z0-9_-]*[.][a-z0-9_.-]*[a-z0-9])$'))
               - message: "config: names of settings have at most 64 characters; no setting of Valkey is longer"
                 rule: self.all(k, k.size() <= 64)
               - message: "config: this network setting must not be set: addresses and ports are managed by the operator (6379 for clients, 16379 for the cluster bus); remove it and use the Service of the cluster"
@@ -581,8 +581,8 @@ versions:
               - message: "config: this access setting must not be set: users and passwords of the nodes are managed by the operator; remove it"
                 messageExpression: "'config: ' + self.filter(k, k in ['aclfile', 'enable-debug-command', 'enable-module-command', 'enable-protected-configs', 'masterauth', 'masteruser', 'primaryauth', 'primaryuser', 'requirepass', 'user'])[0] + \" must not be set: users and passwords of the nodes are managed by the operator; remove it\""
                 rule: "!self.exists(k, k in ['aclfile', 'enable-debug-command', 'enable-module-command', 'enable-protected-configs', 'masterauth', 'masteruser', 'primaryauth', 'primaryuser', 'requirepass', 'user'])"
-              - message: "config: this process setting must not be set: the process, its log and its commands are managed by the operator; remove it"
-                messageExpression: "'config: ' + self.filter(k, k.startsWith('syslog-') || k in ['daemonize', 'include', 'loadmodule', 'logfile', 'pidfile', 'rename-command', 'shutdown-on-sigint', 'shutdown-on-sigterm', 'supervised'])[0] + \" must not be set: the process, its log and its commands are managed by the operator; remove it\""
+              - message: "config: this process setting must not be set: the process, its log and its commands are managed by the operator; remove it, and list modules in spec.modules"
+                messageExpression: "'config: ' + self.filter(k, k.startsWith('syslog-') || k in ['daemonize', 'include', 'loadmodule', 'logfile', 'pidfile', 'rename-command', 'shutdown-on-sigint', 'shutdown-on-sigterm', 'supervised'])[0] + \" must not be set: the process, its log and its commands are managed by the operator; remove it, and list modules in spec.modules\""
                 rule: "!self.exists(k, k.startsWith('syslog-') || k in ['daemonize', 'include', 'loadmodule', 'logfile', 'pidfile', 'rename-command', 'shutdown-on-sigint', 'shutdown-on-sigterm', 'supervised'])"
               - message: "config: this tls setting must not be set: TLS settings are managed by the operator; remove it and set spec.networking.tls"
                 messageExpression: "'config: ' + self.filter(k, k.startsWith('tls-'))[0] + \" must not be set: TLS settings are managed by the operator; remove it and set spec.networking.tls\""
@@ -865,7 +865,7 @@ versions:
                   x-kubernetes-preserve-unknown-fields: true
               type: object
             externalAccess:
-              description: "Always refused: externalAccess is not supported: clients must reach the addresses of the pods; remove spec.externalAccess."
+              description: "Always refused: externalAccess is not supported: write spec.networking.external for clients outside Kubernetes; remove spec.externalAccess."
               type: object
               x-kubernetes-preserve-unknown-fields: true
             failover:
@@ -877,7 +877,7 @@ versions:
               description: |-
                 The image of Valkey, version 8.0 or newer. It must have `valkey-server`, `sh` and `sleep` on its path. A worker pulls it only if it does not have it yet (`IfNotPresent`). A change replaces the Pods.
                 
-                The entry point of the image does not run. So `valkey-bundle` loads none of its modules, and `VALKEY_EXTRA_FLAGS` has no effect.
+                The entry point of the image does not run. So `valkey-bundle` loads only the modules of `spec.modules`, and `VALKEY_EXTRA_FLAGS` has no effect.
                 
                 The default is `docker.io/valkey/valkey:9.1.4`, unless the chart value `defaultImage` sets another. The default is stored when the cluster is created, so an upgrade of the operator does not change it.
               maxLength: 512
@@ -919,13 +919,41 @@ versions:
                   such as 25%; leave it out for 1
                 rule: string(self).matches('^([1-9][0-9]{0,3}|([1-9][0-9]?|100)%)$')
             modules:
-              description: "Always refused: modules are not supported; remove spec.modules."
+              description: |-
+                The modules that every node loads from the image, in this order, at most 16. By default there are none. A change replaces the Pods. Clients may use a new module once the cluster is Ready.
+                
+                If you remove a module whose keys exist, new Pods cannot copy the data. The old ones stay, and the cluster reports `ModuleMissing`. With modules, slots always move key by key.
               items:
-                description: One of them.
+                description: A module of Valkey.
+                properties:
+                  args:
+                    description: |-
+                      The arguments of the module, at most 32, such as `[--use-coordinator]`. Put numbers into
+                      quotes. Everyone who may read the ValkeyCluster or its Pods can read them.
+                    items:
+                      description: "One argument: one line of text."
+                      maxLength: 256
+                      pattern: ^[^\x00-\x1f\x7f]*$
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  path:
+                    description: >-
+                      The absolute path of the file in `spec.image`, such as
+                      `/usr/lib/valkey/libjson.so`.
+                    maxLength: 256
+                    pattern: ^/[^\x00-\x1f\x7f]+$
+                    type: string
+                required:
+                - path
                 type: object
-                x-kubernetes-preserve-unknown-fields: true
+              maxItems: 16
               type: array
               x-kubernetes-list-type: atomic
+              x-kubernetes-validations:
+              - message: "modules: name each path once; a node that loads a module twice does not start"
+                rule: self.all(m, self.exists_one(n, n.path == m.path))
             networking:
               description: How nodes, clients and the operator connect to each other.
               nullable: true
@@ -1095,10 +1123,80 @@ versions:
                   required:
                   - enabled
                   type: object
-                perNodeServices:
-                  description: "Always refused: perNodeServices are not supported: clients reach each node at the address of its pod; remove spec.networking.perNodeServices."
+                external:
+                  description: >-
+                    Lets clients outside Kubernetes connect. All clients, also those inside, are
+                    then referred to the outside names. It needs `Hostname` in `discovery`, and either
+                    passwords for all users or required client certificates. A change is applied
+                    live, and `status.endpoints` shows what to give to a client.
+                  nullable: true
+                  properties:
+                    domain:
+                      description: >-
+                        The DNS domain of the nodes, without a dot at its end. Each node announces
+                        `POD.DOMAIN`. You provide the DNS records. With TLS, the certificate needs the DNS
+                        name `*.DOMAIN` beside that for `Hostname`.
+                      maxLength: 189
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          networking.external.domain is a DNS domain in lower case, without * and without
+                          a dot at its end, such as valkey.example.com
+                        rule: >-
+                          self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$')
+                    loadBalancerSourceRanges:
+                      description: >-
+                        The networks that may connect, such as `192.0.2.0/24`, for the mode
+                        `LoadBalancer`. By default all may.
+                      items:
+                        maxLength: 49
+                        pattern: ^[0-9a-fA-F:.]+/[0-9]{1,3}$
+                        type: string
+                      maxItems: 64
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    mode:
+                      description: >-
+                        The way of clients to a node. With `SNI`, a gateway of yours passes TLS through
+                        by the server name. With `NodePort`, each node has a port on the workers, which
+                        needs Valkey 9.0. With `LoadBalancer`, each node has a load balancer.
+                      enum:
+                      - SNI
+                      - NodePort
+                      - LoadBalancer
+                      type: string
+                    port:
+                      description: >-
+                        The port of the gateway, for the mode `SNI`. The default is 6379, and any other
+                        port needs Valkey 9.0.
+                      format: int32
+                      maximum: 65535.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    serviceAnnotations:
+                      additionalProperties:
+                        description: The value.
+                        maxLength: 4096
+                        type: string
+                      description: Annotations of the Services, for the modes `NodePort` and `LoadBalancer`.
+                      maxProperties: 64
+                      type: object
+                  required:
+                  - domain
+                  - mode
                   type: object
-                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: "networking.external: port is only for mode SNI, since Kubernetes chooses node ports and load balancers listen on 6379; remove it"
+                    rule: "!has(self.port) || self.mode == 'SNI'"
+                  - message: "networking.external: serviceAnnotations are only for the modes NodePort and LoadBalancer; remove them, and annotate the Service of your gateway"
+                    rule: "!has(self.serviceAnnotations) || self.serviceAnnotations.size() == 0 || self.mode != 'SNI'"
+                  - message: "networking.external: loadBalancerSourceRanges are only for mode LoadBalancer, and would restrict nothing here; remove them"
+                    rule: "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'"
+                perNodeServices:
+                  description: "Creates a Service of the type `ClusterIP` for each Pod, with the name of the Pod. Write it as `perNodeServices: {}`. The Services exist ahead for the indexes from 0 to `replicas` + 1, so that routes of a gateway can name them. A change is applied live."
+                  nullable: true
+                  type: object
                 preferredEndpointType:
                   description: "Always refused: preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType."
                   type: string
@@ -1209,9 +1307,14 @@ versions:
               - fieldPath: .preferredEndpointType
                 message: "preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType"
                 rule: "!has(self.preferredEndpointType)"
-              - fieldPath: .perNodeServices
-                message: "perNodeServices are not supported: clients reach each node at the address of its pod; remove spec.networking.perNodeServices"
-                rule: "!has(self.perNodeServices)"
+              - message: "networking.external needs discovery.preferredEndpointType: Hostname, because clients outside cannot reach the addresses of Pods; set it"
+                rule: "!has(self.external) || (has(self.discovery) && has(self.discovery.preferredEndpointType) && self.discovery.preferredEndpointType == 'Hostname')"
+              - message: "networking.external: mode SNI needs networking.tls, because the gateway routes by the TLS server name; add it, or choose another mode"
+                rule: "!has(self.external) || self.external.mode != 'SNI' || has(self.tls)"
+              - message: >-
+                  networking.tls cannot be added or removed while networking.external is set;
+                  remove external with this change, and add it again afterwards
+                rule: "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)"
             nodeSelector:
               description: "Always refused: nodeSelector is a part of scheduling here: write spec.scheduling.nodeSelector."
               type: object
@@ -2381,14 +2484,11 @@ versions:
             message: "failover is not supported: the operator keeps primaries spread by itself (spec.scheduling); remove spec.failover"
             rule: "!has(self.failover)"
           - fieldPath: .externalAccess
-            message: "externalAccess is not supported: clients must reach the addresses of the pods; remove spec.externalAccess"
+            message: "externalAccess is not supported: write spec.networking.external for clients outside Kubernetes; remove spec.externalAccess"
             rule: "!has(self.externalAccess)"
           - fieldPath: .restoreFrom
             message: "restoreFrom is not supported: write spec.restore to load a backup or to import a server; remove spec.restoreFrom"
             rule: "!has(self.restoreFrom)"
-          - fieldPath: .modules
-            message: modules are not supported; remove spec.modules
-            rule: "!has(self.modules)"
           - fieldPath: .valkeyConfig
             message: "valkeyConfig is called config here: write each of its lines as an entry of spec.config"
             rule: "!has(self.valkeyConfig)"
@@ -2421,6 +2521,8 @@ versions:
             rule: "!has(self.priorityClassName)"
           - message: "containers: metrics-exporter is changed, but it is not enabled; set spec.exporter.enabled to true, or give your container another name"
             rule: "!has(self.containers) || !self.containers.exists(c, c.name == 'metrics-exporter') || (has(self.exporter) && has(self.exporter.enabled) && self.exporter.enabled)"
+          - message: "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their outside names; remove one of them"
+            rule: "!has(self.modules) || !has(self.networking) || !has(self.networking.external) || !self.modules.exists(m, has(m.args) && '--use-coordinator' in m.args)"
           - message: replicas and replicasPerShard mean the same; remove one of them
             rule: "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard"
           - message: users and acl.users both have users; move all of them to one list
@@ -2429,6 +2531,8 @@ versions:
             rule: "!has(self.backup) || !has(self.backup.onShardLoss) || self.backup.onShardLoss != 'Refill' || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance"
           - message: "restore.backup needs a storage: set spec.restore.backup.storage or spec.backup.storage"
             rule: "!has(self.restore) || !has(self.restore.backup) || has(self.restore.backup.storage) || has(self.backup)"
+          - message: "networking.external: the cluster would be open to everybody; list the user default in spec.users with a password or with enabled false, and no user with nopass, or set networking.tls.clientAuth to Required"
+            rule: "!has(self.networking) || !has(self.networking.external) || has(self.networking.tls) || ((has(self.acl) || (has(self.users) && self.users.exists(u, u.name == 'default'))) && (!has(self.users) || self.users.all(u, !has(u.nopass) || !u.nopass || (has(u.enabled) && !u.enabled) || (has(u.resetpass) && u.resetpass))) && (!has(self.acl) || !has(self.acl.users) || self.acl.users.all(u, !has(u.password) || !has(u.password.type) || u.password.type != 'Any' || (has(u.state) && u.state == 'Disabled'))))"
         status:
           default:
             observedGeneration: -1
@@ -2613,6 +2717,15 @@ versions:
               x-kubernetes-list-map-keys:
               - type
               x-kubernetes-list-type: map
+            endpoints:
+              description: >-
+                What to give to a client outside Kubernetes, as `HOST:PORT`. The field appears
+                when all nodes can be reached as `spec.networking.external` says, and is absent
+                without that field.
+              items:
+                type: string
+              type: array
+              x-kubernetes-list-type: atomic
             formed:
               default: false
               description: "Whether slots have ever been assigned. It never returns to false: from then on the operator repairs the cluster, and does not form it again."
@@ -2796,7 +2909,7 @@ versions:
                     
                     `Forming` turns new Pods into a serving cluster. `ScalingOut` adds shards or replicas, and `ScalingIn` removes them. `Upgrading` replaces Pods for a new image or new settings. `Evacuating` moves members away from a worker, and `Repairing` replaces lost members. `Rebalancing` spreads slots, load or primaries evenly. `Purging` deletes all keys, as `spec.purgeKeysOnRebalance` requests.
                     
-                    `RotatingCertificates` loads new certificates on the nodes. `SwitchingTls` switches from plain text to TLS or back, and `SwitchingEndpoints` from addresses to host names or back.
+                    `RotatingCertificates` loads new certificates on the nodes. `SwitchingTls` switches from plain text to TLS or back, and `SwitchingEndpoints` between addresses, host names and outside names.
                     
                     `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup is all that happens, and the cluster stays Ready during it.
                   enum:

@@ -1,6 +1,7 @@
 //! Parses the lines that change the initial cluster. Unknown words are errors, so that no case
 //! tests less than it states.
 
+use valkey_cluster_core::model::endpoint::Endpoint;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     Moment, NodeId, NodeReport, Object, Observed, Peer, Phase, PodName, PodProblem, PodUid, ReplicationLink,
@@ -14,7 +15,9 @@ use super::functions::functions;
 use super::host_names::names;
 use super::load::{balance, layout, load};
 use super::memory::{change_lines_about, past, refused};
+use super::modules::spec_modules;
 use super::nodes::{node, silence};
+use super::outside::{outside, service};
 use super::places::{request, spread};
 use super::transfers;
 use super::words::{Done, pair, parse, place};
@@ -40,6 +43,8 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         ["load", what, rest @ ..] => load(s, what, rest),
         ["layout", purpose, rest @ ..] => layout(s, purpose, rest),
         ["names", state] => names(s, state),
+        ["outside", rest @ ..] => rest.iter().try_for_each(|w| outside(s, w)),
+        ["service", at, word] => service(s, at, word),
         ["suspected", at] => place(at).map(|at| change_lines_about(s, at, |line| line.suspected = true)),
         ["unanswered", at] => place(at).map(|at| change_lines_about(s, at, |line| line.answers = false)),
         ["declared-dead", id] => {
@@ -129,6 +134,7 @@ fn spec(s: &mut Snapshot, word: &str) -> Done {
         "purge" => s.desired.purge = parse(value)?,
         "grace" => s.desired.template.termination_grace_period_seconds = parse(value)?,
         "image" => value.clone_into(&mut s.desired.template.image),
+        "modules" => s.desired.template.modules = spec_modules(value),
         "paused" => s.desired.paused = parse(value)?,
         "deleting" => s.desired.deleting = parse(value)?,
         "revision" => s.revision = Revision::new(value),
@@ -227,6 +233,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
         }
         "gate" => pod.gate = if value == "none" { None } else { Some(parse(value)?) },
         "revision" => pod.revision = Revision::new(value),
+        "modules" => pod.module_paths = spec_modules(value).into_iter().map(|module| module.path).collect(),
         "failures" => pod.failures = parse(value)?,
         // By a signal, according to the exit code (137).
         "killed" => pod.killed = true,
@@ -284,7 +291,8 @@ fn peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str])
             "ip" => p.ip = Some(parse(value)?),
             "primary" => p.replica_of = None,
             "noaddr" => p.ip = None,
-            "unnamed" => p.has_host_name = false,
+            "unnamed" => p.endpoint = None,
+            "named" => p.endpoint = Some(Endpoint { host: value.to_owned(), port: 6379 }.into()),
             "epoch" => p.epoch = parse(value)?,
             _ => return Err(format!("unknown word {key:?}")),
         }
@@ -333,7 +341,7 @@ fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> Done {
         suspected: false,
         connected: false,
         answers: true,
-        has_host_name: false,
+        endpoint: None,
     };
     let (mut by, mut seen) = (None, None);
     for word in words {

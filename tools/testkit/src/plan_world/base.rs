@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
+use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
-use valkey_cluster_core::model::announcement::HOST_NAME;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     FullSyncs, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer,
@@ -188,6 +188,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
         epoch: if healthy { u64::from(shard.0) + 1 } else { 0 },
         peers: Peers::default(),
         syncs: FullSyncs::default(),
+        modules: LoadedModules::default(),
         writes: WriteState::default(),
         online_replicas: if healthy && index == 0 {
             (1..=s.desired.replicas).map(|i| ip(shard, i)).collect()
@@ -233,6 +234,6 @@ pub(super) fn listed(ip: IpAddr, r: &NodeReport) -> Peer {
         suspected: false,
         connected: true,
         answers: true,
-        has_host_name: r.config.get(HOST_NAME).is_some_and(|name| !name.is_empty()),
+        endpoint: r.endpoint().map(Into::into),
     }
 }

@@ -26,6 +26,7 @@
 //! node 0-0 policy=allkeys        # or volatile:<percentage of the keys with a TTL>
 //! node 0-0 waiting=10.0.0.2      # for a full sync from it; forked, overflows=<n>, stale
 //! node 0-0 job=1-0:0-99          # <s>-<i>:<slots>[:failed]; also incoming=, out=, in=
+//! node 0-0 modules=json:io,search indexes=2  # and `pod 0-0 modules=/a.so`, `spec modules=/a.so`
 //! dead 1-0 Refused               # the process has ended: all others have lost the connection
 //! user app on nopass +get        # a user of the spec that every node has
 //! user app missing               # the Secret with its passwords does not exist
@@ -35,6 +36,11 @@
 //! unpodded 1-0                   # the Pod object is gone, the process still replies
 //! names used                     # asked, announced, used (by all nodes), off (not in the spec)
 //! node 0-0 refers=addresses      # or names, announced: it has a name that the others do not know
+//! outside closed NodePort served used    # in this order. The user default: closed, opened (in the
+//!                                # spec). The spec: SNI[=<port>], LoadBalancer, domain=, perNode,
+//!                                # off. All Services: absent, served. All names: used, unused.
+//!                                # observed: the spec keeps what an exposed cluster needs
+//! service 0-1 pending            # or external; absent, foreign, served, outdated, terminating, port=
 //! pod 0-0 nameless               # created by an earlier release
 //! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago
 //! past lost                      # the operator has just started: the cluster memory is empty
@@ -66,7 +72,9 @@ mod functions;
 mod host_names;
 mod load;
 mod memory;
+mod modules;
 mod nodes;
+mod outside;
 mod places;
 mod transfers;
 mod words;

@@ -3,6 +3,7 @@
 use crate::model::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use crate::model::{NodeReport, Phase};
 use crate::plan::analysis::tls::nodes_with_old_certificates;
+use crate::resources::exposure::is_outside_name;
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
@@ -22,10 +23,11 @@ pub(crate) fn are_in_use(v: &ClusterView<'_>) -> bool {
     v.responding().any(|(_, n)| n.refers_to_names())
 }
 
-/// Returns the common domain of the host names that clients are referred to now.
+/// Returns the common domain of the inside names that clients are referred to now.
 pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     let domain = |(m, n): (&Member<'a>, &'a NodeReport)| {
-        n.config.get(HOST_NAME)?.strip_prefix(m.pod.name.as_str())?.strip_prefix('.')
+        let name = n.config.get(HOST_NAME).filter(|name| !is_outside_name(&v.snapshot.desired.key, name))?;
+        name.strip_prefix(m.pod.name.as_str())?.strip_prefix('.')
     };
     v.responding().filter(|(_, n)| n.refers_to_names()).find_map(domain)
 }
@@ -59,8 +61,8 @@ pub(crate) fn count_members_to_switch(v: &ClusterView<'_>) -> usize {
 /// if it replies to the operator.
 pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
     let itself = |n: &NodeReport| matches!(list.holders.as_slice(), [(_, only)] if only.id == n.id);
-    let has = |n: &NodeReport| list.line(&n.id).is_some_and(|p| p.has_host_name && !p.handshake);
-    list.lines().all(|(_, p)| p.has_host_name || p.handshake || p.failed)
+    let has = |n: &NodeReport| list.line(&n.id).is_some_and(|p| p.endpoint.is_some() && !p.handshake);
+    list.lines().all(|(_, p)| p.endpoint.is_some() || p.handshake || p.failed)
         && v.responding().filter(|(m, _)| !m.is_unused()).all(|(_, n)| itself(n) || has(n))
 }
 
@@ -70,5 +72,8 @@ pub(crate) fn is_known_by_name(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let itself = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
     let asks = |list: &&PeerList<'_>| !itself(list) && list.holders.iter().any(|(_, n)| n.refers_to_names());
     v.snapshot.desired.host_names.is_none()
-        || v.peer_lists().iter().filter(asks).all(|list| list.line(&node.id).is_some_and(|p| p.has_host_name))
+        || v.peer_lists()
+            .iter()
+            .filter(asks)
+            .all(|list| list.line(&node.id).is_some_and(|p| p.endpoint.is_some()))
 }

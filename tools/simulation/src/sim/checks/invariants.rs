@@ -299,6 +299,8 @@ impl World {
             | BlockReason::CrashLoop
             | BlockReason::CredentialsLost
             | BlockReason::ForeignOperator
+            | BlockReason::ExternalRefused
+            | BlockReason::ModuleMissing
             | BlockReason::RestoreFailed
             | BlockReason::Unproven => false,
         }

@@ -68,6 +68,9 @@ impl World {
             ApiStep::Apply(object) => {
                 self.kube.drifted.remove(object);
             }
+            ApiStep::ApplyService { .. } | ApiStep::DeleteService { .. } => {
+                return Err(stale("no simulated spec asks for Services of nodes".to_owned()));
+            }
             ApiStep::NotifyKubelet { pod, of } => self.notify_kubelet(&pod.name, of),
             ApiStep::PublishCertificates(given) => {
                 self.all_seen(facts)?;

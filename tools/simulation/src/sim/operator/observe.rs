@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use testkit::defaults;
+use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
@@ -213,6 +214,7 @@ impl World {
             peers: peers(node),
             online_replicas: online_replicas(&self.valkey, node),
             syncs: self.valkey.full_syncs(node),
+            modules: LoadedModules::default(),
             writes: WriteState::default(),
             keys: node.key_count(self.valkey.load),
             loading: node.repl.loading,
@@ -242,7 +244,7 @@ fn peers(node: &Node) -> Peers {
         suspected: false,
         connected: true,
         answers: true,
-        has_host_name: false,
+        endpoint: None,
     };
     let others = node.view.iter().map(|(id, e)| (id.clone(), peer(e)));
     Peers::shared(Arc::new(others.chain([(node.id.clone(), itself)]).collect()), node.id.clone())
@@ -259,7 +261,7 @@ fn peer(e: &crate::sim::valkey::Entry) -> Peer {
         suspected: e.suspected && !e.failed,
         connected: e.connected,
         answers: e.answers(),
-        has_host_name: false,
+        endpoint: None,
     }
 }
 

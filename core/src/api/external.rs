@@ -1,0 +1,205 @@
+//! Access from outside Kubernetes: the schema of `spec.networking.external`, its validation rules
+//! and its conversion. Pure.
+
+#![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
+
+use std::collections::BTreeMap;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+
+use super::schema;
+use crate::model::external::{External, ExternalMode};
+use crate::model::tls_mode::CLIENT_PORT;
+
+/// Longest domain, in characters: a DNS name has at most 253, and the name of a Pod 63.
+const LONGEST_DOMAIN: usize = 189;
+
+/// How clients outside Kubernetes reach the nodes.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct ExternalSpec {
+    /// The way of clients to a node. With `SNI`, a gateway of yours passes TLS through by the
+    /// server name. With `NodePort`, each node has a port on the workers, which needs Valkey 9.0.
+    /// With `LoadBalancer`, each node has a load balancer.
+    pub mode: ExternalModeSpec,
+
+    /// The DNS domain of the nodes, without a dot at its end. Each node announces `POD.DOMAIN`. You
+    /// provide the DNS records. With TLS, the certificate needs the DNS name `*.DOMAIN` beside that
+    /// for `Hostname`.
+    #[schemars(length(max = LONGEST_DOMAIN))]
+    pub domain: String,
+
+    /// The port of the gateway, for the mode `SNI`. The default is 6379, and any other port needs
+    /// Valkey 9.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub port: Option<i32>,
+
+    /// Annotations of the Services, for the modes `NodePort` and `LoadBalancer`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "annotations_schema")]
+    pub service_annotations: BTreeMap<String, String>,
+
+    /// The networks that may connect, such as `192.0.2.0/24`, for the mode `LoadBalancer`. By
+    /// default all may.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "source_ranges_schema")]
+    pub load_balancer_source_ranges: Vec<String>,
+}
+
+/// The way of clients from outside to a node.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExternalModeSpec {
+    /// Through one gateway, by the TLS server name.
+    #[serde(rename = "SNI")]
+    Sni,
+    /// Through a port of the workers for each node.
+    NodePort,
+    /// Through a load balancer for each node.
+    LoadBalancer,
+}
+
+/// A Service for each node. It has no fields.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PerNodeServicesSpec {}
+
+fn annotations_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "object",
+        "maxProperties": 64,
+        "additionalProperties": {"type": "string", "maxLength": 4096, "description": "The value."}
+    })
+}
+
+fn source_ranges_schema(_: &mut SchemaGenerator) -> Schema {
+    let network = json_schema!({"type": "string", "maxLength": 49, "pattern": "^[0-9a-fA-F:.]+/[0-9]{1,3}$"});
+    schema::atomic_list(64, &network)
+}
+
+/// CEL rule at `spec.networking` and its message: clients are referred to names.
+pub(super) const BY_NAME: (&str, &str) = (
+    "!has(self.external) || (has(self.discovery) && has(self.discovery.preferredEndpointType) && self.discovery.preferredEndpointType == 'Hostname')",
+    "networking.external needs discovery.preferredEndpointType: Hostname, because clients outside cannot reach the addresses of Pods; set it",
+);
+/// CEL rule at `spec.networking` and its message: only TLS has a server name.
+pub(super) const SNI_NEEDS_TLS: (&str, &str) = (
+    "!has(self.external) || self.external.mode != 'SNI' || has(self.tls)",
+    "networking.external: mode SNI needs networking.tls, because the gateway routes by the TLS server name; add it, or choose another mode",
+);
+/// CEL rule at `spec.networking` and its message: TLS is not switched under clients from outside.
+pub(super) const TLS_STAYS: (&str, &str) = (
+    "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)",
+    "networking.tls cannot be added or removed while networking.external is set; remove external with this change, and add it again afterwards",
+);
+/// CEL rule at `spec.networking.external` and its message.
+pub(super) const PORT: (&str, &str) = (
+    "!has(self.port) || self.mode == 'SNI'",
+    "networking.external: port is only for mode SNI, since Kubernetes chooses node ports and load balancers listen on 6379; remove it",
+);
+/// CEL rule at `spec.networking.external` and its message.
+pub(super) const ANNOTATIONS: (&str, &str) = (
+    "!has(self.serviceAnnotations) || self.serviceAnnotations.size() == 0 || self.mode != 'SNI'",
+    "networking.external: serviceAnnotations are only for the modes NodePort and LoadBalancer; remove them, and annotate the Service of your gateway",
+);
+/// CEL rule at `spec.networking.external` and its message.
+pub(super) const SOURCE_RANGES: (&str, &str) = (
+    "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'",
+    "networking.external: loadBalancerSourceRanges are only for mode LoadBalancer, and would restrict nothing here; remove them",
+);
+/// Message about a domain that is none.
+pub(super) const DOMAIN: &str = "networking.external.domain is a DNS domain in lower case, without * and without a dot at its end, such as valkey.example.com";
+
+/// CEL rule at `spec` and its message: a cluster without TLS has passwords. With TLS the operator
+/// decides, because CEL cannot read `clientAuth`, which is a word or an object.
+pub(super) const CLOSED: (&str, &str) = (
+    "!has(self.networking) || !has(self.networking.external) || has(self.networking.tls) || (\
+     (has(self.acl) || (has(self.users) && self.users.exists(u, u.name == 'default'))) \
+     && (!has(self.users) || self.users.all(u, !has(u.nopass) || !u.nopass || (has(u.enabled) && !u.enabled) || (has(u.resetpass) && u.resetpass))) \
+     && (!has(self.acl) || !has(self.acl.users) || self.acl.users.all(u, !has(u.password) || !has(u.password.type) || u.password.type != 'Any' || (has(u.state) && u.state == 'Disabled'))))",
+    OPEN,
+);
+
+/// Message about a cluster that anybody could use.
+pub const OPEN: &str = "networking.external: the cluster would be open to everybody; list the user default in spec.users with a password or with enabled false, and no user with nopass, or set networking.tls.clientAuth to Required";
+
+/// Returns the access from outside. `has_tls` and `is_by_name` describe the rest of the spec.
+///
+/// # Errors
+/// A sentence, for an object that admission has not checked.
+pub(super) fn desired_external(
+    given: &ExternalSpec,
+    has_tls: bool,
+    is_by_name: bool,
+) -> Result<External, String> {
+    let port = given.port.map_or(Some(CLIENT_PORT), |port| u16::try_from(port).ok().filter(|port| *port > 0));
+    let mode = match given.mode {
+        ExternalModeSpec::Sni => ExternalMode::Sni(
+            port.ok_or("spec.networking.external.port is no port: set it to a number from 1 to 65535")?,
+        ),
+        ExternalModeSpec::NodePort => ExternalMode::NodePort,
+        ExternalModeSpec::LoadBalancer => ExternalMode::LoadBalancer,
+    };
+    let is_sni = given.mode == ExternalModeSpec::Sni;
+    let mistakes = [
+        (!is_by_name, BY_NAME.1),
+        (is_sni && !has_tls, SNI_NEEDS_TLS.1),
+        (!is_domain(&given.domain), DOMAIN),
+        (!is_sni && given.port.is_some(), PORT.1),
+        (is_sni && !given.service_annotations.is_empty(), ANNOTATIONS.1),
+        (
+            mode != ExternalMode::LoadBalancer && !given.load_balancer_source_ranges.is_empty(),
+            SOURCE_RANGES.1,
+        ),
+    ];
+    if let Some((_, sentence)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
+        return Err(format!("spec.{sentence}"));
+    }
+    Ok(External {
+        mode,
+        domain: given.domain.clone(),
+        service_annotations: given.service_annotations.clone(),
+        source_ranges: given.load_balancer_source_ranges.clone(),
+    })
+}
+
+fn is_domain(text: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.trim_matches('-') == label
+            && label.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
+    };
+    text.len() <= LONGEST_DOMAIN && text.split('.').all(is_label)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn the_operator_refuses_what_admission_does() {
+        let convert = |more: Value, has_tls, is_by_name| {
+            let mut given = json!({"mode": "SNI", "domain": "valkey.example.com"});
+            given.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            desired_external(&serde_json::from_value(given).unwrap(), has_tls, is_by_name)
+        };
+        assert_eq!(convert(json!({}), true, true).unwrap().mode, ExternalMode::Sni(6379));
+        assert_eq!(convert(json!({"port": 443}), true, true).unwrap().mode, ExternalMode::Sni(443));
+        assert!(convert(json!({}), false, true).unwrap_err().contains("mode SNI needs networking.tls"));
+        assert!(convert(json!({}), true, false).unwrap_err().contains("preferredEndpointType: Hostname"));
+        for (more, sentence) in [
+            (json!({"domain": "*.example.com"}), "without *"),
+            (json!({"domain": "example.com."}), "without a dot at its end"),
+            (json!({"port": 70000}), "from 1 to 65535"),
+            (json!({"mode": "NodePort", "port": 443}), "port is only for mode SNI"),
+            (json!({"serviceAnnotations": {"a": "b"}}), "serviceAnnotations are only"),
+            (json!({"loadBalancerSourceRanges": ["10.0.0.0/8"]}), "would restrict nothing"),
+        ] {
+            let error = convert(more, true, true).unwrap_err();
+            assert!(error.contains(sentence), "{error}");
+        }
+    }
+}

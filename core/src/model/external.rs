@@ -1,0 +1,141 @@
+//! Access from outside Kubernetes: what the spec asks for, and the Services of single nodes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::ids::{Shard, Version};
+use super::tls_mode::CLIENT_PORT;
+
+/// The first version whose nodes can tell clients another port than they tell each other.
+pub const CLIENT_PORTS_SINCE: Version = Version::new(9, 0, 0);
+
+/// How clients reach single nodes, besides the addresses of the Pods.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Access {
+    /// `spec.networking.external`.
+    pub external: Option<External>,
+    /// Whether the spec has `networking.perNodeServices`.
+    pub has_node_services: bool,
+    /// DNS domain of the Kubernetes cluster. Nodes return to it from their outside names.
+    pub cluster_domain: String,
+    /// Why users without a password are not set now, as determined by `resources::exposure`.
+    pub hold: Option<Hold>,
+}
+
+/// Why an exposed cluster does not get the users that need no password.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Hold {
+    /// The spec would open the cluster to everybody.
+    SpecIsOpen,
+    /// The spec requires client certificates instead, but some node does not yet.
+    CertificatesPending,
+}
+
+/// Access from outside Kubernetes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct External {
+    /// The way of clients to a node.
+    pub mode: ExternalMode,
+    /// Each node announces `POD.DOMAIN`.
+    pub domain: String,
+    /// Annotations of the Services.
+    pub service_annotations: BTreeMap<String, String>,
+    /// The networks that load balancers admit. Empty: all.
+    pub source_ranges: Vec<String>,
+}
+
+/// The way of clients from outside to a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ExternalMode {
+    /// Through a gateway of the user at this port, which routes by the TLS server name.
+    Sni(u16),
+    /// Through a port of the workers for each node.
+    NodePort,
+    /// Through a load balancer for each node.
+    LoadBalancer,
+}
+
+impl ExternalMode {
+    /// Returns the type of the Services that expose the nodes; `None` if the user does that.
+    pub fn service_kind(self) -> Option<ServiceKind> {
+        match self {
+            Self::Sni(_) => None,
+            Self::NodePort => Some(ServiceKind::NodePort),
+            Self::LoadBalancer => Some(ServiceKind::LoadBalancer),
+        }
+    }
+
+    /// Whether clients connect to another port than that of the Pods.
+    pub fn has_own_ports(self) -> bool {
+        !matches!(self, Self::Sni(CLIENT_PORT) | Self::LoadBalancer)
+    }
+}
+
+/// The type of a Service.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ServiceKind {
+    /// It has an address within Kubernetes.
+    ClusterIp,
+    /// It also has a port on each worker.
+    NodePort,
+    /// It also has a load balancer.
+    LoadBalancer,
+}
+
+impl ServiceKind {
+    /// Whether clients outside Kubernetes can reach such a Service.
+    pub fn is_outside(self) -> bool {
+        self != Self::ClusterIp
+    }
+}
+
+impl fmt::Display for ServiceKind {
+    /// Writes the value of `spec.type`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::ClusterIp => "ClusterIP",
+            Self::NodePort => "NodePort",
+            Self::LoadBalancer => "LoadBalancer",
+        })
+    }
+}
+
+/// Where a Service leads.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ServiceTarget {
+    /// To any member that is ready, for the first contact of a client from outside.
+    AnyMember,
+    /// To the Pod with this shard and index.
+    Member(Shard, u16),
+}
+
+/// What is known of the Service with the name of a [`ServiceTarget`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ServiceState {
+    /// The name is free for this cluster.
+    Absent,
+    /// It belongs to somebody else, as the sentence says.
+    Foreign(String),
+    /// It belongs to this cluster.
+    Present(PresentService),
+}
+
+impl ServiceState {
+    /// Returns the Service if it belongs to this cluster.
+    pub fn present(&self) -> Option<&PresentService> {
+        if let Self::Present(service) = self { Some(service) } else { None }
+    }
+}
+
+/// A Service of this cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PresentService {
+    /// Its type.
+    pub kind: ServiceKind,
+    /// The port at which its clients reach it; `None` while it has no address, or is terminating.
+    pub port: Option<u16>,
+    /// Whether it is as the spec asks for a Service of its type.
+    pub is_current: bool,
+    /// Whether it is being deleted. A load balancer is removed first, which can take minutes.
+    pub terminating: bool,
+}

@@ -1,0 +1,119 @@
+//! The name and port that each node is to announce, and whether the other nodes know them.
+
+use super::outside::{self, OutsideNames};
+use super::settings::host_names;
+use crate::model::announcement::HOST_NAME;
+use crate::model::endpoint::Endpoint;
+use crate::model::external::ServiceTarget;
+use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
+use crate::model::{NodeReport, Phase};
+use crate::resources::exposure::is_outside_name;
+use crate::resources::{labels, node_services};
+use crate::view::{ClusterView, Member};
+
+/// The names and ports that nodes are to announce.
+pub(crate) struct WantedEndpoints<'a> {
+    inside: InsideNames,
+    outside: Option<OutsideNames<'a>>,
+}
+
+/// The host names of nodes that have no outside name.
+enum InsideNames {
+    /// Host names that end with this domain.
+    InDomain(String),
+    /// Those that they have, since their certificates may lack others. Nodes without a name get one
+    /// that ends with this domain, as clients are referred to names.
+    Kept(String),
+    /// None.
+    Without,
+    /// Those that they have: they cannot be used yet, or a node may still refer clients to them.
+    AsTheyAre,
+}
+
+impl<'a> WantedEndpoints<'a> {
+    pub(crate) fn new(v: &ClusterView<'a>) -> Self {
+        let inside = match labels::host_domain(&v.snapshot.desired) {
+            Some(domain) if host_names::are_wanted(v) => {
+                let used = host_names::domain_in_use(v).filter(|_| !host_names::are_certified(v));
+                used.map_or(InsideNames::InDomain(domain), |used| InsideNames::Kept(used.to_owned()))
+            }
+            None if !host_names::are_in_use(v) && !has_silent_member(v) => InsideNames::Without,
+            Some(_) | None => InsideNames::AsTheyAre,
+        };
+        let wanted = Self { inside, outside: None };
+        Self { outside: wanted.are_names().then(|| OutsideNames::wanted(v)).flatten(), ..wanted }
+    }
+
+    /// Whether clients are to be referred to host names.
+    pub(crate) fn are_names(&self) -> bool {
+        matches!(self.inside, InsideNames::InDomain(_) | InsideNames::Kept(_))
+    }
+
+    /// Returns what this node is to announce, with an empty host for no name; `None` if it stays as
+    /// it is.
+    pub(crate) fn of(&self, v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Endpoint> {
+        if let Some(endpoint) = self.outside.as_ref().and_then(|names| names.endpoint_of(v, member.pod, node))
+        {
+            return Some(endpoint);
+        }
+        let name_in = |domain: &str| format!("{}.{domain}", member.pod.name);
+        let host = match &self.inside {
+            InsideNames::InDomain(domain) => name_in(domain),
+            InsideNames::Kept(domain) => {
+                let is_inside =
+                    |name: &&String| !name.is_empty() && !is_outside_name(&v.snapshot.desired.key, name);
+                node.config.get(HOST_NAME).filter(is_inside).cloned().unwrap_or_else(|| name_in(domain))
+            }
+            InsideNames::Without => String::new(),
+            InsideNames::AsTheyAre => return None,
+        };
+        Some(Endpoint { host, port: CLIENT_PORT })
+    }
+
+    /// Counts the members that are on their way to an outside name or port, or away from one: they
+    /// announce something else, or another node still lists that.
+    pub(crate) fn count_members_on_the_way(&self, v: &ClusterView<'_>) -> usize {
+        if !self.are_names() {
+            return 0;
+        }
+        let is_outside = |endpoint: &Endpoint| is_outside_name(&v.snapshot.desired.key, &endpoint.host);
+        let is_on_the_way = |(member, node): &(&Member<'_>, &NodeReport)| {
+            let Some(wanted) = self.of(v, member, node) else { return false };
+            let own = node.endpoint();
+            let listed = v.peer_lists().iter().filter_map(|list| list.line(&node.id)?.endpoint.as_deref());
+            let mut shown = own.iter().chain(listed);
+            shown.any(|shown| !is_same(&wanted, shown) && (is_outside(&wanted) || is_outside(shown)))
+        };
+        v.responding().filter(|(m, _)| !m.is_unused()).filter(is_on_the_way).count()
+    }
+
+    /// Whether no node, not even a silent one, can refer clients to an earlier outside name or port.
+    pub(crate) fn are_settled(&self, v: &ClusterView<'_>) -> bool {
+        !has_silent_member(v) && self.count_members_on_the_way(v) == 0
+    }
+}
+
+/// A node in plain text is listed with its separate port to those that ask with TLS.
+fn is_same(wanted: &Endpoint, shown: &Endpoint) -> bool {
+    wanted.host == shown.host
+        && (wanted.port == shown.port || (wanted.port, shown.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))
+}
+
+fn has_silent_member(v: &ClusterView<'_>) -> bool {
+    v.all_members().any(|m| m.pod.phase == Phase::Running && m.node().is_none())
+}
+
+/// Returns what a client from outside is given, once every member in service is reached as the
+/// spec says.
+pub(crate) fn first_contact(v: &ClusterView<'_>) -> Option<Endpoint> {
+    let wanted = outside::is_in_use(v).then(|| WantedEndpoints::new(v))?;
+    let names = wanted.outside.as_ref().filter(|names| !names.is_frozen)?;
+    let mut in_service = v.responding().filter(|(m, _)| m.is_in_service());
+    let is_complete = wanted.count_members_on_the_way(v) == 0 && in_service.all(|(m, _)| names.reach(v, m));
+    let port = outside::port_of(v, names.external, ServiceTarget::AnyMember).filter(|_| is_complete)?;
+    let cluster = &v.snapshot.desired.key.name;
+    Some(Endpoint {
+        host: node_services::outside_name(cluster, ServiceTarget::AnyMember, &names.external.domain),
+        port,
+    })
+}

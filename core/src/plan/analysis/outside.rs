@@ -1,0 +1,200 @@
+//! Access from outside: what keeps a cluster from being exposed, and which outside name and port
+//! each node gets. See docs/contribute/design/external-access.md.
+
+use super::settings::host_names;
+use super::users::user_problems;
+use crate::api::external::OPEN;
+use crate::model::endpoint::Endpoint;
+use crate::model::external::{CLIENT_PORTS_SINCE, External, ExternalMode, Hold, ServiceTarget};
+use crate::model::tls_mode::CLIENT_PORT;
+use crate::model::{BlockReason, NodeReport, Object, Phase, Pod, TlsMode, Version, known_faults};
+use crate::resources::exposure::{is_outside_name, may_have_open_user, requires_certificates};
+use crate::view::{ClusterView, Member};
+
+/// Why the cluster does not get the outside access of its spec.
+pub(crate) enum Obstacle {
+    /// A user has to correct something.
+    Refused(BlockReason, String),
+    /// The same, and another rule says what.
+    Reported,
+    /// It ends by itself.
+    Pending(String),
+}
+
+/// Returns the name and port of the node if they are for clients from outside.
+pub(crate) fn outside_endpoint(v: &ClusterView<'_>, node: &NodeReport) -> Option<Endpoint> {
+    node.endpoint().filter(|endpoint| is_outside_name(&v.snapshot.desired.key, &endpoint.host))
+}
+
+/// Whether the spec has `external`, and some node has an outside name.
+pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
+    v.snapshot.desired.access.external.is_some()
+        && v.responding().any(|(_, node)| outside_endpoint(v, node).is_some())
+}
+
+/// Whether clients can be sent to this member: those from outside, if there are any, reach it.
+pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    is_in_use(v).then(|| OutsideNames::wanted(v)).flatten().is_none_or(|names| names.reach(v, member))
+}
+
+/// Whether a node of this version would send clients to the wrong ports of the other nodes.
+pub(crate) fn ignores_ports(v: &ClusterView<'_>, version: Version) -> bool {
+    version < CLIENT_PORTS_SINCE && v.snapshot.desired.access.external.is_some() && are_ports_in_use(v)
+}
+
+fn are_ports_in_use(v: &ClusterView<'_>) -> bool {
+    v.responding().any(|(_, node)| node.endpoint().is_some_and(|own| own.port != CLIENT_PORT))
+}
+
+/// Returns the target of the Service of this Pod.
+pub(crate) fn target_of(pod: &Pod) -> ServiceTarget {
+    ServiceTarget::Member(pod.shard, pod.index)
+}
+
+/// Returns the port for clients from outside; `None` while its Service has no address.
+pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceTarget) -> Option<u16> {
+    if let ExternalMode::Sni(port) = external.mode {
+        return Some(port);
+    }
+    let service = v.snapshot.kubernetes.services.get(&target)?.present()?;
+    service.port.filter(|_| Some(service.kind) == external.mode.service_kind())
+}
+
+/// Returns what a user has to correct before the cluster gets the outside access of its spec.
+pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
+    let desired = &v.snapshot.desired;
+    if desired.is_open() || desired.access.hold == Some(Hold::SpecIsOpen) {
+        return Some(Obstacle::Refused(BlockReason::ExternalRefused, format!("spec.{OPEN}")));
+    }
+    if is_too_old(v, external) {
+        let message = format!(
+            "spec.networking.external: a port other than {CLIENT_PORT} needs Valkey 9.0 or newer on every \
+             node; set spec.image, or choose mode LoadBalancer, or SNI without port"
+        );
+        return Some(Obstacle::Refused(BlockReason::ExternalRefused, message));
+    }
+    let certificates = v.snapshot.secrets.certificates.as_ref()?;
+    if let Some(why) = &certificates.without_outside_names {
+        let message = format!("{why}; until then clients are referred to the same names or addresses");
+        return Some(Obstacle::Refused(BlockReason::CertificateRefused, message));
+    }
+    (certificates.wanted.is_err() || certificates.without_names.is_some()).then_some(Obstacle::Reported)
+}
+
+/// Whether a node or the image is too old for the ports of this mode.
+fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
+    let of_image = known_faults::version_of_image(&v.snapshot.desired.template.image);
+    let mut versions = v.responding().map(|(_, node)| node.version).chain(of_image);
+    external.mode.has_own_ports() && versions.any(|version| version < CLIENT_PORTS_SINCE)
+}
+
+/// Returns the obstacle of a node that anybody could use, whatever the spec says.
+pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
+    let (member, _) = v.responding().find(|(_, n)| may_have_open_user(n) && !requires_certificates(n))?;
+    let name = &member.pod.name;
+    Some(if user_problems(v).is_empty() {
+        Obstacle::Pending(format!("Outside access waits until {name} requires a password or a certificate"))
+    } else {
+        let message = format!(
+            "spec.networking.external: {name} is open to everybody, because a user cannot be set; correct what the \
+             condition UsersReady names"
+        );
+        Obstacle::Refused(BlockReason::ExternalRefused, message)
+    })
+}
+
+/// Returns why a cluster that is not exposed yet must not be. Every node has to show that it is
+/// closed, and later ones have to start closed.
+pub(crate) fn exposure_obstacle(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
+    if let Some(obstacle) = refusal(v, external).or_else(|| open_node(v)) {
+        return Some(obstacle);
+    }
+    let s = v.snapshot;
+    let has_current_files = s.secrets.system_users.as_ref().is_some_and(|u| u.renew.is_none() && !u.former)
+        && !s.kubernetes.outdated_objects.contains(&Object::ConfigMap);
+    let may_run = |pod: &Pod| pod.worker.is_some() && !matches!(pod.phase, Phase::Finished { .. });
+    let has_wanted_mode = |node: &NodeReport| match s.desired.template.tls {
+        Some(_) => TlsMode::of(node) == Some(TlsMode::Tls),
+        None => s.secrets.certificates.is_none(),
+    };
+    let what = if let Some(m) = v.all_members().find(|m| may_run(m.pod) && m.node().is_none()) {
+        format!("{} responds", m.pod.name)
+    } else if !v.responding().all(|(_, node)| has_wanted_mode(node)) {
+        "the change of TLS is complete".to_owned()
+    } else if !has_current_files {
+        "new Pods would start with the users and settings of the spec".to_owned()
+    } else {
+        return None;
+    };
+    Some(Obstacle::Pending(format!("Outside access waits until {what}")))
+}
+
+/// Whether the first nodes may get outside names. A port must not be announced while a node refers
+/// clients to addresses, because it would name that port beside the address of a Pod.
+fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
+    let targets = v.responding().map(|(m, _)| target_of(m.pod));
+    host_names::are_in_use(v)
+        && v.responding().all(|(m, node)| node.refers_to_names() || m.is_unused())
+        && is_certified(v)
+        && exposure_obstacle(v, external).is_none()
+        && targets.chain([ServiceTarget::AnyMember]).all(|target| port_of(v, external, target).is_some())
+}
+
+/// Whether every node uses a certificate with the outside names of the spec, or none at all.
+fn is_certified(v: &ClusterView<'_>) -> bool {
+    let certificates = v.snapshot.secrets.certificates.as_ref();
+    certificates.is_none_or(|c| c.without_outside_names.is_none()) && host_names::are_certified(v)
+}
+
+/// The outside names that nodes are to have. A node never loses its own while the spec has
+/// `external`: that would lock out the clients.
+pub(crate) struct OutsideNames<'a> {
+    pub(crate) external: &'a External,
+    domain: String,
+    /// Whether the spec has a change that the nodes cannot follow. They keep what they announce.
+    pub(crate) is_frozen: bool,
+    /// Whether the nodes stay at the usual port because some are too old for another.
+    keeps_usual_port: bool,
+}
+
+impl<'a> OutsideNames<'a> {
+    /// Returns `None` if the nodes are to have their inside names.
+    pub(crate) fn wanted(v: &ClusterView<'a>) -> Option<Self> {
+        let external = v.snapshot.desired.access.external.as_ref()?;
+        let domain_of = |node| Some(outside_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
+        let mut used = v.responding().filter_map(|(_, node)| domain_of(node)).peekable();
+        let Some(first) = used.peek().cloned() else {
+            let domain = external.domain.clone();
+            let names = Self { external, domain, is_frozen: false, keeps_usual_port: false };
+            return can_begin(v, external).then_some(names);
+        };
+        let keeps_domain = !used.any(|domain| domain == external.domain) && !is_certified(v);
+        let is_too_old = is_too_old(v, external);
+        Some(Self {
+            external,
+            domain: if keeps_domain { first } else { external.domain.clone() },
+            is_frozen: keeps_domain || is_too_old,
+            keeps_usual_port: is_too_old && !are_ports_in_use(v),
+        })
+    }
+
+    /// Whether clients from outside reach this member by what it announces.
+    pub(crate) fn reach(&self, v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+        let own = member.node().and_then(|node| outside_endpoint(v, node));
+        own.is_some_and(|own| {
+            self.is_frozen || port_of(v, self.external, target_of(member.pod)) == Some(own.port)
+        })
+    }
+
+    /// Returns what this node is to announce; `None` while nothing leads to it from outside.
+    pub(crate) fn endpoint_of(&self, v: &ClusterView<'_>, pod: &Pod, node: &NodeReport) -> Option<Endpoint> {
+        let present = outside_endpoint(v, node);
+        if self.is_frozen && present.is_some() {
+            return present;
+        }
+        let port =
+            if self.keeps_usual_port { Some(CLIENT_PORT) } else { port_of(v, self.external, target_of(pod)) };
+        let port = port.filter(|port| *port == CLIENT_PORT || node.version >= CLIENT_PORTS_SINCE);
+        port.map(|port| Endpoint { host: format!("{}.{}", pod.name, self.domain), port }).or(present)
+    }
+}

@@ -1,0 +1,71 @@
+//! The Services of single nodes: which are wanted, and which Pod names they are ready for.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use super::outside::{self, OutsideNames};
+use crate::model::external::{ServiceKind, ServiceState, ServiceTarget};
+use crate::model::{Desired, Phase, Shard};
+use crate::resources::exposure::has_outside_services;
+use crate::view::ClusterView;
+
+/// How many Services a pass looks up, writes or deletes. A failover must not wait for thousands.
+pub const MOST_IN_A_PASS: usize = 16;
+
+/// The Services that the cluster is to have now.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WantedServices {
+    /// Their type.
+    pub kind: ServiceKind,
+    /// Where they lead.
+    pub targets: BTreeSet<ServiceTarget>,
+    /// Whether existing ones stay as they are, because the nodes cannot follow the spec.
+    pub is_frozen: bool,
+}
+
+/// Returns the wanted Services; `None` if the cluster is to have none.
+///
+/// They exist ahead for the names that replacements get, so that no upgrade waits for a load
+/// balancer. A Pod with another name has one while it exists.
+pub fn wanted_services(v: &ClusterView<'_>) -> Option<WantedServices> {
+    let desired = &v.snapshot.desired;
+    let is_frozen = outside::is_in_use(v) && OutsideNames::wanted(v).is_some_and(|names| names.is_frozen);
+    let kind =
+        outside_kind(v, is_frozen).or(desired.access.has_node_services.then_some(ServiceKind::ClusterIp))?;
+    let pods = || v.all_members().map(|m| m.pod).filter(|pod| !matches!(pod.phase, Phase::Finished { .. }));
+    let shards: BTreeSet<Shard> = desired.shards().chain(pods().map(|pod| pod.shard)).collect();
+    let ahead = |shard| usual_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
+    let first_contact = kind.is_outside().then_some(ServiceTarget::AnyMember);
+    let targets =
+        shards.into_iter().flat_map(ahead).chain(pods().map(outside::target_of)).chain(first_contact);
+    Some(WantedServices { kind, targets: targets.collect(), is_frozen })
+}
+
+/// Returns the type of the Services that are to expose the cluster now.
+fn outside_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
+    let external = v.snapshot.desired.access.external.as_ref()?;
+    if is_frozen {
+        let present = v.snapshot.kubernetes.services.values().filter_map(ServiceState::present);
+        return present.map(|service| service.kind).find(|kind| kind.is_outside());
+    }
+    let is_exposed = || has_outside_services(&v.snapshot.kubernetes) || outside::is_in_use(v);
+    external.mode.service_kind().filter(|_| is_exposed() || outside::exposure_obstacle(v, external).is_none())
+}
+
+/// Returns the indexes of the copies of a shard and of one replacement.
+pub(crate) fn usual_indexes(desired: &Desired) -> RangeInclusive<u16> {
+    0..=desired.replicas.saturating_add(1)
+}
+
+/// Whether clients from outside reach the nodes through the Services. No cache then has the address
+/// of a Pod, so that a name can be used again at once.
+pub(crate) fn carry_clients(v: &ClusterView<'_>) -> bool {
+    (v.snapshot.desired.access.has_node_services || has_outside_services(&v.snapshot.kubernetes))
+        && outside::is_in_use(v)
+}
+
+/// Whether the Service exists, and its clients can reach it.
+pub(crate) fn has_address(v: &ClusterView<'_>, target: ServiceTarget) -> bool {
+    let service = v.snapshot.kubernetes.services.get(&target).and_then(ServiceState::present);
+    service.is_some_and(|service| service.port.is_some())
+}

@@ -1,0 +1,90 @@
+//! Whether a cluster can be reached from outside, and what it keeps for as long as it can. Pure.
+//!
+//! One change of the spec can remove `external` together with the passwords, or replace passwords
+//! by client certificates. The nodes then lose a protection only once the cluster is not exposed
+//! any more, or once they all have the other one.
+
+use std::collections::BTreeSet;
+
+use super::labels;
+use super::tls::secret::auth_clients;
+use crate::model::acl::{is_on, needs_no_password};
+use crate::model::certificates::AUTH_CLIENTS;
+use crate::model::external::{Hold, ServiceState};
+use crate::model::{
+    ClientAuth, ClusterKey, Desired, KubernetesState, NodeReport, Observed, RecordedState, TlsMode,
+    TlsSettings, ValkeyState,
+};
+
+/// Whether this is the name of a member for clients outside Kubernetes.
+pub fn is_outside_name(key: &ClusterKey, host: &str) -> bool {
+    host.split_once('.').is_some_and(|(pod, domain)| {
+        let inside = || format!("{}.{}.svc.", labels::nodes_name(&key.name), key.namespace);
+        labels::shard_and_index(pod).is_some() && !domain.starts_with(&inside())
+    })
+}
+
+/// Whether the node accepts only clients with a certificate.
+pub fn requires_certificates(node: &NodeReport) -> bool {
+    node.config.get(AUTH_CLIENTS).is_some_and(|rule| rule == auth_clients(ClientAuth::Required))
+        && TlsMode::of(node) == Some(TlsMode::Tls)
+}
+
+/// Whether the node has a user that needs no password, or does not show its users.
+pub fn may_have_open_user(node: &NodeReport) -> bool {
+    let is_open = |line: &String| is_on(line) && needs_no_password(line.split_whitespace());
+    node.users.as_ref().is_none_or(|users| users.values().any(is_open))
+}
+
+/// Returns the spec with what the cluster has to keep while it is exposed: host names, TLS, and
+/// passwords or client certificates.
+pub fn with_present_protection(
+    mut desired: Desired,
+    kubernetes: &KubernetesState,
+    valkey: &ValkeyState,
+    recorded: &RecordedState,
+) -> Desired {
+    let nodes: Vec<&NodeReport> = valkey.nodes.values().filter_map(Observed::reported).collect();
+    // A gateway also leads to the new Pods of a cluster whose nodes are all lost.
+    let was_reached = desired.access.external.is_some() && recorded.outside_port.is_some();
+    if has_outside_names(&desired.key, &nodes) {
+        // Beside an outside port, the address of a Pod would lead nowhere.
+        desired.host_names.get_or_insert_with(|| desired.access.cluster_domain.clone());
+    } else if !was_reached && !has_outside_services(kubernetes) {
+        return desired;
+    }
+    let is_spec_open = desired.is_open();
+    if is_spec_open {
+        desired.access.hold = Some(Hold::SpecIsOpen);
+    } else if desired.has_open_user() && !nodes.iter().all(|node| requires_certificates(node)) {
+        desired.access.hold = Some(Hold::CertificatesPending);
+    }
+    if nodes.iter().any(|node| TlsMode::of(node) == Some(TlsMode::Tls))
+        && kubernetes.pods.values().all(|pod| pod.has_certificates)
+    {
+        let client_auth = ClientAuth::default();
+        desired.template.tls.get_or_insert(TlsSettings { secret: None, client_auth });
+    }
+    let needs_certificates =
+        |node: &&NodeReport| requires_certificates(node) && (is_spec_open || may_have_open_user(node));
+    if let Some(tls) = desired.template.tls.as_mut().filter(|_| nodes.iter().any(needs_certificates)) {
+        tls.client_auth = ClientAuth::Required;
+    }
+    desired
+}
+
+/// Whether the cluster has a Service that clients from outside can reach, or soon will.
+pub fn has_outside_services(kubernetes: &KubernetesState) -> bool {
+    kubernetes.services.values().filter_map(ServiceState::present).any(|service| service.kind.is_outside())
+}
+
+/// Whether a node that refers clients to names has an outside name, or lists one.
+fn has_outside_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
+    let mut read_lists = BTreeSet::new();
+    nodes.iter().filter(|node| node.refers_to_names()).any(|node| {
+        let mut listed = node.peers.lines().values().filter_map(|peer| peer.endpoint.as_deref());
+        node.endpoint().is_some_and(|own| is_outside_name(key, &own.host))
+            || (read_lists.insert(node.peers.list_identity())
+                && listed.any(|other| is_outside_name(key, &other.host)))
+    })
+}

@@ -1,0 +1,135 @@
+//! Parses the lines about access from outside and about the Services of single nodes.
+
+use valkey_cluster_core::model::acl::{Passwords, User, expected_line};
+use valkey_cluster_core::model::endpoint::Endpoint;
+use valkey_cluster_core::model::external::{
+    CLIENT_PORTS_SINCE, External, ExternalMode, PresentService, ServiceKind, ServiceState, ServiceTarget,
+};
+use valkey_cluster_core::model::{NodeReport, Observed, Snapshot};
+use valkey_cluster_core::plan::analysis::services::wanted_services;
+use valkey_cluster_core::plan::analysis::users::rules_of_user;
+use valkey_cluster_core::resources::{exposure, labels};
+use valkey_cluster_core::view::ClusterView;
+
+use super::base::acquaint;
+use super::words::{Done, pair, parse, place};
+
+/// Applies one word of an `outside` line.
+pub(super) fn outside(s: &mut Snapshot, word: &str) -> Done {
+    s.desired.access.cluster_domain = "cluster.local".to_owned();
+    match pair(word) {
+        ("SNI", "") => set_mode(s, ExternalMode::Sni(6379)),
+        ("SNI", port) => set_mode(s, ExternalMode::Sni(parse(port)?)),
+        ("NodePort", "") => set_mode(s, ExternalMode::NodePort),
+        ("LoadBalancer", "") => set_mode(s, ExternalMode::LoadBalancer),
+        ("domain", domain) => {
+            domain.clone_into(&mut s.desired.access.external.as_mut().ok_or("no mode")?.domain)
+        }
+        ("off", "") => s.desired.access.external = None,
+        ("perNode", on) => s.desired.access.has_node_services = on != "false",
+        ("closed", "") => close_default_user(s),
+        ("opened", "") => drop(s.desired.users.remove("default")),
+        ("absent", "") => add_services(s, |_, _| ServiceState::Absent)?,
+        ("served", "") => add_services(s, |target, kind| ServiceState::Present(served(target, kind)))?,
+        ("used", "") => announce_everywhere(s, true)?,
+        ("unused", "") => announce_everywhere(s, false)?,
+        ("observed", "") => {
+            s.desired =
+                exposure::with_present_protection(s.desired.clone(), &s.kubernetes, &s.valkey, &s.recorded);
+        }
+        _ => return Err(format!("unknown word {word:?}")),
+    }
+    Ok(())
+}
+
+fn set_mode(s: &mut Snapshot, mode: ExternalMode) {
+    let (domain, service_annotations) = ("example.com".to_owned(), [].into());
+    s.desired.access.external =
+        Some(External { mode, domain, service_annotations, source_ranges: Vec::new() });
+    for node in reports(s).filter(|node| node.version >= CLIENT_PORTS_SINCE) {
+        for (key, value) in (Endpoint { host: String::new(), port: 6379 }).settings() {
+            node.config.entry(key.to_owned()).or_insert(value);
+        }
+    }
+}
+
+fn reports(s: &mut Snapshot) -> impl Iterator<Item = &mut NodeReport> {
+    s.valkey
+        .nodes
+        .values_mut()
+        .filter_map(|seen| if let Observed::Reported(node) = seen { Some(node) } else { None })
+}
+
+/// Disables the user `default`, in the spec and on every node.
+fn close_default_user(s: &mut Snapshot) {
+    let rules = vec!["resetchannels".to_owned()];
+    let user = User { enabled: false, passwords: Passwords::None, rules, databases: None };
+    let line = expected_line(&rules_of_user(&user, &[])).unwrap_or_default();
+    s.desired.users.insert("default".to_owned(), user);
+    for node in reports(s) {
+        node.users.get_or_insert_default().insert("default".to_owned(), line.clone());
+    }
+}
+
+/// Returns a Service with an address. Its node port is 30000 + 10 × shard + index.
+fn served(target: ServiceTarget, kind: ServiceKind) -> PresentService {
+    let port = match (kind, target) {
+        (ServiceKind::NodePort, ServiceTarget::Member(shard, index)) => 30000 + 10 * shard.0 + index,
+        (ServiceKind::NodePort, ServiceTarget::AnyMember) => 31000,
+        _ => 6379,
+    };
+    PresentService { kind, port: Some(port), is_current: true, terminating: false }
+}
+
+fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> ServiceState) -> Done {
+    let wanted = wanted_services(&ClusterView::new(s)).ok_or("no Services are wanted")?;
+    s.kubernetes.services =
+        wanted.targets.iter().map(|target| (*target, state(*target, wanted.kind))).collect();
+    Ok(())
+}
+
+/// Gives all nodes their outside names and ports, or their inside names.
+fn announce_everywhere(s: &mut Snapshot, is_outside: bool) -> Done {
+    let external = s.desired.access.external.clone().filter(|_| is_outside);
+    let inside = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));
+    for pod in s.kubernetes.pods.values() {
+        let port = match external.as_ref().map(|external| external.mode) {
+            Some(ExternalMode::Sni(port)) => Some(port),
+            Some(ExternalMode::NodePort) => {
+                served(ServiceTarget::Member(pod.shard, pod.index), ServiceKind::NodePort).port
+            }
+            Some(ExternalMode::LoadBalancer) | None => Some(6379),
+        };
+        let host = format!("{}.{}", pod.name, external.as_ref().map_or(&inside, |external| &external.domain));
+        let endpoint = Endpoint { host, port: port.ok_or("no port")? };
+        if let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&pod.uid) {
+            let known = endpoint.settings().into_iter().filter(|(key, _)| node.config.contains_key(*key));
+            let known: Vec<_> = known.map(|(key, value)| (key.to_owned(), value)).collect();
+            node.config.extend(known);
+        }
+    }
+    acquaint(s);
+    Ok(())
+}
+
+/// Applies one word of a `service` line.
+pub(super) fn service(s: &mut Snapshot, at: &str, word: &str) -> Done {
+    let member = |(shard, index)| ServiceTarget::Member(shard, index);
+    let target = if at == "external" { ServiceTarget::AnyMember } else { member(place(at)?) };
+    let kind = s.desired.access.external.as_ref().and_then(|external| external.mode.service_kind());
+    let usual = served(target, kind.unwrap_or(ServiceKind::ClusterIp));
+    let state = match pair(word) {
+        ("absent", "") => ServiceState::Absent,
+        ("foreign", "") => ServiceState::Foreign(format!("Service {at} is managed by Helm")),
+        ("served", "") => ServiceState::Present(usual),
+        ("pending", "") => ServiceState::Present(PresentService { port: None, ..usual }),
+        ("port", port) => ServiceState::Present(PresentService { port: Some(parse(port)?), ..usual }),
+        ("outdated", "") => ServiceState::Present(PresentService { is_current: false, ..usual }),
+        ("terminating", "") => {
+            ServiceState::Present(PresentService { port: None, terminating: true, ..usual })
+        }
+        _ => return Err(format!("unknown word {word:?}")),
+    };
+    s.kubernetes.services.insert(target, state);
+    Ok(())
+}
