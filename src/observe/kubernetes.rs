@@ -67,6 +67,7 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         applied_metadata: annotation(labels::ADDED_METADATA).unwrap_or_default().to_owned(),
         in_ambient_mesh: ambient_mesh::is_in_mesh(p.labels(), p.annotations()),
         image: pod_identity::requested_image(p).unwrap_or_default().to_owned(),
+        module_paths: annotation(labels::MODULES).unwrap_or_default().lines().map(str::to_owned).collect(),
         memory_limit: spec.and_then(|s| memory_limit(s, &status)),
         mislabelled: !pod_identity::altered_labels(p).is_empty(),
         created: p.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| moment_of(t.0)),

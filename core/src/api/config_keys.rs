@@ -123,7 +123,7 @@ pub const MANAGED: &[ManagedClass] = &[
             "supervised",
         ],
         prefixes: &["syslog-"],
-        why: "must not be set: the process, its log and its commands are managed by the operator; remove it",
+        why: "must not be set: the process, its log and its commands are managed by the operator; remove it, and list modules in spec.modules",
     },
     ManagedClass {
         name: "tls",

@@ -19,6 +19,7 @@ use super::backup::BackupSpec;
 use super::balance::BalanceSpec;
 pub use super::disruption_budget::{DisruptionBudgetMode, DisruptionBudgetSpec};
 use super::lenient::Lenient;
+use super::modules::ModuleSpec;
 use super::networking::NetworkingSpec;
 use super::pod_template::{ExporterSpec, MetadataSpec};
 use super::restore::RestoreSpec;
@@ -76,8 +77,8 @@ pub struct ValkeyClusterSpec {
     /// its path. A worker pulls it only if it does not have it yet (`IfNotPresent`). A change
     /// replaces the Pods.
     ///
-    /// The entry point of the image does not run. So `valkey-bundle` loads none of its modules, and
-    /// `VALKEY_EXTRA_FLAGS` has no effect.
+    /// The entry point of the image does not run. So `valkey-bundle` loads only the modules of
+    /// `spec.modules`, and `VALKEY_EXTRA_FLAGS` has no effect.
     ///
     /// The default is `docker.io/valkey/valkey:9.1.4`, unless the chart value `defaultImage` sets
     /// another. The default is stored when the cluster is created, so an upgrade of the operator
@@ -92,10 +93,20 @@ pub struct ValkeyClusterSpec {
     #[schemars(schema_with = "pull_secrets_schema")]
     pub image_pull_secrets: Vec<LocalObjectReference>,
 
+    /// The modules that every node loads from the image, in this order, at most 16. By default there
+    /// are none. A change replaces the Pods. Clients may use a new module once the cluster is Ready.
+    ///
+    /// If you remove a module whose keys exist, new Pods cannot copy the data. The old ones stay, and
+    /// the cluster reports `ModuleMissing`. With modules, slots always move key by key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "super::modules::modules_schema")]
+    pub modules: Vec<ModuleSpec>,
+
     /// Settings of Valkey by their names in `valkey.conf`, such as `maxmemory-policy: allkeys-lru`.
     /// A value is a text or a number. Put `yes` and `no` into quotes, because YAML reads them as
     /// booleans. The settings for ports, membership, persistence, users, the process and TLS belong
-    /// to the operator and are refused.
+    /// to the operator and are refused. Settings of modules have a dot in their names, such as
+    /// `json.max-document-size`, and are only applied live.
     ///
     /// A setting that a running node accepts is applied live, and it returns to its earlier value
     /// when you remove it from the spec. A change of a setting that Valkey reads only at its start
@@ -117,8 +128,8 @@ pub struct ValkeyClusterSpec {
     /// `maxmemory` above the limit is refused, and 0 means that the data has no limit.
     ///
     /// Three settings are accepted, but give way to the safety of a full sync. `repl-diskless-load`
-    /// is always `swapdb`. Under a memory limit, `repl-diskless-sync-delay` has no effect, and
-    /// `rdbcompression` is off during a copy.
+    /// is `swapdb`, unless a module needs `on-empty-db`. Under a memory limit,
+    /// `repl-diskless-sync-delay` has no effect, and `rdbcompression` is off during a copy.
     ///
     /// The setting `databases` has no effect, because a cluster uses `cluster-databases` (Valkey
     /// 9.0 and newer). The operator lowers `cluster-databases` only when the databases that would
@@ -309,6 +320,7 @@ impl Default for ValkeyClusterSpec {
             replicas_per_shard: None,
             image: default_image(),
             image_pull_secrets: Vec::new(),
+            modules: Vec::new(),
             config: BTreeMap::new(),
             users: Vec::new(),
             acl: None,

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use crate::model::acl::{AclList, Digest};
 use crate::model::full_sync::FullSyncs;
 use crate::model::ids::{NodeId, PodName, PodUid, Version};
+use crate::model::modules::{LoadedModules, ON_WRITE_ERROR};
 use crate::model::peers::Peers;
 use crate::model::slot_migration::{Memory, MigrationState, OpenSlots, SlotMigration};
 use crate::model::slots::Slots;
@@ -106,6 +107,8 @@ pub struct NodeReport {
     pub syncs: FullSyncs,
     /// What decides whether it accepts writes.
     pub writes: WriteState,
+    /// Its modules.
+    pub modules: LoadedModules,
     /// Number of keys.
     pub keys: u64,
     /// Whether the node loads its data and cannot serve.
@@ -197,6 +200,11 @@ impl NodeReport {
     /// Whether the operator has marked the node as a stale copy.
     pub fn is_marked_stale(&self) -> bool {
         self.config.get(PRIMARY_USER).is_some_and(|user| user == STALE_USER)
+    }
+
+    /// Whether the node, as a replica, ends instead of skipping a write that it cannot apply.
+    pub fn ends_on_write_error(&self) -> bool {
+        self.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior.starts_with("panic"))
     }
 
     /// Whether commands such as `SAVE` can write into the memory of its container. That is so for

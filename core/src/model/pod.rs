@@ -57,6 +57,8 @@ pub struct Pod {
     pub in_ambient_mesh: bool,
     /// Image of the container `server` as the spec named it. A webhook may have changed the name.
     pub image: String,
+    /// Paths of the modules that it was created with.
+    pub module_paths: Vec<String>,
     /// Effective memory limit of the container `server`, in bytes; `None` if there is no limit. It
     /// may differ from the spec: a `LimitRange` or a webhook can set it, and an in-place resize
     /// changes it.
@@ -112,6 +114,7 @@ impl Pod {
             applied_metadata: String::new(),
             in_ambient_mesh: false,
             image: String::new(),
+            module_paths: Vec::new(),
             memory_limit: None,
             mislabelled: false,
             unready: false,

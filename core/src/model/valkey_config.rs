@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::acl::{self, AppliedValues};
 use super::desired::Desired;
 use super::ids::Version;
+use super::modules::ON_WRITE_ERROR;
 use super::node::{DIRECTORY, NODENAME, NodeReport, PRIMARY_USER};
 use super::pod::Pod;
 use super::setting_values;
@@ -115,6 +116,10 @@ pub const SYNCS_WAIT: &str = "2147483647";
 /// Setting with the way in which a replica with keys receives a full sync.
 pub const SYNC_LOAD: &str = "repl-diskless-load";
 
+/// The [`SYNC_LOAD`] of a node whose modules do not allow `swapdb`. It needs no file while the node
+/// is empty.
+pub const LOAD_IF_EMPTY: &str = "on-empty-db";
+
 /// Setting that keeps keys from expiring, because an import brings their deletions (Valkey 8.1 and
 /// later).
 pub const IMPORT_MODE: &str = "import-mode";
@@ -195,6 +200,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         MIN_REPLICAS,
         STOP_AFTER_FAILED_SNAPSHOT,
         IMPORT_MODE,
+        ON_WRITE_ERROR,
     ];
     let of_memory = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
     let managed: Vec<&str> = managed.into_iter().chain(of_memory).collect();

@@ -16,6 +16,9 @@ const MAX_LINES: usize = 20_000;
 /// freed in whole blocks, each as large as the largest write in it.
 const BUFFER_BLOCKS: u64 = 2 << 20;
 
+/// Prefix of the names under which [`Info`] has the lines about modules.
+pub(super) const MODULE: &str = "module:";
+
 /// The values of a reply by name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Info(BTreeMap<String, String>);
@@ -74,7 +77,12 @@ impl Info {
         }
         let lines = text.lines().filter(|l| !l.starts_with('#'));
         let pairs = lines.filter_map(|l| l.trim_end().split_once(':'));
-        Ok(Self(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
+        // The lines about modules all have the same name.
+        let unique_name = |name: &str, value: &str| match name {
+            "module" => format!("{MODULE}{}", value.split(',').next().unwrap_or_default()),
+            _ => name.to_owned(),
+        };
+        Ok(Self(pairs.map(|(name, value)| (unique_name(name, value), value.to_owned())).collect()))
     }
 
     /// Returns a value if the node reports it.

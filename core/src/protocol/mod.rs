@@ -7,6 +7,7 @@ mod cluster_info;
 mod cluster_nodes;
 pub mod error;
 mod info;
+mod modules;
 pub mod node_metrics;
 pub mod rdb;
 pub mod reply;

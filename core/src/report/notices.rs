@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::health::Health;
+use super::modules::{module_limits, modules_not_loaded};
 use super::restore::ignored_restore;
 use super::types::Problem;
 use crate::api::StatusReason;
@@ -23,6 +24,8 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::MemoryOvercommitted, memory_overcommitted(v)),
         (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
         (StatusReason::WritesSlowed, writes_slowed(v)),
+        (StatusReason::ModulesNotLoaded, modules_not_loaded(&v.snapshot.desired)),
+        (StatusReason::ModuleLimited, module_limits(v)),
         (StatusReason::RestoreIgnored, ignored_restore(v.snapshot)),
     ];
     all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?)))

@@ -4,6 +4,7 @@
 //!   backups and restores, and the operator may always connect.
 //! - Cluster bus port: open only to members of the cluster, because a single `MEET` message merges
 //!   two clusters.
+//! - Port of the search module: open only to members, and only with modules. It has no login.
 //! - Egress: only if the spec asks for it. A policy for egress denies all that it does not list,
 //!   and the operator cannot know what sidecars and buckets need.
 
@@ -24,6 +25,7 @@ use super::pod::sidecars::METRICS_PORT;
 use super::pod::transfer::STATUS_PORT;
 use super::valkey_conf::{BUS_PORT, CLIENT_PORT};
 use crate::model::Desired;
+use crate::model::modules::COORDINATOR_PORT;
 use crate::model::tls_mode::SEPARATE_TLS_PORT;
 
 /// The namespace and the port of the DNS in most distributions, and in OpenShift.
@@ -32,14 +34,19 @@ const DNS: [(&str, i32); 2] = [("kube-system", 53), ("openshift-dns", 5353)];
 /// Returns the policy of the members of a cluster.
 pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     let clients = client_peers(desired);
-    let ingress = vec![
+    let members = || Some(vec![own_pods(desired, CLUSTER_UID)]);
+    let mut ingress = vec![
         ingress_rule(CLIENT_PORT, clients.clone()),
         // Nodes listen on this port only while the cluster is switched to TLS or back.
         ingress_rule(i32::from(SEPARATE_TLS_PORT), clients),
-        ingress_rule(BUS_PORT, Some(vec![own_pods(desired, CLUSTER_UID)])),
+        ingress_rule(BUS_PORT, members()),
         ingress_rule(METRICS_PORT, None),
     ];
-    let ports = [CLIENT_PORT, i32::from(SEPARATE_TLS_PORT), BUS_PORT];
+    let mut ports = vec![CLIENT_PORT, i32::from(SEPARATE_TLS_PORT), BUS_PORT];
+    if !desired.template.modules.is_empty() {
+        ingress.push(ingress_rule(COORDINATOR_PORT, members()));
+        ports.push(COORDINATOR_PORT);
+    }
     let egress = desired.egress.as_ref().map(|more| egress_rules(desired, &ports, &more.members));
     policy(desired, common_name(&desired.key.name), CLUSTER_UID, ingress, egress)
 }

@@ -40,6 +40,7 @@ struct Fixed<'a> {
     exporter: BTreeMap<&'a str, Value>,
     containers: Value,
     service_account: Option<&'a str>,
+    modules: Vec<(&'a str, &'a [String])>,
 }
 
 /// Returns the revision of the Pods that are made from this spec.
@@ -62,6 +63,7 @@ pub fn pod_revision(desired: &Desired) -> Revision {
         exporter: template.exporter.as_ref().map(hashed_exporter).unwrap_or_default(),
         containers: serde_json::to_value(&template.containers).unwrap_or_default(),
         service_account: template.service_account.as_deref(),
+        modules: template.modules.iter().map(|m| (m.path.as_str(), m.args.as_slice())).collect(),
     };
     let mut text = String::new();
     write_canonical(&serde_json::to_value(&fixed).unwrap_or_default(), &mut text);

@@ -10,6 +10,7 @@
 //!   once.
 //! - A setting that the operator does not know is added when a node replies that it reads it only
 //!   at start.
+//! - A setting of a module is left out, because a node without the module would not start.
 //!
 //! Meanwhile the settings in the file stay there. The running Pods were made with them, so an
 //! operator that has just started computes the same revision.
@@ -18,6 +19,7 @@ use std::collections::BTreeMap;
 
 use super::{pod_revision, valkey_conf};
 use crate::model::acl::AppliedValues;
+use crate::model::modules::is_module_setting;
 use crate::model::valkey_config::{
     CLUSTER_DATABASES, DATABASES, THREADS_DO_READS, check_start_value, is_live, is_live_on, is_read_once,
 };
@@ -47,6 +49,7 @@ pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Ru
     let mut at_start: BTreeMap<String, String> = desired
         .config
         .iter()
+        .filter(|(key, _)| !is_module_setting(key))
         .filter_map(|(key, value)| running.setting_in_file(&desired, &in_file, key, value))
         .collect();
     // This setting has no effect in a cluster, so no Pod is replaced for it.

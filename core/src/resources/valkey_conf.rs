@@ -11,6 +11,7 @@ use super::quantity;
 use super::tls::secret;
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::memory_budget::{MemoryBudget, USUAL_BACKLOG};
+use crate::model::modules::Module;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{Desired, valkey_config};
 
@@ -125,6 +126,13 @@ fn port_settings(desired: &Desired) -> String {
 pub fn memory_limit(desired: &Desired) -> Option<u64> {
     let limits = desired.template.resources.limits.as_ref()?;
     quantity::parse_whole_units(&limits.get("memory")?.0).filter(|bytes| *bytes > 0)
+}
+
+/// Returns the argument of `valkey-server` that loads a module. It is one word, because the server
+/// takes a separate word such as `--use-coordinator` for a setting of its own.
+pub(super) fn load_module_argument(module: &Module) -> String {
+    let words: Vec<String> = [&module.path].into_iter().chain(&module.args).map(|w| quote_value(w)).collect();
+    format!("--loadmodule {}", words.join(" "))
 }
 
 /// Returns a value as one argument in the configuration file (`sdssplitargs`): in double quotes,

@@ -112,6 +112,12 @@ pub struct Misplaced {
     pub to: WorkerName,
 }
 
+/// Whether the replica would skip writes of this primary, for lack of one of its modules. Its link
+/// and its offset do not show that.
+pub(crate) fn may_skip_writes(replica: &NodeReport, primary: &NodeReport) -> bool {
+    replica.modules.first_missing(&primary.modules).is_some() && !replica.ends_on_write_error()
+}
+
 /// Whether the replica has all data of this primary and the primary sends it every write.
 pub fn is_in_sync_with(member: &Member<'_>, primary: &NodeReport) -> bool {
     member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync())

@@ -17,7 +17,7 @@ use crate::model::plan::Reason;
 use crate::model::pod::Pod;
 use crate::model::slots::Slots;
 use crate::model::snapshot::Snapshot;
-use member::{Misplaced, is_in_sync_with};
+use member::{Misplaced, is_in_sync_with, may_skip_writes};
 use peer_lists::{PeerList, PeerLists, missing_from};
 
 pub use member::Member;
@@ -37,6 +37,7 @@ pub struct ClusterView<'a> {
     replicas: BTreeMap<&'a NodeId, Vec<Member<'a>>>,
     lists: PeerLists<'a>,
     owned: Slots,
+    modules: BTreeSet<&'a str>,
     primaries_by_worker: BTreeMap<&'a WorkerName, usize>,
     ids_without_reply: BTreeSet<&'a NodeId>,
     missing_owners: Vec<(&'a NodeId, Slots)>,
@@ -50,9 +51,11 @@ impl<'a> ClusterView<'a> {
         const NOT_PROBED: &Observed<NodeReport> = &Observed::NotProbed;
         let mut shards: BTreeMap<Shard, Vec<Member<'a>>> =
             s.desired.shards().map(|sh| (sh, Vec::new())).collect();
+        let reports = s.valkey.nodes.values().filter_map(Observed::reported);
+        let modules: BTreeSet<&str> = reports.flat_map(|node| node.modules.names()).collect();
         for pod in s.kubernetes.pods.values() {
             let observed = s.valkey.nodes.get(&pod.uid).unwrap_or(NOT_PROBED);
-            let is_stale = observed.reported().is_some_and(|node| is_stale(s, pod, node));
+            let is_stale = observed.reported().is_some_and(|node| is_stale(s, pod, node, &modules));
             let member = Member {
                 pod,
                 observed,
@@ -108,6 +111,7 @@ impl<'a> ClusterView<'a> {
             replicas,
             lists,
             owned,
+            modules,
             primaries_by_worker,
             ids_without_reply,
             missing_owners,
@@ -190,6 +194,11 @@ impl<'a> ClusterView<'a> {
         &self.owned
     }
 
+    /// Whether the node lacks a module that another member has.
+    pub fn lacks_a_module(&self, node: &NodeReport) -> bool {
+        lacks_any(node, &self.modules)
+    }
+
     /// Whether a member without a report evidently runs: it replies with an error, or all nodes
     /// that list it get its answers. On a worker that is given up, another server may have its
     /// address.
@@ -256,14 +265,19 @@ pub(crate) fn outdated_reason(s: &Snapshot, pod: &Pod) -> Option<Reason> {
     s.is_outdated(pod).then_some(Reason::Upgrade)
 }
 
-/// Whether the node is a replica that is marked as stale, or was deposed while it ran.
-fn is_stale(s: &Snapshot, pod: &Pod, node: &NodeReport) -> bool {
+/// Whether the node is a replica that is marked as stale, was deposed while it ran, or may have
+/// skipped writes. `modules` are those of all members.
+fn is_stale(s: &Snapshot, pod: &Pod, node: &NodeReport, modules: &BTreeSet<&str>) -> bool {
     let Role::Replica { of, .. } = &node.role else { return false };
-    let may_differ = || {
-        let successor = s.valkey.nodes.values().filter_map(Observed::reported).find(|other| other.id == *of);
-        successor.is_none_or(|successor| copy_history::may_differ(pod, node, successor))
-    };
-    node.is_marked_stale() || (s.history.copies.silent_owners.contains(&node.id) && may_differ())
+    let primary = || s.valkey.nodes.values().filter_map(Observed::reported).find(|other| other.id == *of);
+    let may_differ = || primary().is_none_or(|successor| copy_history::may_differ(pod, node, successor));
+    node.is_marked_stale()
+        || (s.history.copies.silent_owners.contains(&node.id) && may_differ())
+        || (lacks_any(node, modules) && primary().is_some_and(|primary| may_skip_writes(node, primary)))
+}
+
+fn lacks_any(node: &NodeReport, modules: &BTreeSet<&str>) -> bool {
+    modules.iter().any(|name| !node.modules.has(name))
 }
 
 /// Returns the lines about node ids that belong to no member that replied.

@@ -11,6 +11,7 @@
 mod crd;
 mod default_exporter;
 mod karpenter;
+mod modules;
 mod pre_stop;
 mod rendered_objects;
 mod security;

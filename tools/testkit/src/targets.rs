@@ -103,7 +103,7 @@ fn info(text: &str) {
     understood(info.keys());
     understood(info.uptime_ms());
     understood(info.number::<i64>("server_time_usec"));
-    let _ = (info.is_loading(), info.memory());
+    let _ = (info.is_loading(), info.memory(), info.modules());
     if let Some(replication) = understood(info.replication()) {
         assert!(replication.online_replicas().len() <= text.lines().count());
     }

@@ -44,12 +44,19 @@ fn awaits_second_copy(v: &ClusterView<'_>, shard: Shard) -> bool {
 }
 
 /// Whether the eviction of a member could cost the shard its data: another one is stopping, a copy
-/// is missing, or its only copy cannot be copied within the grace period.
+/// is missing, or its only copy may not be copied in time or at all.
 fn is_exposed(v: &ClusterView<'_>, shard: Shard, wanted_shards: u16) -> bool {
     let replicas = if shard.0 < wanted_shards { usize::from(v.snapshot.desired.replicas) } else { 0 };
     let is_needed = |m: &Member<'_>| m.node().is_some_and(|node| !node.is_released(&m.pod.uid));
     v.primary(shard).is_none()
         || v.members(shard).iter().any(|m| m.is_stopping() && is_needed(m))
         || v.synced_replicas(shard).len() < replicas
-        || (v.synced_replicas(shard).is_empty() && sync_beyond_grace_s(v).is_some())
+        || (v.synced_replicas(shard).is_empty()
+            && (sync_beyond_grace_s(v).is_some() || has_removed_module(v, shard)))
+}
+
+/// Whether the primary has a module that a new Pod would not get.
+fn has_removed_module(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let is_wanted = |path: &String| v.snapshot.desired.template.modules.iter().any(|m| m.path == *path);
+    v.primary(shard).is_some_and(|(primary, _)| !primary.pod.module_paths.iter().all(is_wanted))
 }

@@ -39,13 +39,15 @@ pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u32 {
     v.snapshot.history.copies.attempts.get(&primary.id).map_or(0, SyncAttempts::delay_s)
 }
 
-/// Whether the replica has no room for a full sync beside its keys, which it keeps until the sync
-/// is complete. One that does not reply may have as many keys as its primary.
-fn lacks_room_for_sync(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
+/// Whether the replica cannot take a full sync beside its keys, which it keeps until the sync is
+/// complete: it has no room, or a module does not allow it. One that does not reply may have as many
+/// keys as its primary.
+fn cannot_sync_beside_keys(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
     let used = |node: &NodeReport| node.memory.map_or(0, |memory| memory.used);
     let own = replica.node().unwrap_or(primary);
     let room = member_budget(replica, desired).map(|budget| budget.data.min(budget.limit / 3 * 2));
-    own.keys > 0 && room.is_some_and(|room| used(own) + used(primary) > room)
+    let fits = room.is_none_or(|room| used(own) + used(primary) <= room);
+    own.keys > 0 && !(fits && own.modules.allow_sync_beside_keys())
 }
 
 /// Whether the replica waits for the next fork of its primary, and must not get it.
@@ -53,7 +55,7 @@ pub(crate) fn blocks_next_sync(replica: &Member<'_>, primary: &NodeReport, desir
     let waits = replica.pod.ip.is_some_and(|ip| primary.syncs.is_due_for(ip))
         && replica.link().is_none_or(|(_, link)| !link.up)
         && replica.node().is_none_or(|node| !node.loading);
-    waits && (replica.is_stale() || lacks_room_for_sync(replica, primary, desired))
+    waits && (replica.is_stale() || cannot_sync_beside_keys(replica, primary, desired))
 }
 
 /// Returns the replicas of this member, and the members of its shard that do not reply.
@@ -101,7 +103,7 @@ pub(crate) fn guard_step(
         cautious: s.history.guards.values().any(lost_source),
     };
     let holders =
-        possible_replicas(v, source).filter(|replica| lacks_room_for_sync(replica, node, &s.desired));
+        possible_replicas(v, source).filter(|replica| cannot_sync_beside_keys(replica, node, &s.desired));
     let sync_except = (purpose == GuardPurpose::FullSync).then(|| holders.filter_map(|m| m.pod.ip).collect());
     Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync_except }, why, occasion))
 }

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use super::closed_shards::admits_restore;
 use super::forks;
 use crate::model::memory_budget::MemoryBudget;
+use crate::model::modules::is_module_setting;
 use crate::model::transfer::{RestoreReason, Work};
 use crate::model::valkey_config::{
-    CLUSTER_DATABASES, COMPRESSION, DATABASES, IMPORT_MODE, MAXMEMORY, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT,
-    WITHOUT_FILES, check_start_value, is_in_effect, is_live, is_live_on, stored_refusal,
+    CLUSTER_DATABASES, COMPRESSION, DATABASES, IMPORT_MODE, LOAD_IF_EMPTY, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
+    SYNCS_WAIT, WITHOUT_FILES, check_start_value, is_in_effect, is_live, is_live_on, is_read_once,
+    stored_refusal,
 };
 use crate::model::{NodeReport, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
@@ -39,7 +41,8 @@ pub(crate) fn setting_change(
     let value = setting_values::without_quotes(value);
     let comes_with_pods = is_in_file(v, key);
     let Some(shown) = node.config.get(key) else {
-        return if comes_with_pods || key == DATABASES {
+        let comes_with_module = is_module_setting(key) && v.snapshot.is_outdated(member.pod);
+        return if comes_with_pods || comes_with_module || key == DATABASES {
             SettingChange::InEffect
         } else {
             SettingChange::Refused(format!(
@@ -65,8 +68,13 @@ pub(crate) fn setting_change(
     };
     let words: String =
         why.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let advice = corrected_spelling(value, shown, why, lower_memory_limit(v, member))
-        .map_or("correct it".to_owned(), |b| format!("write {b}"));
+    let advice = match corrected_spelling(value, shown, why, lower_memory_limit(v, member)) {
+        _ if is_module_setting(key) && is_read_once(node, key, &v.snapshot.valkey.applied) => {
+            "give it to the module in the args of spec.modules".to_owned()
+        }
+        Some(better) => format!("write {better}"),
+        None => "correct it".to_owned(),
+    };
     SettingChange::Refused(format!("Valkey {} rejects {key} {value:?}: {words}; {advice}", node.version))
 }
 
@@ -105,6 +113,9 @@ pub(crate) fn memory_settings(
 ) -> BTreeMap<String, String> {
     let desired = &v.snapshot.desired;
     let mut all: BTreeMap<_, _> = WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    if !node.modules.allow_sync_beside_keys() {
+        all.insert(SYNC_LOAD.to_owned(), LOAD_IF_EMPTY.to_owned());
+    }
     if let Some(budget) = forks::member_budget(member, desired) {
         all.extend(budget.buffer_settings(&desired.config));
         let own = || MemoryBudget::new(budget.limit, &BTreeMap::new()).data;

@@ -92,16 +92,21 @@ pub(crate) fn can_import_from(target: &NodeReport, source: &NodeReport) -> bool 
     source.version < SLOT_MIGRATION_SINCE || target.version >= SLOT_MIGRATION_SINCE
 }
 
-/// Whether the shard must give its slots away, but its nodes are too new for some slot owners of
-/// the spec to read their keys.
-pub(crate) fn is_too_new(v: &ClusterView<'_>, shard: Shard) -> bool {
+/// Whether the target has the version and the modules for all keys that the source may have.
+fn can_read_all_keys(target: &NodeReport, source: &NodeReport) -> bool {
+    can_import_from(target, source) && target.modules.first_missing(&source.modules).is_none()
+}
+
+/// Whether the shard must give its slots away, but some slot owners of the spec could not read its
+/// keys.
+pub(crate) fn has_unreadable_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some((_, node)) = v.primary(shard) else { return false };
-    !v.snapshot.desired.wants(shard) && wanted_primaries(v).any(|there| !can_import_from(there, node))
+    !v.snapshot.desired.wants(shard) && wanted_primaries(v).any(|there| !can_read_all_keys(there, node))
 }
 
 /// Whether some slot owners have keys that this node could not read.
 pub(crate) fn is_too_old(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    wanted_primaries(v).any(|owner| !can_import_from(node, owner))
+    wanted_primaries(v).any(|owner| !can_read_all_keys(node, owner))
 }
 
 /// Returns the primaries of the shards of the spec.

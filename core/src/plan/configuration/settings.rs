@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLogin};
+use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
 use crate::model::valkey_config::{
     self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, PING_INTERVAL, SLOT_STATISTICS, is_in_effect,
     managed_settings,
@@ -21,6 +22,7 @@ use crate::model::{
     ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Version,
 };
 use crate::plan::analysis::closed_shards::closed_shards;
+use crate::plan::analysis::modules::must_end_on_write_error;
 use crate::plan::analysis::settings::{self, SettingChange};
 use crate::plan::analysis::statistics::wants_statistics;
 use crate::plan::analysis::tls::certificate_settings_to_set;
@@ -158,14 +160,29 @@ fn apply_memory_settings(
     ));
 }
 
-/// Returns the settings that the spec asks of a node: `spec.config`, and what `spec.balance` needs.
+/// Returns the settings that the spec asks of a node: `spec.config`, and what `spec.balance` and a
+/// change of `spec.modules` need.
 fn spec_settings<'a>(
     v: &ClusterView<'a>,
+    member: &Member<'_>,
     node: &NodeReport,
 ) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let desired = &v.snapshot.desired;
     let statistics = wants_statistics(desired, node).then_some((SLOT_STATISTICS, "yes"));
-    desired.config.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(statistics)
+    let strict = must_end_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, REPLICA_ENDS));
+    let given = desired.config.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    given.filter(move |(key, _)| strict.is_none() || *key != ON_WRITE_ERROR).chain(statistics).chain(strict)
+}
+
+/// Returns the field of the spec that asks for one of the [`spec_settings`].
+fn asking_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
+    match v.snapshot.desired.config.get(key) {
+        given if key == ON_WRITE_ERROR && given.is_none_or(|given| given != value) => {
+            "a change of spec.modules"
+        }
+        Some(_) => "spec.config",
+        None => "spec.balance",
+    }
 }
 
 /// Sets the keys of `spec.config`, in one step per key, so that a refused value does not hold back
@@ -179,7 +196,7 @@ fn apply_spec_settings(
     let mut refused = Vec::new();
     // The node-timeout is a managed setting, because the formation may lower it.
     let is_managed = |key: &str| key == "cluster-node-timeout" || settings::is_overridden(v, member, key);
-    for (key, value) in spec_settings(v, node).filter(|(key, _)| !is_managed(key)) {
+    for (key, value) in spec_settings(v, member, node).filter(|(key, _)| !is_managed(key)) {
         let value = match settings::setting_change(v, member, node, key, value) {
             SettingChange::InEffect => continue,
             SettingChange::Refused(why) => {
@@ -194,18 +211,10 @@ fn apply_spec_settings(
         if let Some(before) = node.config.get(key).filter(|_| !member.pod.original_config.contains_key(key)) {
             save_original(plan, member, key, Some(before), "saved before spec.config sets it");
         }
-        plan.steps.push(Proposal::new(
-            NodeStep::Configure {
-                on,
-                settings: BTreeMap::from([(key.to_owned(), value)]),
-                only_empty: false,
-            },
-            Reason::Settings,
-            format!(
-                "{} sets {key}",
-                if v.snapshot.desired.config.contains_key(key) { "spec.config" } else { "spec.balance" }
-            ),
-        ));
+        let note = format!("{} sets {key}", asking_field(v, key, &value));
+        let settings = BTreeMap::from([(key.to_owned(), value)]);
+        let step = NodeStep::Configure { on, settings, only_empty: false };
+        plan.steps.push(Proposal::new(step, Reason::Settings, note));
     }
     refused
 }
@@ -215,7 +224,7 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
     if member.pod.original_config.is_empty() {
         return;
     }
-    let still: BTreeMap<&str, &str> = spec_settings(v, node).collect();
+    let still: BTreeMap<&str, &str> = spec_settings(v, member, node).collect();
     let ours = settings::memory_settings(v, member, node);
     for (key, before) in
         member.pod.original_config.iter().filter(|(key, _)| !still.contains_key(key.as_str()))

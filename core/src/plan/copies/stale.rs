@@ -1,8 +1,8 @@
 //! Stale copies: a replica that cannot become equal to its primary is replaced by an empty member.
 //!
-//! Such a replica needs a full sync and has no room for it beside its keys, or it was deposed as a
-//! primary while it ran: a script that goes on in a replica keeps its writes through a partial sync
-//! (measured on Valkey 9.1.2).
+//! Such a replica needs a full sync and cannot take it beside its keys, or it may have skipped writes
+//! of a module. Or it was deposed as a primary while it ran: a script that goes on in a replica keeps
+//! its writes through a partial sync (measured on Valkey 9.1.2).
 //!
 //! It is marked on the node, which ends its attempts to sync and keeps it out of elections. It no
 //! longer counts as a copy, so that the rule for missing members creates another one. Until that is
@@ -12,6 +12,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::forks;
 use crate::plan::analysis::shards::wanted_shards;
+use crate::view::member::may_skip_writes;
 use crate::view::{ClusterView, Member};
 
 /// How long a new member may find no worker before a stale one gives up its place, in milliseconds.
@@ -35,7 +36,13 @@ pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
 fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let primary = v.by_id(m.link()?.0)?;
     let why = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
-        "it needs a full sync, and has no room for it beside its keys"
+        if node.modules.allow_sync_beside_keys() {
+            "it needs a full sync, and has no room for it beside its keys"
+        } else {
+            "it needs a full sync, which its modules do not allow beside its keys"
+        }
+    } else if may_skip_writes(node, primary.node()?) && !node.is_marked_stale() {
+        "it lacks a module of its primary, and may have skipped writes"
     } else if m.is_stale() && !node.is_marked_stale() {
         "it was deposed while it ran, and may have writes that its successor lacks"
     } else {

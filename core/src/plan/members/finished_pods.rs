@@ -8,6 +8,7 @@ use crate::model::{
 };
 use crate::plan::analysis::members::{expected_members, must_be_recreated};
 use crate::plan::analysis::missing_primaries;
+use crate::plan::analysis::modules::missing_module_problem;
 use crate::plan::limits::replacement_backoff;
 use crate::view::{ClusterView, Member};
 
@@ -109,7 +110,10 @@ fn handle_ended_pod(v: &ClusterView<'_>, m: &Member<'_>, is_proof: bool, plan: &
         return;
     }
     let failures = replacement_backoff::failures_in_a_row(v, m);
-    if failures > 1 && replacement_backoff::is_last_failure(v, m) {
+    let is_last = failures > 0 && replacement_backoff::is_last_failure(v, m);
+    if let Some(problem) = missing_module_problem(v, m).filter(|_| is_last) {
+        plan.blocked.push(problem);
+    } else if failures > 1 && is_last {
         plan.block(
             BlockReason::CrashLoop,
             Some(m.pod.shard),

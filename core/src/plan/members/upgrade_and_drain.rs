@@ -16,7 +16,7 @@ use crate::model::{
 };
 use crate::plan::analysis::failover_candidates::hand_over_step;
 use crate::plan::analysis::purge;
-use crate::plan::analysis::slot_ownership::is_too_new;
+use crate::plan::analysis::slot_ownership::has_unreadable_keys;
 use crate::plan::analysis::{members, prestarted, shards};
 use crate::plan::limits::replacement_backoff;
 use crate::plan::members::new_member;
@@ -40,7 +40,7 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
     );
     let mut todo: Vec<(Reason, Shard)> = v
         .shards()
-        .filter(|(shard, _)| v.snapshot.desired.wants(*shard) || is_too_new(v, *shard))
+        .filter(|(shard, _)| v.snapshot.desired.wants(*shard) || has_unreadable_keys(v, *shard))
         .filter(|(shard, _)| shards::has_slots(v, *shard))
         .filter_map(|(shard, _)| Some((most_urgent_reason(v, shard)?, shard)))
         // Draining and better placement do not depend on the change that waits for a purge.

@@ -9,6 +9,7 @@ use crate::model::{
 };
 use crate::plan::algorithms::room::may_evict_for;
 use crate::plan::analysis::forks::{self, GuardPurpose};
+use crate::plan::analysis::modules;
 use crate::plan::analysis::slot_ownership::can_import_from;
 use crate::plan::analysis::slot_sizes::{
     data_of, first_slots_within, has_room, migration_bytes, most_bytes_in, only_migration_bytes,
@@ -51,6 +52,9 @@ pub(crate) fn propose_migrations(
     let Some(((node, on), (there, to))) = ends else { return 0 };
     if !can_import_from(there, node) {
         plan.waiting.push(waiting_for_newer_target(&on, &to));
+        return 0;
+    }
+    if !modules::check_target(v, m.source, m.target, plan) {
         return 0;
     }
     let failures = failures_in_a_row(node, &to);
@@ -108,9 +112,12 @@ pub(crate) fn propose_migrations(
 /// Whether the slots move key by key: an end is older than Valkey 9.0, or the target may have to
 /// evict keys. During a slot migration it evicts none of those that arrive, and does not tell its
 /// replicas of the others (measured on Valkey 9.1.2).
+///
+/// They also do with modules. Valkey refuses a slot migration unless every module declares it, and
+/// even then it fails if a command of the module is outside of `@write`.
 fn is_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
     let evicts = source.memory.is_some() && target.memory.is_some_and(|there| may_evict_for(&there, bytes));
-    source.version < SLOT_MIGRATION_SINCE || target.version < SLOT_MIGRATION_SINCE || evicts
+    evicts || [source, target].iter().any(|end| end.version < SLOT_MIGRATION_SINCE || !end.modules.is_empty())
 }
 
 fn no_room_problem(to: &Target) -> Blocked {

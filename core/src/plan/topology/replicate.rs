@@ -7,7 +7,7 @@
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Stage, Waiting};
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{forks, shards};
+use crate::plan::analysis::{forks, modules, shards};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
@@ -53,7 +53,7 @@ fn replicate_step(
         Role::Primary { .. } => node.keys == 0,
         Role::Replica { of, .. } => *of != primary.id && (node.keys == 0 || owns_nothing(v, node, of)),
     };
-    (free && knows()).then(|| m.target()).flatten().map(|on| {
+    (free && knows() && modules::can_all_replicate(v, m.pod.shard)).then(|| m.target()).flatten().map(|on| {
         let why = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
         let reason = format!("replica of shard {}", on.shard);
         Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, why, reason)

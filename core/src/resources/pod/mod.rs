@@ -21,13 +21,14 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::labels::{
-    APART, FAILURES, IMAGE, INSTEAD_OF, PRESTARTED, READINESS_GATE, REVISION, WORKER, certificates_name,
-    common_name, member_labels, nodes_name, object_metadata, owned_by, secret_name,
+    APART, FAILURES, IMAGE, INSTEAD_OF, MODULES, PRESTARTED, READINESS_GATE, REVISION, WORKER,
+    certificates_name, common_name, member_labels, nodes_name, object_metadata, owned_by, secret_name,
 };
 use super::metadata::add_metadata;
 use super::tls::secret;
 use super::valkey_conf::{
     ACCESS_DIR, BUS_PORT, CLIENT_PORT, CONFIG_DIR, CONFIG_FILE, PRIMARY_FILE, USERS_FILE,
+    load_module_argument,
 };
 use crate::model::{Desired, Revision};
 use crate::resources::pod::ids::PodIds;
@@ -52,6 +53,8 @@ pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod 
     annotations
         .extend(plan.constraints.replaces.as_ref().map(|uid| (INSTEAD_OF.to_owned(), uid.to_string())));
     annotations.extend(plan.constraints.prestarted.then(|| (PRESTARTED.to_owned(), "true".to_owned())));
+    let paths: Vec<&str> = desired.template.modules.iter().map(|module| module.path.as_str()).collect();
+    annotations.extend((!paths.is_empty()).then(|| (MODULES.to_owned(), paths.join("\n"))));
     let mut meta = ObjectMeta {
         labels: Some(all),
         annotations: Some(annotations),
@@ -102,8 +105,10 @@ fn unless_empty<T: Clone>(value: &T, is_empty: fn(&T) -> bool) -> Option<T> {
     (!is_empty(value)).then(|| value.clone())
 }
 
-fn server_container(desired: &Desired) -> Container {
-    let command = [
+/// Returns the command of the server. Modules are in it, and not in the `ConfigMap`, of which a
+/// kubelet may have an older state.
+fn server_command(desired: &Desired) -> Vec<String> {
+    let always = [
         "valkey-server",
         &format!("{CONFIG_DIR}/{CONFIG_FILE}"),
         "--cluster-announce-ip",
@@ -111,6 +116,12 @@ fn server_container(desired: &Desired) -> Container {
         "--cluster-announce-human-nodename",
         "$(POD_NAME)",
     ];
+    // The kubelet replaces `$(NAME)` by a variable, and `$$` by `$`.
+    let modules = desired.template.modules.iter().map(|m| load_module_argument(m).replace('$', "$$"));
+    pre_stop::guarded_command(&always).into_iter().chain(modules).collect()
+}
+
+fn server_container(desired: &Desired) -> Container {
     let port = |name: &str, number: i32| ContainerPort {
         name: Some(name.to_owned()),
         container_port: number,
@@ -129,7 +140,7 @@ fn server_container(desired: &Desired) -> Container {
         name: SERVER.to_owned(),
         image: Some(desired.template.image.clone()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
-        command: Some(pre_stop::guarded_command(&command)),
+        command: Some(server_command(desired)),
         env: Some(vec![
             env_from_field("POD_IP", "status.podIP"),
             env_from_field("POD_NAME", "metadata.name"),

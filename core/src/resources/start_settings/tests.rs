@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::model::modules::LoadedModules;
 use crate::model::{
     FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, WriteState, acl,
 };
@@ -43,6 +44,7 @@ impl Cluster {
             peers: Peers::default(),
             online_replicas: BTreeSet::new(),
             syncs: FullSyncs::default(),
+            modules: LoadedModules::default(),
             writes: WriteState::default(),
             keys: 0,
             loading: false,

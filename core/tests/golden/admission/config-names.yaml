@@ -8,6 +8,8 @@ spec:
   shards: 3
   config:
     maxmemory-policy: allkeys-lru
+    json.max-document-size: 1048576
+    ldap.auth_mode: bind
 ---
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster

@@ -10,6 +10,7 @@ use valkey_cluster_core::resources::tls::secret as files;
 use super::accounts::node_users;
 use super::base::{acquaint, node_id};
 use super::host_names::refers;
+use super::modules::load_modules;
 use super::words::{Done, pair, parse, place};
 
 pub(super) fn silence(text: &str) -> Result<ProbeFailure, String> {
@@ -73,6 +74,8 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
             n.config.insert("tls-auth-clients".into(), "optional".into());
         }
         "speaks" => speaks(n, value)?,
+        "modules" => load_modules(n, value)?,
+        "indexes" => n.modules.search_indexes = parse(value)?,
         "keys" => n.keys = parse(value)?,
         "isolated" => n.peers.lines_mut().clear(),
         "admitted" => {

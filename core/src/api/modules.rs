@@ -1,0 +1,85 @@
+//! `spec.modules`: the modules that every node loads.
+
+#![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+
+use super::schema;
+use crate::model::modules::{Module, uses_coordinator};
+
+/// The most modules of a cluster.
+const MOST_MODULES: u32 = 16;
+
+/// A module of Valkey.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+pub struct ModuleSpec {
+    /// The absolute path of the file in `spec.image`, such as `/usr/lib/valkey/libjson.so`.
+    #[schemars(length(max = 256), pattern(r"^/[^\x00-\x1f\x7f]+$"))]
+    pub path: String,
+
+    /// The arguments of the module, at most 32, such as `[--use-coordinator]`. Put numbers into
+    /// quotes. Everyone who may read the ValkeyCluster or its Pods can read them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "arguments_schema")]
+    pub args: Vec<String>,
+}
+
+/// Returns the schema of the list. Its order counts, because a module may use an earlier one.
+pub(super) fn modules_schema(generator: &mut SchemaGenerator) -> Schema {
+    schema::atomic_list(MOST_MODULES, &ModuleSpec::json_schema(generator))
+}
+
+fn arguments_schema(_: &mut SchemaGenerator) -> Schema {
+    let argument = json_schema!({
+        "type": "string",
+        "maxLength": 256,
+        "pattern": r"^[^\x00-\x1f\x7f]*$",
+        "description": "One argument: one line of text."
+    });
+    schema::atomic_list(32, &argument)
+}
+
+/// CEL rule at `spec` and its message. The coordinator of valkey-search 1.2 connects to the names and
+/// ports that clients are given.
+pub(super) const NO_COORDINATOR_OUTSIDE: (&str, &str) = (
+    "!has(self.modules) || !has(self.networking) || !has(self.networking.external) || \
+     !self.modules.exists(m, has(m.args) && '--use-coordinator' in m.args)",
+    "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their outside names; remove one of them",
+);
+
+/// Returns the modules of the spec. `is_external` is whether it has `networking.external`.
+///
+/// # Errors
+/// A sentence for the user for an object that admission has not checked. A line break would add a
+/// line to the configuration of the server.
+pub(super) fn desired_modules(given: &[ModuleSpec], is_external: bool) -> Result<Vec<Module>, String> {
+    let desired = |ModuleSpec { path, args }: &ModuleSpec| {
+        if args.iter().chain([path]).any(|text| text.chars().any(|c| c.is_ascii_control())) {
+            return Err(format!(
+                "spec.modules: {path:?} or one of its args is not one line of text: correct it"
+            ));
+        }
+        Ok(Module { path: path.clone(), args: args.clone() })
+    };
+    let modules: Vec<Module> = given.iter().map(desired).collect::<Result<_, _>>()?;
+    if is_external && uses_coordinator(&modules) {
+        return Err(format!("spec.{}", NO_COORDINATOR_OUTSIDE.1));
+    }
+    Ok(modules)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_operator_refuses_what_admission_does() {
+        let with = |arg: &str| [ModuleSpec { path: "/a.so".to_owned(), args: vec![arg.to_owned()] }];
+        assert!(desired_modules(&with("a\nport 1"), false).unwrap_err().contains("one line of text"));
+        assert!(
+            desired_modules(&with("--use-coordinator"), true).unwrap_err().contains("remove one of them")
+        );
+        assert!(uses_coordinator(&desired_modules(&with("--use-coordinator"), false).unwrap()));
+    }
+}

@@ -1,0 +1,80 @@
+//! Members with different modules: which may replicate from each other, and which may get slots.
+//!
+//! See docs/contribute/design/modules.md.
+
+use super::shards::has_slots;
+use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
+use crate::model::{BlockReason, Blocked, NodeReport, Plan, Shard, Stage, Waiting};
+use crate::view::{ClusterView, Member};
+
+/// Whether the operator makes the node end on a write that it cannot apply. It does so while the node
+/// lacks a module of another member, and goes on while that member may only be silent.
+///
+/// A stale member is left as it is, since the setting would hide that it may have skipped writes.
+pub(crate) fn must_end_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
+    let is_set = m.pod.original_config.contains_key(ON_WRITE_ERROR)
+        && node.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior == REPLICA_ENDS);
+    let is_any_silent = || !v.listed_ids_without_reply().is_empty();
+    (v.lacks_a_module(node) && (is_set || !m.is_stale())) || (is_set && is_any_silent())
+}
+
+/// Whether no member of the shard would skip the writes of another one, whichever of them leads.
+pub(crate) fn can_all_replicate(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let mut nodes = v.members(shard).iter().filter(|m| !m.is_stale()).filter_map(Member::node);
+    nodes.all(|node| !v.lacks_a_module(node) || node.ends_on_write_error())
+}
+
+/// Whether the target's shard has what the keys of the source need: its modules and, if it is new,
+/// its search indexes. Otherwise the plan gets the reason.
+pub(crate) fn check_target(
+    v: &ClusterView<'_>,
+    source: &Member<'_>,
+    target: &Member<'_>,
+    plan: &mut Plan,
+) -> bool {
+    let (Some(owner), Some(there), shard) = (source.node(), target.node(), target.pod.shard) else {
+        return false;
+    };
+    let lacking = |m: &Member<'_>| {
+        let name = m.node()?.modules.first_missing(&owner.modules)?;
+        let is_passing = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
+        Some((format!("{} lacks the module {name} of {}", m.pod.name, source.pod.name), is_passing))
+    };
+    let (has, needs) = (there.modules.search_indexes, owner.modules.search_indexes);
+    let why = match v.staying(shard).find_map(lacking) {
+        Some((why, true)) => why,
+        Some((why, false)) => {
+            let message = format!(
+                "Shard {shard} gets no slots: {why}, although both have the same spec. Set spec.image to a tag that does not change"
+            );
+            plan.block(BlockReason::ModuleMissing, Some(shard), message);
+            return false;
+        }
+        None if has < needs && !has_slots(v, shard) => format!("it has {has} of {needs} search indexes"),
+        None => return true,
+    };
+    let message = format!("Shard {shard} gets no slots yet: {why}");
+    let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };
+    if !plan.waiting.contains(&entry) {
+        plan.waiting.push(entry);
+    }
+    false
+}
+
+/// Returns the problem of a new Pod that has failed while it lacked a module of its primary.
+pub(crate) fn missing_module_problem(v: &ClusterView<'_>, failed: &Member<'_>) -> Option<Blocked> {
+    let shard = failed.pod.shard;
+    let (primary, node) = v.primary(shard).filter(|(_, node)| !node.modules.is_empty())?;
+    if failed.pod.killed || !failed.pod.original_config.contains_key(ON_WRITE_ERROR) {
+        return None;
+    }
+    let paths = primary.pod.module_paths.iter().filter(|path| !failed.pod.module_paths.contains(path));
+    let removed = paths.map(String::as_str).collect::<Vec<_>>().join(", ");
+    let names = node.modules.names().collect::<Vec<_>>().join(", ");
+    let message = format!(
+        "Shard {shard} gets no new copy: {} ended without {removed}, which {} has loaded (modules: {names}). The data needs \
+         it; put it back into spec.modules, or delete its data",
+        failed.pod.name, primary.pod.name
+    );
+    (!removed.is_empty()).then(|| Blocked::new(BlockReason::ModuleMissing, Some(shard), message))
+}

@@ -1,0 +1,54 @@
+//! Reads the modules of a node from `INFO modules`.
+
+use super::info::{Info, MODULE, parse_field};
+use crate::model::modules::{LoadedModules, ModuleOptions};
+
+/// The engine for Lua, which Valkey 9.1 lists as a module on every node.
+const BUILT_IN: &str = "lua";
+
+impl Info {
+    /// Returns the modules (section `modules`, which includes the sections of the modules).
+    pub fn modules(&self) -> LoadedModules {
+        let lines = self.fields().filter(|(name, _)| name.starts_with(MODULE));
+        let modules = lines.filter_map(|(_, line)| parse_module(line));
+        LoadedModules {
+            options: modules.filter(|(name, _)| name != BUILT_IN).collect(),
+            search_indexes: self.count("search_number_of_indexes"),
+        }
+    }
+}
+
+/// Parses a line such as `name=json,ver=10002,options=[handle-io-errors|handle-repl-async-load]`.
+fn parse_module(line: &str) -> Option<(String, ModuleOptions)> {
+    let field = |key| parse_field::<String>("module", line, key).ok();
+    let options = field("options").unwrap_or_default();
+    let declares = |option| options.split(['[', '|', ']']).any(|declared| declared == option);
+    let options = ModuleOptions {
+        handles_io_errors: declares("handle-io-errors"),
+        handles_async_load: declares("handle-repl-async-load"),
+    };
+    Some((field("name")?, options))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_module_but_lua_is_read_with_its_options() {
+        let text = "# Modules\r\n\
+            module:name=note,ver=1,api=1,filters=0,usedby=[],using=[],options=[handle-io-errors]\r\n\
+            module:name=lua,ver=1,api=1,filters=0,usedby=[],using=[],options=[handle-repl-async-load]\r\n\
+            module:name=search,ver=1,api=1,filters=0,usedby=[],using=[note],options=[handle-repl-async-load|handle-io-errors]\r\n\
+            # search_index_stats\r\nsearch_number_of_indexes:2\r\n";
+        let modules = Info::parse(text).unwrap().modules();
+        let declared: Vec<_> = modules
+            .options
+            .iter()
+            .map(|(n, o)| (n.as_str(), o.handles_io_errors, o.handles_async_load))
+            .collect();
+        assert_eq!(declared, [("note", true, false), ("search", true, true)]);
+        assert_eq!(modules.search_indexes, 2);
+        assert_eq!(Info::parse("# Modules\r\n").unwrap().modules(), LoadedModules::default());
+    }
+}

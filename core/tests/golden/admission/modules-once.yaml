@@ -1,0 +1,23 @@
+# refused with: name each path once
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: accepted
+  namespace: default
+spec:
+  shards: 3
+  modules:
+    - path: /usr/lib/valkey/libjson.so
+    - path: /usr/lib/valkey/libsearch.so
+      args: [--reader-threads, "2"]
+---
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: refused
+  namespace: default
+spec:
+  shards: 3
+  modules:
+    - path: /usr/lib/valkey/libjson.so
+    - path: /usr/lib/valkey/libjson.so

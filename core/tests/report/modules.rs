@@ -1,0 +1,49 @@
+//! Tests the warnings about modules. None of them ends Ready.
+
+use valkey_cluster_core::api::State;
+use valkey_cluster_core::model::Snapshot;
+use valkey_cluster_core::model::modules::{Module, ModuleOptions};
+
+use super::clusters::{change, formed, healthy, places, said};
+
+/// Returns the message of a condition of a Ready cluster, if it has this condition and its event.
+fn notice(s: &Snapshot, type_: &str) -> Option<String> {
+    let report = said(s, Some(&healthy()));
+    assert_eq!(report.status.state, Some(State::Ready));
+    let condition = report.status.conditions.into_iter().find(|c| c.type_ == type_);
+    assert_eq!(report.events.iter().any(|event| event.reason == type_), condition.is_some());
+    condition.map(|c| c.message)
+}
+
+fn with_module(name: &str, handles_io_errors: bool, args: &[&str]) -> Snapshot {
+    let mut s = formed(1);
+    let args = args.iter().map(ToString::to_string).collect();
+    s.desired.template.modules = vec![Module { path: "/a.so".to_owned(), args }];
+    for (shard, index) in places(1) {
+        let options = ModuleOptions { handles_io_errors, handles_async_load: true };
+        change(&mut s, shard, index, |n| n.modules.options = [(name.to_owned(), options)].into());
+    }
+    s
+}
+
+#[test]
+fn a_bundle_without_modules_is_a_warning() {
+    let warns = |image: &str, mut s: Snapshot| {
+        image.clone_into(&mut s.desired.template.image);
+        notice(&s, "ModulesNotLoaded").is_some()
+    };
+    for image in ["valkey/valkey-bundle", "mirror:5000/valkey-bundle:9.1", "valkey-bundle@sha256:00"] {
+        assert!(warns(image, formed(1)), "{image}");
+        assert!(!warns(image, with_module("json", true, &[])), "{image}");
+    }
+    assert!(!warns("valkey-bundle/valkey:9.1", formed(1)));
+}
+
+#[test]
+fn a_module_that_works_only_in_part_is_named() {
+    let limit = |s: Snapshot| notice(&s, "ModuleLimited");
+    assert_eq!(limit(with_module("json", true, &[])), None);
+    assert!(limit(with_module("old", false, &[])).unwrap().contains("Module old does not declare"));
+    assert!(limit(with_module("search", true, &[])).unwrap().contains("add --use-coordinator"));
+    assert_eq!(limit(with_module("search", true, &["--use-coordinator"])), None);
+}
