@@ -1,8 +1,8 @@
 // Writes and reads keys of all shards through go-redis, and counts what an application notices.
 //
-// HOST is the name of the cluster's Service, CA its certificate authority in PEM format. Each line
-// of the input is answered with the figures since the previous answer, as JSON. At the end of the
-// input, every key is read once more.
+// HOST is the name for the first contact, CA the certificate authority in PEM format. VALKEY_USER
+// and VALKEY_PASSWORD are the login, if there is one. Each line of the input is answered with the
+// figures since the previous answer, as JSON. At the end of the input, every key is read once more.
 package main
 
 import (
@@ -50,6 +50,8 @@ func main() {
 	l := &load{now: figures{Errors: map[string]int{}}}
 	l.client = redis.NewClusterClient(&redis.ClusterOptions{
 		Addrs:        []string{os.Getenv("HOST") + ":6379"},
+		Username:     os.Getenv("VALKEY_USER"),
+		Password:     os.Getenv("VALKEY_PASSWORD"),
 		TLSConfig:    &tls.Config{RootCAs: roots},
 		MaxRedirects: 16,
 	})

@@ -1,8 +1,8 @@
 // Writes and reads keys of all shards through ioredis, and counts what an application notices.
 //
-// HOST is the name of the cluster's Service, CA its certificate authority in PEM format. Each line
-// of the input is answered with the figures since the previous answer, as JSON. At the end of the
-// input, every key is read once more.
+// HOST is the name for the first contact, CA the certificate authority in PEM format. VALKEY_USER
+// and VALKEY_PASSWORD are the login, if there is one. Each line of the input is answered with the
+// figures since the previous answer, as JSON. At the end of the input, every key is read once more.
 
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,7 +16,15 @@ const client = new Cluster([{ host: process.env.HOST, port: 6379 }], {
   // Without this, the name of the Service is replaced by an address, which no certificate contains.
   dnsLookup: (name, done) => done(null, name),
   maxRedirections: 50,
-  redisOptions: { tls: { ca: process.env.CA } },
+  redisOptions: {
+    username: process.env.VALKEY_USER,
+    password: process.env.VALKEY_PASSWORD,
+    tls: { ca: process.env.CA },
+  },
+});
+// Node.js sends no server name by itself, and a gateway needs it to find the node.
+client.on("+node", ({ options }) => {
+  options.tls = { ...options.tls, servername: options.host };
 });
 const acknowledged = new Map();
 let ended = false;

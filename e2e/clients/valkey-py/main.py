@@ -1,8 +1,8 @@
 """Writes and reads keys of all shards through valkey-py, and counts what an application notices.
 
-HOST is the name of the cluster's Service, CA its certificate authority in PEM format. Each line of
-the input is answered with the figures since the previous answer, as JSON. At the end of the input,
-every key is read once more.
+HOST is the name for the first contact, CA the certificate authority in PEM format. VALKEY_USER
+and VALKEY_PASSWORD are the login, if there is one. Each line of the input is answered with the
+figures since the previous answer, as JSON. At the end of the input, every key is read once more.
 """
 
 import asyncio
@@ -25,6 +25,8 @@ class Load:
         # The client without asyncio ignores `ssl_check_hostname`.
         self.client = ValkeyCluster(
             host=os.environ["HOST"],
+            username=os.environ.get("VALKEY_USER"),
+            password=os.environ.get("VALKEY_PASSWORD"),
             ssl=True,
             ssl_ca_data=os.environ["CA"],
             ssl_check_hostname=True,

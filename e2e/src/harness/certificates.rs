@@ -115,6 +115,15 @@ impl Pki {
         self.sign(client, ca, &request("valkey", &self.dns)?).await
     }
 
+    /// As [`Pki::issue`] with the first CA, for a certificate that has one more DNS name.
+    ///
+    /// # Errors
+    /// If the API server refuses the request.
+    pub(crate) async fn issue_also_for(&self, client: &Client, name: &str) -> Result<()> {
+        let names = [self.dns.as_slice(), &[name.to_owned()]].concat();
+        self.sign(client, &self.first, &request("valkey", &names)?).await
+    }
+
     /// As [`Pki::issue`], for a certificate that ends with the day in `days` from now.
     ///
     /// # Errors

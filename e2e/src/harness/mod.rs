@@ -14,6 +14,7 @@ pub(crate) mod kubectl_watch;
 pub(crate) mod load;
 pub(crate) mod memory_watch;
 pub(crate) mod operator;
+pub(crate) mod outside;
 pub(crate) mod prometheus;
 pub(crate) mod ready_watch;
 pub(crate) mod results;

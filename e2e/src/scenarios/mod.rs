@@ -7,10 +7,12 @@
 mod aliases;
 pub(crate) mod balance;
 pub(crate) mod configuration;
+pub(crate) mod external;
 pub(crate) mod failures;
 pub(crate) mod full_nodes;
 pub(crate) mod installation;
 pub(crate) mod lifecycle;
+pub(crate) mod modules;
 pub(crate) mod operator;
 pub(crate) mod plugin;
 pub(crate) mod rollout;
@@ -83,11 +85,18 @@ pub fn all_scenarios() -> Vec<Scenario> {
         transfer::restore_failures::SCENARIO,
         transfer::refill::SCENARIO,
         transfer::import::SCENARIO,
+        modules::module_keys::SCENARIO,
+        modules::module_matrix::SCENARIO,
         configuration::live_settings::SCENARIO,
         tls::encryption::SCENARIO,
         tls::tls_on_and_off::SCENARIO,
         tls::host_names::SCENARIO,
         tls::client_libraries::SCENARIO,
+        external::external_gateway::SCENARIO,
+        external::external_node_port::SCENARIO,
+        external::external_load_balancer::SCENARIO,
+        external::external_transitions::SCENARIO,
+        external::external_client_libraries::SCENARIO,
         configuration::users::SCENARIO,
         configuration::exporter::SCENARIO,
         configuration::alerts::SCENARIO,
@@ -123,8 +132,9 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
 /// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
 /// Tests of the plans and on real processes cover the failures of backups, restores and refills.
-/// `balance_traffic` stands for the other two measures.
-const FULL_ONLY: [&str; 13] = [
+/// `balance_traffic` stands for the other two measures, and `external_gateway` for the other ways
+/// from outside.
+const FULL_ONLY: [&str; 18] = [
     "autoscaler",
     "backup_failures",
     "backup_when_full",
@@ -132,8 +142,13 @@ const FULL_ONLY: [&str; 13] = [
     "balance_memory",
     "chaos",
     "client_libraries",
+    "external_client_libraries",
+    "external_load_balancer",
+    "external_node_port",
+    "external_transitions",
     "killed_during_scaling",
     "many_at_once",
+    "module_matrix",
     "refill",
     "reproducible_image",
     "restore_failures",

@@ -117,10 +117,24 @@ impl Library {
         host: &str,
         ca: &str,
     ) -> Result<Application> {
-        let log = sandbox.instance().path(format!("client-{}.log", self.name));
         let worker = sandbox.workers().next().context("the sandbox has no worker")?;
-        let mut command = sandbox.command_in_worker(worker, "sh")?;
-        command.args(["-c", self.run]).current_dir(program).env("HOST", host).env("CA", ca);
+        let mut shell = sandbox.command_in_worker(worker, "sh")?;
+        shell.env("HOST", host).env("CA", ca).env_remove("VALKEY_USER").env_remove("VALKEY_PASSWORD");
+        self.start_in(shell, sandbox, program)
+    }
+
+    /// Starts its program with this command for a shell, which has its network and its variables.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub(crate) fn start_in(
+        &self,
+        mut command: Command,
+        sandbox: &Sandbox,
+        program: &Path,
+    ) -> Result<Application> {
+        let log = sandbox.instance().path(format!("client-{}.log", self.name));
+        command.args(["-c", self.run]).current_dir(program);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(&log)?);
         let mut process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
         let input = process.stdin.take();

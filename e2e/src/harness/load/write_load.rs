@@ -1,18 +1,20 @@
 //! The write load during a scenario, and the observation of the redundancy meanwhile.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use ledger::cluster_check::{History, Sampler, SamplerHandle};
-use ledger::resp::Access;
+use ledger::resp::{Access, Endpoint};
 use ledger::{LaneKind, Options, Totals, WriteReport};
 use valkey_cluster_operator::model::Slots;
+use valkey_cluster_operator::model::tls_mode::SEPARATE_TLS_PORT;
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
 use crate::harness::environment::RunningChecker;
-use crate::harness::valkey_cluster::Cluster;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 
 /// The longest time that a write may wait for a planned change of roles.
 pub(crate) const GAP: Duration = Duration::from_millis(250);
@@ -28,7 +30,7 @@ const BUSY_BLINK: Duration = Duration::from_secs(2);
 
 /// Writes a second of each connection beside another scenario. Two loads at the usual 250 take most
 /// of a core.
-const SHARED_RATE: f64 = 100.0;
+pub(crate) const SHARED_RATE: f64 = 100.0;
 /// Writes a second of each connection of a light load, which measures gaps to 20 ms.
 const LIGHT_RATE: f64 = 50.0;
 /// Further time for a reply to the sampler beside another scenario. After a time-out it connects
@@ -74,7 +76,7 @@ impl Load {
             access.slack += SHARED_SLACK;
         }
         let checker = context.kubernetes().start_write_checker(application, &nodes, copies).await?;
-        let sampler = Sampler::start(access, nodes, Some(Sampler::as_announced()));
+        let sampler = Sampler::start(access, nodes, Some(Arc::new(address_in_pod_network)));
         checker.flowing().await?;
         Ok(Self { checker, sampler })
     }
@@ -149,6 +151,13 @@ impl Load {
         ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);
         Ok((report, history))
     }
+}
+
+/// Returns where a node of `CLUSTER NODES` listens. That reply has the address of the Pod, but the
+/// port for clients outside if the node announces one.
+fn address_in_pod_network(listed: &Endpoint) -> Option<SocketAddr> {
+    let port = if listed.port == SEPARATE_TLS_PORT { SEPARATE_TLS_PORT } else { CLIENT_PORT };
+    Some(SocketAddr::new(listed.host.parse().ok()?, port))
 }
 
 /// Returns the options of a write checker on the sandbox that leaves the processor to others. A

@@ -32,8 +32,7 @@ pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:v
 /// Rights that never appear in the audit log: the admission plugin
 /// `OwnerReferencesPermissionEnforcement` asks for them when an object gets an owner. The operator
 /// does not use them itself.
-const UNSEEN: [&str; 3] =
-    ["update valkey.io/valkeyclusters/finalizers", "delete /services", "delete /configmaps"];
+const UNSEEN: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
 /// Rights that are needed only in rare cases, which no scenario causes reliably.
 const RARE: [(&str, &str); 1] =
     [("list /events", "when a Pod has not started after 10 s and says nothing of the reason itself")];

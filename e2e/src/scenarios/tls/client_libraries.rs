@@ -49,7 +49,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for (library, program) in &programs {
         applications.push(library.start(sandbox, program, &host, &pki.first().pem)?);
     }
-    let mut report = Report { context, faults: Vec::new() };
+    let mut report = Report::new(context);
     report.after("connection", &mut applications).await?;
     handed_over(context, &cluster).await?;
     report.after("hand-over", &mut applications).await?;
@@ -57,12 +57,7 @@ async fn run(context: &TestContext) -> Result<()> {
     report.after("scale-out", &mut applications).await?;
     changed(&cluster, &pki, 4, "yes").await?;
     report.after("rolling upgrade", &mut applications).await?;
-    for application in applications {
-        let name = application.name;
-        report.add("last read", name, application.end().await?);
-    }
-    ensure!(report.faults.is_empty(), "applications noticed faults:\n{}", report.faults.join("\n"));
-    Ok(())
+    report.judge(applications).await
 }
 
 /// Applies this number of shards, and replaces all Pods if `restarted` has changed.
@@ -77,14 +72,28 @@ async fn changed(cluster: &Cluster, pki: &Pki, shards: usize, restarted: &str) -
 }
 
 /// Prints what applications notice, and collects what they should not.
-struct Report<'s> {
+pub(crate) struct Report<'s> {
     context: &'s TestContext,
     faults: Vec<String>,
 }
 
-impl Report<'_> {
+impl<'s> Report<'s> {
+    pub(crate) fn new(context: &'s TestContext) -> Self {
+        Self { context, faults: Vec::new() }
+    }
+
+    /// Ends the applications, and checks that none has ever noticed an error or a lost write.
+    pub(crate) async fn judge(mut self, applications: Vec<Application>) -> Result<()> {
+        for application in applications {
+            let name = application.name;
+            self.add("last read", name, application.end().await?);
+        }
+        ensure!(self.faults.is_empty(), "applications noticed faults:\n{}", self.faults.join("\n"));
+        Ok(())
+    }
+
     /// Waits until all applications write again after a change, and reports what they noticed.
-    async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
+    pub(crate) async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
         for application in applications {
             let noticed = application.noticed(WRITES, RECOVERY).await?;
             self.add(what, application.name, noticed);

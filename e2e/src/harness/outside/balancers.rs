@@ -1,0 +1,111 @@
+//! A stand-in for a cloud and for external-dns. It gives an address to each Service of the type
+//! `LoadBalancer`, and publishes the name in its annotation. kube-proxy forwards the packets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1::Service;
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, Client, ResourceExt};
+use sandbox::address::BALANCERS;
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use crate::harness::outside::zone::{Records, Zone};
+
+/// The annotation from which external-dns takes the name of a Service.
+const HOST_NAME: &str = "external-dns.alpha.kubernetes.io/hostname";
+/// Pause between two reads of the Services.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The stand-in for one namespace. It ends on drop.
+pub(crate) struct Balancers {
+    quota: Arc<AtomicUsize>,
+    _task: JoinSet<()>,
+}
+
+impl Balancers {
+    /// Starts it. Each Service gets its address this long after it has appeared.
+    pub(crate) fn start(client: &Client, namespace: &str, zone: &Zone, delay: Duration) -> Self {
+        let quota = Arc::new(AtomicUsize::new(usize::MAX));
+        let mut cloud = Cloud {
+            client: client.clone(),
+            namespace: namespace.to_owned(),
+            zone: zone.clone(),
+            delay,
+            quota: Arc::clone(&quota),
+            appeared: BTreeMap::new(),
+        };
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            loop {
+                if let Err(error) = cloud.assign_addresses().await {
+                    eprintln!("the stand-in for load balancers tries again: {error:#}");
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        });
+        Self { quota, _task: task }
+    }
+
+    /// Lets only this many Services have an address, as the quota of a cloud does.
+    pub(crate) fn set_quota(&self, services: usize) {
+        self.quota.store(services, Ordering::Relaxed);
+    }
+}
+
+struct Cloud {
+    client: Client,
+    namespace: String,
+    zone: Zone,
+    delay: Duration,
+    quota: Arc<AtomicUsize>,
+    /// When each Service was first seen, by its UID.
+    appeared: BTreeMap<Option<String>, Instant>,
+}
+
+impl Cloud {
+    async fn assign_addresses(&mut self) -> Result<()> {
+        // The Services of an earlier scenario keep their addresses until its namespace is gone.
+        let all = Api::<Service>::all(self.client.clone()).list(&ListParams::default()).await?.items;
+        let taken: BTreeSet<Ipv4Addr> = all.iter().filter_map(address_of).collect();
+        let mut free =
+            (1..255).map(|n| Ipv4Addr::from(u32::from(BALANCERS) + n)).filter(|ip| !taken.contains(ip));
+        let own = all.iter().filter(|service| {
+            let kind = service.spec.as_ref().and_then(|spec| spec.type_.as_deref());
+            service.metadata.namespace.as_ref() == Some(&self.namespace) && kind == Some("LoadBalancer")
+        });
+        let (served, waiting): (Vec<_>, Vec<_>) = own.partition(|service| address_of(service).is_some());
+        let mut records: Records =
+            served.iter().filter_map(|service| record(service, address_of(service)?)).collect();
+        self.zone.publish(records.clone());
+        let room = self.quota.load(Ordering::Relaxed).saturating_sub(served.len());
+        for service in waiting.into_iter().take(room) {
+            if self.appeared.entry(service.uid()).or_insert_with(Instant::now).elapsed() < self.delay {
+                continue;
+            }
+            let address = free.next().context("all addresses are taken")?;
+            records.extend(record(service, address));
+            self.zone.publish(records.clone());
+            let status = json!({ "status": { "loadBalancer": { "ingress": [{ "ip": address }] } } });
+            Api::<Service>::namespaced(self.client.clone(), &self.namespace)
+                .patch_status(&service.name_any(), &PatchParams::default(), &Patch::Merge(status))
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the address of the load balancer of a Service.
+pub(crate) fn address_of(service: &Service) -> Option<Ipv4Addr> {
+    let ingress = service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref()?;
+    ingress.first()?.ip.as_ref()?.parse().ok()
+}
+
+fn record(service: &Service, address: Ipv4Addr) -> Option<(String, Vec<Ipv4Addr>)> {
+    Some((service.annotations().get(HOST_NAME)?.clone(), vec![address]))
+}

@@ -1,0 +1,125 @@
+//! A client outside Kubernetes. It connects only to host names, finds them in the DNS outside, and
+//! verifies each of them in the certificate of the node.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use ledger::resp::{Access, Connection, Connector, Credentials, Endpoint, Socket, plain_socket};
+use ledger::{Options, WriteChecker, WriteCheckerHandle, client_lanes};
+use sandbox::Outside;
+use valkey_cluster_operator::util::mutex::lock;
+
+use crate::harness::certificates::Pki;
+use crate::harness::outside::zone::Zone;
+
+/// The write checker knows nodes by socket addresses, but behind a gateway all have the same one.
+/// So it gets this address, with the number of an endpoint as the port. Nothing connects to it.
+const NUMBERED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
+/// Limit for a connection and for a reply. It includes a handshake and a query of the gateway.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The client. All clones share what it has noticed.
+#[derive(Clone)]
+pub(crate) struct OutsideClient {
+    network: Outside,
+    zone: Zone,
+    pki: Arc<Pki>,
+    login: Credentials,
+    /// The endpoints that it was given so far, by their numbers.
+    endpoints: Arc<Mutex<Vec<Endpoint>>>,
+    failed_verifications: Arc<Mutex<Vec<String>>>,
+}
+
+impl OutsideClient {
+    pub(crate) fn new(network: Outside, zone: Zone, pki: Arc<Pki>, login: Credentials) -> Self {
+        Self { network, zone, pki, login, endpoints: Arc::default(), failed_verifications: Arc::default() }
+    }
+
+    /// Checks that its network has no route to this address.
+    pub(crate) async fn ensure_no_route(&self, address: SocketAddr) -> Result<()> {
+        let Err(error) = self.network.connect(address).await else {
+            bail!("the client outside reaches {address}");
+        };
+        let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+        ensure!(kind == Some(io::ErrorKind::NetworkUnreachable), "it has a route to {address}: {error:#}");
+        Ok(())
+    }
+
+    /// Checks that every node has shown a certificate with the name that the client was given.
+    pub(crate) fn ensure_all_verified(&self) -> Result<()> {
+        let failed = lock(&self.failed_verifications);
+        ensure!(failed.is_empty(), "{} verifications failed, first {:?}", failed.len(), failed.first());
+        Ok(())
+    }
+
+    /// Connects to an endpoint with this login.
+    pub(crate) async fn open(&self, endpoint: &Endpoint, login: Credentials) -> Result<Connection> {
+        let number = self.number_of(endpoint).context("there are too many endpoints")?;
+        let access = Access::through(self.connector()).with_login(login);
+        Connection::open(&access, number, PATIENCE).await.with_context(|| format!("connect to {endpoint}"))
+    }
+
+    /// Starts a write checker that knows only this endpoint, with this many writes a second on each
+    /// connection.
+    pub(crate) async fn start_writing(&self, first: &Endpoint, rate: f64) -> Result<WriteCheckerHandle> {
+        let seed = self.number_of(first).context("there are too many endpoints")?;
+        let client = self.clone();
+        let options = Options {
+            access: Access::through(self.connector()).with_login(self.login.clone()),
+            address_map: Some(Arc::new(move |endpoint| client.number_of(endpoint))),
+            client_lanes: client_lanes(0),
+            rate,
+            timeout: PATIENCE,
+            counts_start: false,
+            ..Options::new(vec![seed.to_string()])
+        };
+        let checker = WriteChecker::start(options).await.with_context(|| format!("write to {first}"))?;
+        checker.wait_started().await?;
+        Ok(checker)
+    }
+
+    fn number_of(&self, endpoint: &Endpoint) -> Option<SocketAddr> {
+        if endpoint.host.parse() == Ok(NUMBERED) {
+            return Some(SocketAddr::new(NUMBERED, endpoint.port));
+        }
+        let mut endpoints = lock(&self.endpoints);
+        if !endpoints.contains(endpoint) {
+            endpoints.push(endpoint.clone());
+        }
+        let index = endpoints.iter().position(|known| known == endpoint)?;
+        Some(SocketAddr::new(NUMBERED, u16::try_from(index + 1).ok()?))
+    }
+
+    fn connector(&self) -> Connector {
+        let client = self.clone();
+        Arc::new(move |number| Box::pin(client.clone().connect(number)))
+    }
+
+    async fn connect(self, number: SocketAddr) -> io::Result<Socket> {
+        let index = usize::from(number.port()).wrapping_sub(1);
+        let endpoint = lock(&self.endpoints).get(index).cloned();
+        let Endpoint { host, port } =
+            endpoint.ok_or_else(|| io::Error::other("no endpoint has this number"))?;
+        let ip =
+            self.zone.address(&host).ok_or_else(|| io::Error::other(format!("{host} has no address")))?;
+        let network = self.network.clone();
+        let plain: Connector = Arc::new(move |address| {
+            let network = network.clone();
+            Box::pin(
+                async move { network.connect(address).await.map(plain_socket).map_err(io::Error::other) },
+            )
+        });
+        let verifying = self.pki.connector_to(plain, &host).map_err(io::Error::other)?;
+        let socket = verifying(SocketAddr::new(ip.into(), port)).await;
+        if let Err(error) = &socket
+            && let Some(rustls::Error::InvalidCertificate(why)) =
+                error.get_ref().and_then(|e| e.downcast_ref())
+        {
+            lock(&self.failed_verifications).push(format!("{host}: {why:?}"));
+        }
+        socket
+    }
+}

@@ -1,0 +1,79 @@
+//! The planned changes that a client outside must live through.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use kube::api::ListParams;
+use serde_json::json;
+
+use super::exposed_cluster::ExposedCluster;
+use super::sample::GATEWAY;
+use crate::harness::fault_guard::cordon_worker;
+use crate::scenarios::rollout::pod_template::handed_over;
+
+/// The last line of Valkey that cannot announce a port of its own for clients.
+pub(super) const VALKEY_8: &str = "docker.io/valkey/valkey:8.1.1";
+/// The image of the upgrade. By its name, it also replaces the Pods of the default image.
+const UPGRADED: &str = "docker.io/valkey/valkey:9.1";
+
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    HandOver,
+    Drain,
+    Upgrade,
+    ScaleOut,
+}
+
+impl Change {
+    pub(super) const ALL: [Self; 4] = [Self::HandOver, Self::Drain, Self::Upgrade, Self::ScaleOut];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::HandOver => "hand-over",
+            Self::Drain => "drain",
+            Self::Upgrade => "upgrade",
+            Self::ScaleOut => "scale-out",
+        }
+    }
+
+    /// Makes the change, and waits until it is complete.
+    pub(super) async fn make(self, exposed: &mut ExposedCluster<'_>) -> Result<()> {
+        let result = match self {
+            Self::HandOver => handed_over(exposed.context, &exposed.cluster).await,
+            Self::Drain => drain(exposed).await,
+            Self::Upgrade => upgrade(exposed).await,
+            Self::ScaleOut => exposed.change(json!({ "shards": 4 })).await,
+        };
+        result.context(self.name())
+    }
+}
+
+/// Drains the worker of a primary. If there is a gateway, one of its Pods has to leave as well.
+async fn drain(exposed: &ExposedCluster<'_>) -> Result<()> {
+    let ExposedCluster { context, cluster, .. } = exposed;
+    let of_gateway = ListParams::default().labels(&format!("app.kubernetes.io/name={GATEWAY}"));
+    let gateways = cluster.pod_api().list(&of_gateway).await?.items;
+    let with_gateway: BTreeSet<String> = gateways.into_iter().filter_map(|pod| pod.spec?.node_name).collect();
+    let (workers, primaries) = (cluster.workers().await?, cluster.primaries().await?);
+    let with_primary = primaries.iter().filter_map(|pod| workers.get(pod));
+    let worker =
+        with_primary.max_by_key(|worker| with_gateway.contains(*worker)).context("no primary runs")?;
+    let cordon = cordon_worker(context, worker).await?;
+    context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=230s"]).await?;
+    exposed.settled().await?;
+    ensure!(cluster.workers().await?.values().all(|other| other != worker), "members are left on {worker}");
+    if with_gateway.contains(worker) {
+        context.say(format_args!("{worker} had a primary and a Pod of the gateway"));
+    }
+    cordon.repair()
+}
+
+async fn upgrade(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let before = exposed.cluster.uids().await?;
+    exposed.change(json!({ "image": UPGRADED })).await?;
+    let pods = exposed.cluster.pods().await?;
+    let mut staying = pods.values().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let is_new = |uid: &String| !before.contains(uid);
+    ensure!(staying.all(|pod| pod.metadata.uid.as_ref().is_some_and(is_new)), "old Pods are left");
+    Ok(())
+}

@@ -1,0 +1,179 @@
+//! The cluster of the sample, with TLS and a password, and the client outside that uses it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use k8s_openapi::api::core::v1::Service;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use ledger::resp::{Credentials, Endpoint, SlotMap};
+use sandbox::{IpFamily, Outside};
+use serde_json::{Value, json};
+use valkey_cluster_operator::api::ValkeyClusterStatus;
+use valkey_cluster_operator::resources::labels;
+
+use super::sample::{DOMAIN, NAME, sample_spec};
+use crate::harness::backup_storage::write_secret;
+use crate::harness::certificates::Pki;
+use crate::harness::context::TestContext;
+use crate::harness::outside::client::OutsideClient;
+use crate::harness::outside::zone::Zone;
+use crate::harness::results::Skipped;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+
+/// Limit for each change.
+pub(super) const LIMIT: Duration = Duration::from_mins(4);
+/// Limit for a reply, and for kube-proxy to learn of a Service.
+const ANSWER: Duration = Duration::from_secs(20);
+
+/// A cluster that is, or will be, open to clients outside.
+pub(super) struct ExposedCluster<'a> {
+    pub(super) context: &'a TestContext,
+    pub(super) cluster: Cluster,
+    pub(super) pki: Arc<Pki>,
+    pub(super) network: Outside,
+    pub(super) zone: Zone,
+    pub(super) client: OutsideClient,
+    spec: Value,
+}
+
+impl<'a> ExposedCluster<'a> {
+    /// Creates a namespace with the password of the user `app`. The cluster is created by the first
+    /// change, and needs a certificate.
+    pub(super) async fn prepare(context: &'a TestContext) -> Result<Self> {
+        let sandbox = context.sandbox("runs a client in a network without a route to Pods")?;
+        if sandbox.shape().ip_family == IpFamily::Ipv6 {
+            bail!(Skipped("needs IPv4, which is all that the network outside has".to_owned()));
+        }
+        let (network, zone) = (sandbox.outside()?, Zone::default());
+        let namespace = context.namespace().await?;
+        let password = format!("{:032x}", rand::random::<u128>());
+        write_secret(context, &namespace, "edge-users", json!({ "app": password })).await?;
+        let pki = Arc::new(Pki::new(&namespace, NAME)?);
+        let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, NAME);
+        cluster.pki = Some(Arc::clone(&pki));
+        cluster.login = Credentials { user: Some("app".to_owned()), password: Some(password) };
+        context.note(&cluster);
+        let client =
+            OutsideClient::new(network.clone(), zone.clone(), Arc::clone(&pki), cluster.login.clone());
+        Ok(Self { context, cluster, pki, network, zone, client, spec: sample_spec()? })
+    }
+
+    /// Issues a certificate that also has the names outside.
+    pub(super) async fn certify_domain(&self) -> Result<()> {
+        self.pki.issue_also_for(&self.context.client, &format!("*.{DOMAIN}")).await
+    }
+
+    /// Applies its spec with this merge patch.
+    pub(super) async fn apply(&mut self, patch: Value) -> Result<()> {
+        merge(&mut self.spec, patch);
+        self.cluster.change(self.spec.clone()).await
+    }
+
+    /// Applies its spec with this merge patch, and waits until the change is complete.
+    pub(super) async fn change(&mut self, patch: Value) -> Result<()> {
+        self.apply(patch).await?;
+        self.settled().await
+    }
+
+    /// Waits until the status and the nodes are as the spec asks.
+    pub(super) async fn settled(&self) -> Result<()> {
+        self.cluster.ready(Instant::now(), LIMIT).await?;
+        let shards = self.spec.get("shards").and_then(Value::as_u64).context("the spec has no shards")?;
+        self.cluster.whole(shards.try_into()?, 1, LIMIT).await.map(drop)
+    }
+
+    pub(super) async fn status(&self) -> Result<ValkeyClusterStatus> {
+        Ok(self.cluster.get().await?.status.unwrap_or_default())
+    }
+
+    /// Returns what the status says to give to a client.
+    pub(super) async fn first_contact(&self) -> Result<Endpoint> {
+        let endpoints = self.status().await?.endpoints;
+        let [endpoint] = endpoints.as_slice() else { bail!("status.endpoints is {endpoints:?}") };
+        let endpoint = Endpoint::read(endpoint, "").with_context(|| format!("{endpoint} has no port"))?;
+        ensure!(endpoint.host == format!("valkey-{NAME}.{DOMAIN}"), "status.endpoints has {endpoint}");
+        Ok(endpoint)
+    }
+
+    /// Returns the Services of single Pods and the one for the first contact, by name.
+    pub(super) async fn services(&self) -> Result<BTreeMap<String, Service>> {
+        let api: Api<Service> = Api::namespaced(self.context.client.clone(), &self.cluster.namespace);
+        let own =
+            format!("{}={NAME},app.kubernetes.io/component in (node-service,external)", labels::CLUSTER);
+        let list = api.list(&ListParams::default().labels(&own)).await?;
+        Ok(list.items.into_iter().map(|service| (service.name_any(), service)).collect())
+    }
+
+    /// Checks that the client outside has no route to any Pod, finds every member from the first
+    /// contact, reaches under each name the node of that Pod, and needs its password there.
+    pub(super) async fn ensure_reachable(&self) -> Result<()> {
+        let (pods, first) = (self.cluster.addresses().await?, self.first_contact().await?);
+        let slots = eventually("the first contact to answer", ANSWER, async || {
+            let mut node = self.client.open(&first, self.cluster.login.clone()).await?;
+            Ok(node.call(&["CLUSTER", "SLOTS"], ANSWER).await?)
+        });
+        let listed = endpoints_in(&SlotMap::read(&slots.await?, "").map_err(anyhow::Error::msg)?);
+        ensure!(listed.len() == pods.len(), "{first} lists {listed:?}, and there are {:?}", pods.keys());
+        for (pod, address) in pods {
+            self.client.ensure_no_route(address).await?;
+            let endpoint = listed.iter().find(|endpoint| endpoint.host == format!("{pod}.{DOMAIN}"));
+            let endpoint = endpoint.with_context(|| format!("{first} lists {listed:?}, without {pod}"))?;
+            self.ensure_leads_to(endpoint, address).await?;
+        }
+        self.client.ensure_all_verified()
+    }
+
+    async fn ensure_leads_to(&self, endpoint: &Endpoint, pod: SocketAddr) -> Result<()> {
+        let wanted = Server::at(&self.cluster, pod).await?.call(&["CLUSTER", "MYID"]).await?;
+        let mut node = self.client.open(endpoint, self.cluster.login.clone()).await?;
+        let found = node.call(&["CLUSTER", "MYID"], ANSWER).await?;
+        ensure!(found == wanted, "{endpoint} leads to the node {found:?} instead of {wanted:?}");
+        let mut stranger = self.client.open(endpoint, Credentials::default()).await?;
+        let reply = stranger.call(&["PING"], ANSWER).await?;
+        ensure!(
+            reply.error().is_some_and(|e| e.starts_with("NOAUTH")),
+            "{endpoint} needs no login: {reply:?}"
+        );
+        Ok(())
+    }
+}
+
+/// Checks that neither the status nor any node of a cluster refers clients to the outside.
+pub(super) async fn ensure_inside_only(cluster: &Cluster) -> Result<()> {
+    let endpoints = cluster.get().await?.status.unwrap_or_default().endpoints;
+    ensure!(endpoints.is_empty(), "status.endpoints is {endpoints:?}");
+    for (pod, address) in cluster.addresses().await? {
+        let slots = Server::at(cluster, address).await?.call(&["CLUSTER", "SLOTS"]).await?;
+        let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
+        let is_inside =
+            |endpoint: &Endpoint| !endpoint.host.ends_with(DOMAIN) && endpoint.port == address.port();
+        ensure!(!listed.is_empty() && listed.iter().all(is_inside), "{pod} refers clients to {listed:?}");
+    }
+    Ok(())
+}
+
+fn endpoints_in(map: &SlotMap) -> BTreeSet<Endpoint> {
+    map.ranges().flat_map(|range| range.replicas.iter().chain([&range.primary])).cloned().collect()
+}
+
+/// Applies a JSON merge patch (RFC 7386).
+fn merge(target: &mut Value, patch: Value) {
+    match (target, patch) {
+        (Value::Object(fields), Value::Object(changes)) => {
+            for (name, change) in changes {
+                if change.is_null() {
+                    fields.remove(&name);
+                } else {
+                    merge(fields.entry(name).or_insert(Value::Null), change);
+                }
+            }
+        }
+        (target, patch) => *target = patch,
+    }
+}

@@ -1,0 +1,153 @@
+//! A client outside writes through the `HAProxy` of the sample, which finds each node by its TLS
+//! server name. Access is switched on and off under load, and refused where it would be unsafe.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::FutureExt;
+use kube::api::DeleteParams;
+use ledger::resp::{Connection, Endpoint};
+use serde_json::json;
+
+use super::changes::{Change, VALKEY_8};
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
+use super::loads::{InsideLoad, OutsideLoad};
+use super::sample::{DOMAIN, GATEWAY, NAME, apply_gateway, wait_for_gateway};
+use crate::harness::context::TestContext;
+use crate::harness::environment::worker_connector;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "a client without a route to Pods writes through HAProxy while roles, Pods and slots change; nothing is lost",
+    run: |context| run(context).boxed_local(),
+};
+
+/// Limit for a connection and for a reply.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+async fn run(context: &TestContext) -> Result<()> {
+    let mut exposed = ExposedCluster::prepare(context).await?;
+    let namespace = exposed.cluster.namespace.clone();
+    let _balancers = apply_gateway(context, &namespace, &exposed.zone).await?;
+    exposed.pki.issue(&context.client, exposed.pki.first()).await?;
+    exposed.apply(json!({ "image": VALKEY_8, "networking": { "external": null } })).await?;
+    refuse_open_clusters(context, &namespace).await?;
+    exposed.settled().await?;
+    wait_for_gateway(context, &namespace).await?;
+
+    switch_on(&mut exposed).await?;
+    let load = OutsideLoad::start(&exposed).await?;
+    ensure_other_names_end_at_the_gateway(&exposed).await?;
+    load.through(&Change::ALL, &mut exposed).await?;
+    load.during("another port", move_to_port_443(&mut exposed)).await?;
+    load.during("Services of Pods", add_services_of_pods(&mut exposed)).await?;
+    load.judge(&exposed).await?;
+
+    let load = InsideLoad::start(&exposed).await?;
+    exposed.change(json!({ "networking": { "external": null, "perNodeServices": null } })).await?;
+    ensure_inside_only(&exposed.cluster).await?;
+    let left = exposed.services().await?;
+    ensure!(left.is_empty(), "these Services are left: {:?}", left.keys());
+    load.judge(&exposed, "switched off").await
+}
+
+/// The API server refuses an open cluster without TLS. With TLS, the operator does.
+async fn refuse_open_clusters(context: &TestContext, namespace: &str) -> Result<()> {
+    let mut open = Cluster::existing(context.kubernetes(), &context.client, namespace, "open");
+    let mut networking = serde_json::Map::new();
+    networking.insert("discovery".to_owned(), json!({ "preferredEndpointType": "Hostname" }));
+    networking.insert("external".to_owned(), json!({ "mode": "NodePort", "domain": DOMAIN }));
+    let Err(refusal) = open.change(json!({ "shards": 1, "networking": networking })).await else {
+        bail!("an open cluster without TLS is accepted");
+    };
+    ensure!(format!("{refusal:#}").contains("open to everybody"), "it is refused with {refusal:#}");
+
+    open.certify().await?;
+    let pki = open.pki.clone().context("it has no certificate")?;
+    pki.issue_also_for(&context.client, &format!("*.{DOMAIN}")).await?;
+    networking.extend(pki.networking().as_object().cloned().unwrap_or_default());
+    open.change(json!({ "shards": 1, "replicas": 0, "networking": networking })).await?;
+    open.ready(open.applied, LIMIT).await?;
+    ensure_refused(&open, "ExternalRefused", "open to everybody").await?;
+    let types = context.kubectl(&["get", "services", "-n", namespace, "-ojsonpath={..spec.type}"]).await?;
+    ensure!(!types.contains("NodePort"), "the open cluster has a Service of the type NodePort");
+    open.api().delete(&open.name, &DeleteParams::default()).await?;
+    Ok(())
+}
+
+/// Waits until the status has this refusal, and checks that nothing refers to the outside.
+async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
+    let said = cluster.says(reason, LIMIT, |cr| {
+        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
+    });
+    said.await?;
+    ensure_inside_only(cluster).await
+}
+
+/// Asks for access from outside, which begins only when the certificate has the names.
+async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let load = InsideLoad::start(exposed).await?;
+    exposed.apply(json!({ "networking": { "external": { "mode": "SNI", "domain": DOMAIN } } })).await?;
+    ensure_refused(&exposed.cluster, "CertificateRefused", &format!("*.{DOMAIN}")).await?;
+    exposed.certify_domain().await?;
+    let endpoints = [format!("valkey-{NAME}.{DOMAIN}:{CLIENT_PORT}")];
+    let given = exposed.cluster.says("status.endpoints", LIMIT, |cr| {
+        cr.status.as_ref().is_some_and(|status| status.endpoints == endpoints)
+    });
+    let took = given.await?.as_secs_f64();
+    exposed.context.say(format_args!("status.endpoints is {endpoints:?} {took:.1} s after the certificate"));
+    exposed.ensure_reachable().await?;
+    exposed.settled().await?;
+    let services = exposed.services().await?;
+    ensure!(services.is_empty(), "a gateway needs no Services, and there are {:?}", services.keys());
+    load.judge(exposed, "switched on").await
+}
+
+/// The certificate has these names, too, so only the gateway can refuse them.
+async fn ensure_other_names_end_at_the_gateway(exposed: &ExposedCluster<'_>) -> Result<()> {
+    for label in ["other", "valkey-open-0-0", "valkey-edge-9-9"] {
+        let endpoint = Endpoint { host: format!("{label}.{DOMAIN}"), port: CLIENT_PORT };
+        let opened = exposed.client.open(&endpoint, exposed.cluster.login.clone()).await;
+        ensure!(opened.is_err(), "the gateway passes {endpoint} to a node");
+    }
+    Ok(())
+}
+
+/// Adds a port to the Service of the gateway, and then has the nodes announce it.
+async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let port = json!({ "spec": { "ports": [{ "name": "https", "port": 443, "targetPort": "client" }] } });
+    let namespace = &exposed.cluster.namespace;
+    exposed.context.kubectl(&["patch", "service", GATEWAY, "-n", namespace, "-p", &port.to_string()]).await?;
+    exposed.change(json!({ "networking": { "external": { "port": 443 } } })).await?;
+    let first = exposed.first_contact().await?;
+    ensure!(first.port == 443, "status.endpoints has {first}");
+    Ok(())
+}
+
+/// Adds the Services that routes of Gateway API need, and checks that each one leads to its Pod.
+async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    exposed.change(json!({ "networking": { "perNodeServices": {} } })).await?;
+    let (cluster, services) = (&exposed.cluster, exposed.services().await?);
+    let sandbox = exposed.context.sandbox("connects to Services from a worker")?;
+    let mut access = cluster.open_access();
+    let worker = sandbox.workers().next().context("there is no worker")?;
+    access.connector = exposed.pki.connector(worker_connector(sandbox, worker));
+    for (pod, address) in cluster.addresses().await? {
+        let ip = services.get(&pod).and_then(|service| service.spec.as_ref()?.cluster_ip.as_ref());
+        let service =
+            SocketAddr::new(ip.with_context(|| format!("{pod} has no Service"))?.parse()?, CLIENT_PORT);
+        exposed.client.ensure_no_route(service).await?;
+        let opened = eventually("the Service of a Pod to answer", LIMIT, async || {
+            Ok(Connection::open(&access, service, PATIENCE).await?)
+        });
+        let found = opened.await?.call(&["CLUSTER", "MYID"], PATIENCE).await?;
+        let wanted = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
+        ensure!(found == wanted, "the Service {pod} leads to another Pod");
+    }
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! A client outside writes through a load balancer for each Pod name. A stand-in assigns their
+//! addresses late: until then, no client is sent to a name that it cannot reach.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use serde_json::json;
+
+use super::changes::{Change, VALKEY_8};
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
+use super::loads::{InsideLoad, OutsideLoad};
+use super::sample::DOMAIN;
+use crate::harness::context::TestContext;
+use crate::harness::outside::balancers::{Balancers, address_of};
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "load balancers get their addresses late, and names and slots wait for them; a client outside loses nothing",
+    run: |context| run(context).boxed_local(),
+};
+
+/// The time that the stand-in takes for an address, if its quota has room.
+const DELAY: Duration = Duration::from_secs(3);
+/// How long the operator must keep waiting. Without the wait, it would act within a second or two.
+const WATCHED: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(250);
+/// The Services of three shards with one replica, and the one for the first contact.
+const SERVICES: usize = 10;
+/// The network of the client, which is the only one that the load balancers admit.
+const CLIENTS: &str = "10.200.0.250/32";
+
+async fn run(context: &TestContext) -> Result<()> {
+    let mut exposed = ExposedCluster::prepare(context).await?;
+    let balancers = Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, DELAY);
+    exposed.certify_domain().await?;
+    let off = json!({ "image": VALKEY_8, "networking": { "external": null, "allowedClients": null } });
+    exposed.change(off).await?;
+    switch_on(&mut exposed, &balancers).await?;
+
+    // No further address is to be had, and none of these changes needs one.
+    let load = OutsideLoad::start(&exposed).await?;
+    load.through(&[Change::HandOver, Change::Drain, Change::Upgrade], &mut exposed).await?;
+    load.during("scale-out", scale_out(&mut exposed, &balancers)).await?;
+    load.during("scale-in", scale_in(&mut exposed)).await?;
+    load.judge(&exposed).await?;
+
+    let load = InsideLoad::start(&exposed).await?;
+    exposed.change(json!({ "networking": { "external": null } })).await?;
+    ensure_inside_only(&exposed.cluster).await?;
+    let left = exposed.services().await?;
+    ensure!(left.is_empty(), "these Services are left: {:?}", left.keys());
+    load.judge(&exposed, "switched off").await
+}
+
+/// Switches access on while only some Services get an address, and then lets the others get one.
+async fn switch_on(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
+    let load = InsideLoad::start(exposed).await?;
+    balancers.set_quota(SERVICES / 2);
+    let external = json!({ "mode": "LoadBalancer", "domain": DOMAIN,
+        "serviceAnnotations": { "example.com/scheme": "internal" }, "loadBalancerSourceRanges": [CLIENTS] });
+    exposed.apply(json!({ "networking": { "external": external } })).await?;
+    wait_for_addresses(exposed, SERVICES / 2, SERVICES).await?;
+    throughout(async || ensure_inside_only(&exposed.cluster).await).await?;
+    ensure_says_that_it_waits(exposed).await?;
+    balancers.set_quota(SERVICES);
+    exposed.settled().await?;
+    for (name, service) in exposed.services().await? {
+        let scheme = service.metadata.annotations.unwrap_or_default().remove("example.com/scheme");
+        let ranges = service.spec.and_then(|spec| spec.load_balancer_source_ranges).unwrap_or_default();
+        ensure!(
+            scheme.as_deref() == Some("internal") && ranges == [CLIENTS],
+            "{name}: {scheme:?}, {ranges:?}"
+        );
+    }
+    load.judge(exposed, "switched on").await
+}
+
+/// Adds a shard, which gets slots only when its Services have addresses.
+async fn scale_out(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
+    exposed.apply(json!({ "shards": 4 })).await?;
+    wait_for_addresses(exposed, SERVICES, SERVICES + 3).await?;
+    eventually("the new members to run", LIMIT, async || {
+        let nodes = exposed.cluster.check().await?.answered().count();
+        ensure!(nodes == 8, "{nodes} nodes answer");
+        Ok(())
+    })
+    .await?;
+    throughout(async || {
+        let owners = exposed.cluster.check().await?.shards().len();
+        ensure!(owners == 3, "{owners} shards own slots, although the new one has no address");
+        exposed.first_contact().await.map(drop)
+    })
+    .await?;
+    ensure_says_that_it_waits(exposed).await?;
+    balancers.set_quota(SERVICES + 3);
+    exposed.settled().await
+}
+
+/// Removes that shard, whose load balancers would otherwise cost money.
+async fn scale_in(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    exposed.change(json!({ "shards": 3 })).await?;
+    wait_for_addresses(exposed, SERVICES, SERVICES).await
+}
+
+async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, services: usize) -> Result<()> {
+    eventually(&format!("{addresses} of {services} Services to have an address"), LIMIT, async || {
+        let all = exposed.services().await?;
+        let served = all.values().filter_map(address_of).count();
+        ensure!((served, all.len()) == (addresses, services), "{served} of {:?} have one", all.keys());
+        Ok(())
+    })
+    .await
+}
+
+async fn ensure_says_that_it_waits(exposed: &ExposedCluster<'_>) -> Result<()> {
+    let status = exposed.status().await?;
+    let is_ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
+    let named = status.waiting.iter().find(|step| step.message.contains("address of Service"));
+    ensure!(!is_ready && named.is_some(), "the status is {}", serde_json::to_string(&status)?);
+    exposed.context.say(format_args!("{}: {}", status.reason, status.message));
+    Ok(())
+}
+
+/// Checks something again and again for [`WATCHED`].
+async fn throughout(mut check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+    let began = Instant::now();
+    while began.elapsed() < WATCHED {
+        check().await?;
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(())
+}

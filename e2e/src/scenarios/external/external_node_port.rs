@@ -1,0 +1,95 @@
+//! A client outside writes through ports of the workers. The cluster begins and ends with
+//! addresses, so that nodes change their kind of endpoint, their name and their port in one go.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use sandbox::IpFamily;
+use serde_json::json;
+
+use super::changes::Change;
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
+use super::loads::{InsideLoad, OutsideLoad};
+use super::sample::{DOMAIN, NAME};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::wait::eventually;
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::back_up;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "a client without a route to Pods writes through node ports while roles, Pods and slots change; nothing is lost",
+    run: |context| run(context).boxed_local(),
+};
+
+async fn run(context: &TestContext) -> Result<()> {
+    let mut exposed = ExposedCluster::prepare(context).await?;
+    let sandbox = context.sandbox("runs the plugin")?;
+    let plugin = Plugin::new(context, sandbox, &exposed.cluster.namespace).await?;
+    let workers = sandbox.workers().filter_map(|worker| match IpFamily::Ipv4.primary().worker(worker) {
+        IpAddr::V4(address) => Some(address),
+        IpAddr::V6(_) => None,
+    });
+    exposed.zone.publish([(format!("*.{DOMAIN}"), workers.collect())].into());
+    exposed.certify_domain().await?;
+    let off = json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
+    exposed.change(off.clone()).await?;
+
+    let load = InsideLoad::start(&exposed).await?;
+    let on = json!({ "discovery": { "preferredEndpointType": "Hostname" },
+        "external": { "mode": "NodePort", "domain": DOMAIN } });
+    exposed.change(json!({ "networking": on })).await?;
+    load.judge(&exposed, "switched on").await?;
+
+    let before = node_ports(&exposed).await?;
+    ensure!(before.len() == 10, "3 shards need 9 Services and one for the first contact: {before:?}");
+    let load = OutsideLoad::start(&exposed).await?;
+    load.through(&Change::ALL, &mut exposed).await?;
+    load.during("backup", back_up_to_volume(&mut exposed)).await?;
+    load.judge(&exposed).await?;
+    delete_service_of_primary(&exposed).await?;
+    let after = node_ports(&exposed).await?;
+    let are_kept = before.iter().all(|(name, port)| after.get(name) == Some(port));
+    ensure!(are_kept && after.len() == 13, "the node ports were {before:?}, and are {after:?}");
+    let probed = plugin.run(&["probe", NAME, "--user", "app", "--for", "1s"])?;
+    ensure!(probed.contains("  0 lost  "), "{probed}");
+
+    let load = InsideLoad::start(&exposed).await?;
+    exposed.change(off).await?;
+    ensure_inside_only(&exposed.cluster).await?;
+    let left = exposed.services().await?;
+    ensure!(left.is_empty(), "these Services are left: {:?}", left.keys());
+    load.judge(&exposed, "switched off").await
+}
+
+/// Returns the node port of each Service.
+async fn node_ports(exposed: &ExposedCluster<'_>) -> Result<BTreeMap<String, i32>> {
+    let services = exposed.services().await?.into_iter();
+    Ok(services
+        .filter_map(|(name, service)| Some((name, service.spec?.ports?.first()?.node_port?)))
+        .collect())
+}
+
+/// The Pod of a backup is inside, and must not use the ports that the nodes announce.
+async fn back_up_to_volume(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let volume = BackupStorage::volume(exposed.context, &exposed.cluster.namespace, "backups", None).await?;
+    exposed.change(json!({ "backup": { "storage": volume.spec } })).await?;
+    back_up(&exposed.cluster).await?;
+    ensure!(!volume.backups()?.is_empty(), "the volume has no backup");
+    Ok(())
+}
+
+/// Deletes a Service that is in use, and waits until clients reach its Pod again.
+async fn delete_service_of_primary(exposed: &ExposedCluster<'_>) -> Result<()> {
+    let (namespace, pod) = (&exposed.cluster.namespace, exposed.cluster.primary_of(0).await?);
+    exposed.context.kubectl(&["delete", "service", "-n", namespace, &pod]).await?;
+    eventually("the Service to be back", LIMIT, async || {
+        exposed.services().await?.get(&pod).context("it is missing")?;
+        exposed.ensure_reachable().await
+    })
+    .await
+}

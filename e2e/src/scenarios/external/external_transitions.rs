@@ -1,0 +1,148 @@
+//! A cluster that is exposed from its start goes through the other changes of `external`: a name
+//! that is taken, another mode, another domain, and the end of access together with the password.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use ledger::resp::{Connection, Credentials};
+use serde_json::{Value, json};
+
+use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
+use super::sample::{DOMAIN, NAME, sample_spec};
+use crate::harness::context::TestContext;
+use crate::harness::outside::balancers::Balancers;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "an exposed cluster leaves a foreign Service alone, changes its mode, and stays closed until its Services are gone",
+    run: |context| run(context).boxed_local(),
+};
+
+/// Limit for a connection and for a reply.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+async fn run(context: &TestContext) -> Result<()> {
+    let mut exposed = ExposedCluster::prepare(context).await?;
+    exposed.certify_domain().await?;
+    create_beside_a_foreign_service(&mut exposed).await?;
+    let _balancers =
+        Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, Duration::ZERO);
+    change_the_mode(&mut exposed).await?;
+    ask_for_an_uncertified_domain(&mut exposed).await?;
+    withdraw_with_the_password(&mut exposed).await
+}
+
+async fn create_beside_a_foreign_service(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let taken = format!("valkey-{NAME}-0-1");
+    kubectl(exposed, &["create", "service", "clusterip", &taken, "--tcp=80"]).await?;
+    let networking = json!({ "allowedClients": null, "external": { "mode": "NodePort" } });
+    exposed.apply(json!({ "shards": 1, "networking": networking })).await?;
+    wait_for_reason(&exposed.cluster, "ForeignOperator", &taken).await?;
+    ensure!(exposed.status().await?.endpoints.is_empty(), "the status has an endpoint");
+    let port = kubectl(exposed, &["get", "service", &taken, "-ojsonpath={.spec.ports[*].port}"]).await?;
+    ensure!(port.trim() == "80", "the foreign Service now has the ports {port}");
+    kubectl(exposed, &["delete", "service", &taken]).await?;
+    exposed.settled().await?;
+    ensure_services(exposed, "NodePort", 4).await
+}
+
+async fn change_the_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let node_port = exposed.first_contact().await?.port;
+    let with = |mode: &str, annotations: Value, ranges: Value| {
+        json!({ "networking": { "external":
+            { "mode": mode, "serviceAnnotations": annotations, "loadBalancerSourceRanges": ranges } } })
+    };
+    exposed.change(with("LoadBalancer", json!({ "example.com/a": "b" }), json!(["10.0.0.0/8"]))).await?;
+    ensure_services(exposed, "LoadBalancer", 4).await?;
+    exposed.ensure_reachable().await?;
+
+    exposed.change(with("LoadBalancer", Value::Null, Value::Null)).await?;
+    let text = serde_json::to_string(&exposed.services().await?)?;
+    ensure!(!text.contains("example.com/a") && !text.contains("10.0.0.0/8"), "the Services are {text}");
+
+    exposed.change(with("NodePort", Value::Null, Value::Null)).await?;
+    ensure_services(exposed, "NodePort", 4).await?;
+    let now = exposed.first_contact().await?.port;
+    ensure!(now == node_port, "the first contact has moved from port {node_port} to {now}");
+    Ok(())
+}
+
+async fn ask_for_an_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let with = |domain: &str| json!({ "networking": { "external": { "domain": domain } } });
+    exposed.apply(with("other.example.com")).await?;
+    wait_for_reason(&exposed.cluster, "CertificateRefused", "*.other.example.com").await?;
+    // It fails unless the endpoint still has the former domain.
+    exposed.first_contact().await?;
+    exposed.change(with(DOMAIN)).await
+}
+
+/// A finalizer keeps one Service, as the controller of a load balancer does for minutes.
+async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+    let held = format!("valkey-{NAME}-external");
+    set_finalizers(exposed, &held, json!(["example.com/held"])).await?;
+    let mut users = sample_spec()?.get("users").and_then(Value::as_array).cloned().context("no users")?;
+    users.retain(|user| user.get("name").is_some_and(|name| name != "default"));
+    exposed.apply(json!({ "users": users })).await?;
+    wait_for_reason(&exposed.cluster, "ExternalRefused", "open to everybody").await?;
+    ensure_open_nodes(&exposed.cluster, 0).await?;
+
+    exposed.apply(json!({ "networking": { "external": null, "perNodeServices": {} } })).await?;
+    eventually("only the held Service to be left outside", LIMIT, async || {
+        let types = service_types(exposed).await?;
+        ensure!(types.iter().filter(|type_| *type_ == "ClusterIP").count() == 3, "the types are {types:?}");
+        Ok(())
+    })
+    .await?;
+    ensure_inside_only(&exposed.cluster).await?;
+    // A Pod that starts now must be closed, too.
+    exposed.apply(json!({ "replicas": 2 })).await?;
+    exposed.cluster.whole(1, 2, LIMIT).await?;
+    ensure_open_nodes(&exposed.cluster, 0).await?;
+
+    set_finalizers(exposed, &held, Value::Null).await?;
+    exposed.change(json!({ "replicas": 1 })).await?;
+    ensure_services(exposed, "ClusterIP", 3).await?;
+    ensure_open_nodes(&exposed.cluster, 2).await
+}
+
+async fn kubectl(exposed: &ExposedCluster<'_>, words: &[&str]) -> Result<String> {
+    exposed.context.kubectl(&[words, &["-n", &exposed.cluster.namespace]].concat()).await
+}
+
+async fn set_finalizers(exposed: &ExposedCluster<'_>, service: &str, finalizers: Value) -> Result<()> {
+    let patch = json!({ "metadata": { "finalizers": finalizers } }).to_string();
+    kubectl(exposed, &["patch", "service", service, "--type=merge", "-p", &patch]).await.map(drop)
+}
+
+async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
+    let said = cluster.says(reason, LIMIT, |cr| {
+        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
+    });
+    said.await.map(drop)
+}
+
+async fn service_types(exposed: &ExposedCluster<'_>) -> Result<Vec<String>> {
+    Ok(exposed.services().await?.into_values().filter_map(|service| service.spec?.type_).collect())
+}
+
+async fn ensure_services(exposed: &ExposedCluster<'_>, type_: &str, count: usize) -> Result<()> {
+    let types = service_types(exposed).await?;
+    ensure!(types == vec![type_; count], "{count} Services should have the type {type_}: {types:?}");
+    Ok(())
+}
+
+/// Checks how many nodes answer a client without a login.
+async fn ensure_open_nodes(cluster: &Cluster, count: usize) -> Result<()> {
+    let (access, mut open) = (cluster.open_access().with_login(Credentials::default()), BTreeSet::new());
+    for (pod, address) in cluster.addresses().await? {
+        let reply = Connection::open(&access, address, PATIENCE).await?.call(&["PING"], PATIENCE).await?;
+        open.extend(reply.error().is_none().then_some(pod));
+    }
+    ensure!(open.len() == count, "{count} nodes should need no login, and these do not: {open:?}");
+    Ok(())
+}

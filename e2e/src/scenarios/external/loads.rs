@@ -1,0 +1,120 @@
+//! The two write loads: one outside during changes, and one inside while access from outside is
+//! switched on or off.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use ledger::WriteCheckerHandle;
+use valkey_cluster_operator::util::mutex::lock;
+
+use super::changes::Change;
+use super::exposed_cluster::ExposedCluster;
+use super::sample::DOMAIN;
+use crate::harness::load::write_load::{Load, SHARED_RATE};
+use crate::harness::valkey_cluster::CLIENT_PORT;
+
+/// Writes a second of each connection: the most that the write checker sends.
+const FULL_RATE: f64 = 1000.0;
+/// The manual tells applications to retry for this long. After a longer gap they would fail.
+const LONGEST_GAP: Duration = Duration::from_secs(5);
+
+/// A write checker outside, which is given only `status.endpoints`.
+pub(super) struct OutsideLoad(WriteCheckerHandle);
+
+impl OutsideLoad {
+    pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
+        exposed.ensure_reachable().await?;
+        let rate = if exposed.context.shares_machine { SHARED_RATE } else { FULL_RATE };
+        Ok(Self(exposed.client.start_writing(&exposed.first_contact().await?, rate).await?))
+    }
+
+    /// Runs some work, whose gaps are printed under this name, and waits until writes flow again.
+    pub(super) async fn during(&self, name: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
+        self.0.mark(name);
+        work.await?;
+        self.0.wait_flowing().await
+    }
+
+    /// Makes these changes, one after the other.
+    pub(super) async fn through(&self, changes: &[Change], exposed: &mut ExposedCluster<'_>) -> Result<()> {
+        for change in changes {
+            self.during(change.name(), change.make(exposed)).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops it, prints its figures, and checks that no acknowledged write is lost.
+    pub(super) async fn judge(self, exposed: &ExposedCluster<'_>) -> Result<()> {
+        let (context, report) = (exposed.context, self.0.stop().await?);
+        let ends = report.marks.iter().skip(1).map(|mark| mark.at_ms).chain([report.duration_ms]);
+        for (mark, end) in report.marks.iter().zip(ends) {
+            let (seconds, gap) = ((end - mark.at_ms) / 1000.0, report.window(mark.at_ms, end).longest_gap_ms);
+            context.say(format_args!("outside, {}: {seconds:.1} s, longest gap {gap:.0} ms", mark.name));
+        }
+        let kinds = [("the write checker", Some(&report.judged)), ("redis-rs", report.client.as_ref())];
+        for (kind, totals) in kinds.into_iter().filter_map(|(kind, totals)| Some((kind, totals?))) {
+            let (acked, lost, gap) = (totals.acked, totals.lost, totals.longest_gap_ms);
+            context.say(format_args!(
+                "outside, {kind}: {acked} writes acknowledged, {lost} lost, longest gap {gap:.0} ms, errors: {}",
+                totals.errors.summary()
+            ));
+            ensure!(acked > 0 && totals.unread == 0, "{kind} has proven nothing: {}", report.summary());
+        }
+        ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+        ensure!(report.longest_gap() < LONGEST_GAP, "a gap is too long: {}", report.summary());
+        exposed.ensure_reachable().await
+    }
+}
+
+/// A write checker inside. It finds a name outside at the address of its Pod, as with a rewrite in
+/// the DNS of Kubernetes.
+pub(super) struct InsideLoad {
+    load: Load,
+    pods: BTreeSet<String>,
+    /// Addresses and names inside that nodes have given with a port of the outside.
+    mixed: Arc<Mutex<BTreeSet<String>>>,
+}
+
+impl InsideLoad {
+    pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
+        let mut cluster = exposed.cluster.clone();
+        let (addresses, mixed) = (cluster.addresses().await?, Arc::<Mutex<BTreeSet<String>>>::default());
+        let noticed = Arc::clone(&mixed);
+        cluster.address_map = Some(Arc::new(move |endpoint| {
+            if !endpoint.host.ends_with(DOMAIN) && endpoint.port != CLIENT_PORT {
+                lock(&noticed).insert(endpoint.to_string());
+            }
+            match endpoint.host.parse() {
+                Ok(ip) => Some(SocketAddr::new(ip, CLIENT_PORT)),
+                Err(_) => addresses.get(endpoint.host.split('.').next()?).copied(),
+            }
+        }));
+        Ok(Self {
+            pods: staying_pods(exposed).await?,
+            load: Load::start(exposed.context, &cluster).await?,
+            mixed,
+        })
+    }
+
+    /// Stops it, and checks that no write is lost, no Pod was replaced, and every endpoint was real.
+    pub(super) async fn judge(self, exposed: &ExposedCluster<'_>, what: &str) -> Result<()> {
+        let report = self.load.kept(exposed.context, &format!("inside, {what}"), 2).await?;
+        ensure!(report.longest_gap() < LONGEST_GAP, "{what}: a gap is too long: {}", report.summary());
+        ensure!(staying_pods(exposed).await? == self.pods, "{what}: Pods were replaced");
+        let mixed = lock(&self.mixed);
+        ensure!(mixed.is_empty(), "{what}: nodes referred clients to {mixed:?}, where nothing listens");
+        Ok(())
+    }
+}
+
+/// Returns the UIDs of the Pods that are not terminating.
+async fn staying_pods(exposed: &ExposedCluster<'_>) -> Result<BTreeSet<String>> {
+    let pods = exposed.cluster.pods().await?.into_values();
+    Ok(pods
+        .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+        .filter_map(|pod| pod.metadata.uid)
+        .collect())
+}
