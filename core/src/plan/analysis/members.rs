@@ -89,7 +89,10 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         // Otherwise the member may hold all that is left of the shard, or be about to get its first
         // slots.
         Role::Primary { slots } => {
-            slots.is_empty() && (v.primary(shard).is_some_and(|(_, n)| n.id != node.id) || is_shard_removed())
+            let has_other_owner = v.primary(shard).is_some_and(|(_, n)| n.id != node.id);
+            // The keys of a partly migrated slot are on its target before that owns it.
+            let is_left_over = || is_shard_removed() && !v.responding().any(|(_, n)| n.is_moving_slots());
+            slots.is_empty() && (has_other_owner || is_left_over())
         }
         // In a shard that has an owner, the replica is attached to that owner instead.
         role @ Role::Replica { .. } => is_shard_removed() && replicates_no_slot_owner(v, role),
