@@ -3,7 +3,7 @@
 //! See docs/contribute/design/modules.md.
 
 use super::shards::has_slots;
-use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
+use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS, uses_coordinator};
 use crate::model::{BlockReason, Blocked, NodeReport, Plan, Shard, Stage, Waiting};
 use crate::view::{ClusterView, Member};
 
@@ -50,8 +50,11 @@ pub(crate) fn check_target(
             plan.block(BlockReason::ModuleMissing, Some(shard), message);
             return false;
         }
-        None if has < needs && !has_slots(v, shard) => format!("it has {has} of {needs} search indexes"),
-        None => return true,
+        None if has >= needs || has_slots(v, shard) => return true,
+        None if uses_coordinator(&v.snapshot.desired.template.modules) => {
+            format!("it has {has} of {needs} search indexes")
+        }
+        None => format!("it has {has} of {needs} search indexes; create them on {}", target.pod.name),
     };
     let message = format!("Shard {shard} gets no slots yet: {why}");
     let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };
