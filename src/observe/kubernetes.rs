@@ -44,6 +44,7 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         ip: pod_address(&status),
         phase: pod_phase(&status),
         terminating: p.metadata.deletion_timestamp.is_some(),
+        grace_ends: p.metadata.deletion_timestamp.as_ref().map(|end| Moment(end.0.as_millisecond())),
         disrupted: has_condition(&status, "DisruptionTarget"),
         unready: status
             .conditions

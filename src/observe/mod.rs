@@ -98,7 +98,9 @@ async fn observe_members(
         ..members::kubernetes_state(ctx, &desired, CachedPods { pods, other_names }, memory)
     };
     kubernetes.services = services::cached_services(ctx, &desired, kubernetes.is_deserted());
-    let desired = resources::exposure::with_present_protection(desired, &kubernetes, &valkey, &recorded);
+    let files = memory.credentials.system_secret.as_ref();
+    let desired =
+        resources::exposure::with_present_protection(desired, &kubernetes, &valkey, &recorded, files);
     let passwords = secrets::observe_passwords(ctx, &desired, memory, is_urgent).await;
     let snapshot = Snapshot {
         now,

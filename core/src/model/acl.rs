@@ -32,7 +32,7 @@ impl User {
 }
 
 /// Whether one of these rules makes any password valid.
-pub fn needs_no_password<'a>(mut rules: impl Iterator<Item = &'a str>) -> bool {
+fn needs_no_password<'a>(mut rules: impl Iterator<Item = &'a str>) -> bool {
     rules.any(|rule| rule.eq_ignore_ascii_case("nopass"))
 }
 
@@ -154,6 +154,11 @@ pub fn password_digests(shown: &str) -> impl Iterator<Item = &str> {
 /// Whether a user's line shows that the user may log in.
 pub fn is_on(shown: &str) -> bool {
     shown.split_whitespace().next() == Some("on")
+}
+
+/// Whether a user's line shows that the user may log in with any password.
+pub fn is_open(shown: &str) -> bool {
+    is_on(shown) && needs_no_password(shown.split_whitespace())
 }
 
 /// Returns the rules that give a user the same line on another node.

@@ -30,6 +30,8 @@ pub struct Pod {
     pub phase: Phase,
     /// Whether `deletionTimestamp` is set.
     pub terminating: bool,
+    /// When its grace period ends; `None` unless it is terminating.
+    pub grace_ends: Option<Moment>,
     /// Whether its worker shuts down or the condition `DisruptionTarget` is true. The Pod ends
     /// soon, possibly without a `deletionTimestamp`.
     pub disrupted: bool,
@@ -102,6 +104,7 @@ impl Pod {
             ip: None,
             phase: Phase::Pending,
             terminating: false,
+            grace_ends: None,
             disrupted: false,
             gate: None,
             original_config: BTreeMap::new(),

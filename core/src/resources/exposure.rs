@@ -6,14 +6,16 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::api::core::v1::Secret;
+
 use super::labels;
 use super::tls::secret::auth_clients;
-use crate::model::acl::{is_on, needs_no_password};
+use crate::model::acl::is_open;
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::external::{Hold, ServiceState};
 use crate::model::{
-    ClientAuth, ClusterKey, Desired, KubernetesState, NodeReport, Observed, RecordedState, TlsMode,
-    TlsSettings, ValkeyState,
+    ClientAuth, ClusterKey, Desired, KubernetesState, NodeReport, Observed, Phase, Pod, RecordedState,
+    TlsMode, TlsSettings, ValkeyState,
 };
 
 /// Whether this is the name of a member for clients outside Kubernetes.
@@ -32,17 +34,17 @@ pub fn requires_certificates(node: &NodeReport) -> bool {
 
 /// Whether the node has a user that needs no password, or does not show its users.
 pub fn may_have_open_user(node: &NodeReport) -> bool {
-    let is_open = |line: &String| is_on(line) && needs_no_password(line.split_whitespace());
-    node.users.as_ref().is_none_or(|users| users.values().any(is_open))
+    node.users.as_ref().is_none_or(|users| users.values().any(|line| is_open(line)))
 }
 
 /// Returns the spec with what the cluster has to keep while it is exposed: host names, TLS, and
-/// passwords or client certificates.
+/// passwords or client certificates. `system_secret` has the users that new nodes start with.
 pub fn with_present_protection(
     mut desired: Desired,
     kubernetes: &KubernetesState,
     valkey: &ValkeyState,
     recorded: &RecordedState,
+    system_secret: Option<&Secret>,
 ) -> Desired {
     let nodes: Vec<&NodeReport> = valkey.nodes.values().filter_map(Observed::reported).collect();
     // A gateway also leads to the new Pods of a cluster whose nodes are all lost.
@@ -65,12 +67,34 @@ pub fn with_present_protection(
         let client_auth = ClientAuth::default();
         desired.template.tls.get_or_insert(TlsSettings { secret: None, client_auth });
     }
+    let may_open =
+        is_spec_open || system_secret.is_some_and(opens_default_user) || has_unseen_pod(kubernetes, valkey);
     let needs_certificates =
-        |node: &&NodeReport| requires_certificates(node) && (is_spec_open || may_have_open_user(node));
+        |node: &&NodeReport| requires_certificates(node) && (may_open || may_have_open_user(node));
     if let Some(tls) = desired.template.tls.as_mut().filter(|_| nodes.iter().any(needs_certificates)) {
         tls.client_auth = ClientAuth::Required;
     }
     desired
+}
+
+/// Whether a node that starts with this Secret needs no password. A change of the operator's own
+/// passwords delays the rewriting of its files.
+fn opens_default_user(secret: &Secret) -> bool {
+    let files = secret.data.iter().flat_map(|data| data.values());
+    files
+        .flat_map(|file| file.0.split(|byte| *byte == b'\n'))
+        .any(|line| line.starts_with(b"user default on"))
+}
+
+/// Whether a Pod may have started with earlier files, and has not shown its users.
+fn has_unseen_pod(kubernetes: &KubernetesState, valkey: &ValkeyState) -> bool {
+    let is_seen = |pod: &Pod| valkey.nodes.get(&pod.uid).and_then(Observed::reported).is_some();
+    kubernetes.pods.values().any(|pod| may_run(pod) && !is_seen(pod))
+}
+
+/// Whether the Pod has got its files, or is getting them, and has not ended.
+pub fn may_run(pod: &Pod) -> bool {
+    pod.worker.is_some() && !matches!(pod.phase, Phase::Finished { .. })
 }
 
 /// Whether the cluster has a Service that clients from outside can reach, or soon will.

@@ -67,6 +67,7 @@ fn new_pods_behind_a_gateway_start_closed_even_if_no_node_is_left() {
             &s.kubernetes,
             &s.valkey,
             &s.recorded,
+            None,
         ))
     };
     assert!(starts_open(&s), "it was never exposed");

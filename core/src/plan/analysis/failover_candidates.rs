@@ -31,6 +31,14 @@ use crate::view::{ClusterView, Member};
 /// Returns the replicas of the shard that would win an election, the best first: those that need no
 /// replacement before the others, then those on the workers with the fewest primaries.
 pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
+    let mut found = last_resort_candidates(v, shard);
+    found.retain(|m| outside::can_take_clients(v, m));
+    found
+}
+
+/// Returns the same replicas, followed by those that clients from outside cannot reach yet. For a
+/// primary that is about to end, one of them is better than none.
+pub(crate) fn last_resort_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let Some((_, primary)) = v.primary(shard) else { return Vec::new() };
     // A hand-over would cancel a running slot migration, which would have to start again.
     if is_migrating_slots(v, shard) {
@@ -51,13 +59,12 @@ pub(crate) fn electable_replicas<'v, 'a>(
             && can_win_election(v, node, primary)
             && has_met_followers(v.members(m.pod.shard), node, primary)
             && host_names::is_known_by_name(v, node)
-            && outside::can_take_clients(v, m)
             && admits_clients(v, m)
     };
     let mut found: Vec<_> = replicas.into_iter().filter(would_win).collect();
     found.sort_by_key(|m| {
         let load = m.pod.worker.as_ref().map_or(0, |w| v.primaries_on(w));
-        (v.replacement_reason(m).is_some(), load, m.pod.index)
+        (!outside::can_take_clients(v, m), v.replacement_reason(m).is_some(), load, m.pod.index)
     });
     found
 }

@@ -7,8 +7,8 @@ use crate::api::external::OPEN;
 use crate::model::endpoint::Endpoint;
 use crate::model::external::{CLIENT_PORTS_SINCE, External, ExternalMode, Hold, ServiceTarget};
 use crate::model::tls_mode::CLIENT_PORT;
-use crate::model::{BlockReason, NodeReport, Object, Phase, Pod, TlsMode, Version, known_faults};
-use crate::resources::exposure::{is_outside_name, may_have_open_user, requires_certificates};
+use crate::model::{BlockReason, NodeReport, Object, Pod, TlsMode, Version, known_faults};
+use crate::resources::exposure::{is_outside_name, may_have_open_user, may_run, requires_certificates};
 use crate::view::{ClusterView, Member};
 
 /// Why the cluster does not get the outside access of its spec.
@@ -112,7 +112,6 @@ pub(crate) fn exposure_obstacle(v: &ClusterView<'_>, external: &External) -> Opt
     let s = v.snapshot;
     let has_current_files = s.secrets.system_users.as_ref().is_some_and(|u| u.renew.is_none() && !u.former)
         && !s.kubernetes.outdated_objects.contains(&Object::ConfigMap);
-    let may_run = |pod: &Pod| pod.worker.is_some() && !matches!(pod.phase, Phase::Finished { .. });
     let has_wanted_mode = |node: &NodeReport| match s.desired.template.tls {
         Some(_) => TlsMode::of(node) == Some(TlsMode::Tls),
         None => s.secrets.certificates.is_none(),

@@ -57,8 +57,7 @@ pub(crate) fn usual_indexes(desired: &Desired) -> RangeInclusive<u16> {
     0..=desired.replicas.saturating_add(1)
 }
 
-/// Whether clients from outside reach the nodes through the Services. No cache then has the address
-/// of a Pod, so that a name can be used again at once.
+/// Whether clients from outside reach the nodes through the Services, or a gateway may.
 pub(crate) fn carry_clients(v: &ClusterView<'_>) -> bool {
     (v.snapshot.desired.access.has_node_services || has_outside_services(&v.snapshot.kubernetes))
         && outside::is_in_use(v)

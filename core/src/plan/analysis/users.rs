@@ -5,8 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::closed_shards::{admits_restore, closed_shards};
 use super::user_databases::{database_rules, unenforceable_limits};
-use crate::model::acl::{AclList, AclRules, Digest, Passwords, User, is_in_effect, rules_of, stored_refusal};
+use crate::model::acl::{
+    AclList, AclRules, Digest, Passwords, User, is_in_effect, is_open, rules_of, stored_refusal,
+};
+use crate::model::external::Hold;
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
+use crate::resources::exposure::requires_certificates;
 use crate::view::{ClusterView, Member};
 
 /// The user of clients that log in without a name.
@@ -40,7 +44,8 @@ pub(crate) enum UserChange {
 impl<'v, 'a> UserRules<'v, 'a> {
     /// Reads the users from the present spec.
     pub fn new(v: &'v ClusterView<'a>) -> Self {
-        let users = v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]);
+        let users =
+            v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(kept_users(v));
         let rules: BTreeMap<_, _> =
             users.map(|user| (user, wanted_rules(v, user).map(AclRules::new))).collect();
         let denied = |rules: &AclRules| with_more_rules(rules, &FILE_COMMANDS);
@@ -95,7 +100,9 @@ impl<'v, 'a> UserRules<'v, 'a> {
             return UserChange::InEffect;
         }
         let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
+        let must_stay_closed = self.v.snapshot.desired.access.hold.is_some() && !requires_certificates(node);
         let established = holders
+            .filter(|(.., theirs)| !must_stay_closed || !is_open(theirs))
             .filter(|(_, n, _)| !self.is_closed(n))
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
         match established.map(|(.., theirs)| self.on_node(node, &rules_of(theirs)).into_owned()) {
@@ -105,6 +112,20 @@ impl<'v, 'a> UserRules<'v, 'a> {
             Some(_) | None => UserChange::InEffect,
         }
     }
+}
+
+/// Returns the users that stay although the spec does not list them: it is refused, because it
+/// would open an exposed cluster. Without them no client could log in.
+fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
+    let access = &v.snapshot.desired.access;
+    if access.hold != Some(Hold::SpecIsOpen) || access.external.is_none() {
+        return BTreeSet::new();
+    }
+    let shown = v.responding().filter(|(m, _)| m.is_in_service()).flat_map(|(_, n)| n.users.iter().flatten());
+    shown
+        .filter(|(user, line)| !user.starts_with('_') && !is_open(line))
+        .map(|(user, _)| user.as_str())
+        .collect()
 }
 
 fn with_more_rules(rules: &AclRules, more: &[impl AsRef<str>]) -> AclRules {

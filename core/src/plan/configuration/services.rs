@@ -98,7 +98,11 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
         0 => String::new(),
         count => format!(" and of {count} more"),
     };
-    plan.wait(None, Stage::SwitchingEndpoints, format!("Waiting for an address of Service {name}{more}"));
+    // A member that joins an exposed cluster is not complete without it.
+    let is_awaited =
+        |(m, node)| outside::outside_endpoint(v, node).is_none() && !outside::can_take_clients(v, m);
+    let stage = if v.responding().any(is_awaited) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
+    plan.wait(None, stage, format!("Waiting for an address of Service {name}{more}"));
 }
 
 fn delete_needless_services(v: &ClusterView<'_>, wanted: Option<&WantedServices>, plan: &mut Plan) {

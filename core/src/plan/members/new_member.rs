@@ -4,6 +4,7 @@ use crate::model::external::ServiceTarget;
 use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, known_faults};
 use crate::plan::analysis::{outside, services};
 use crate::plan::limits::replacement_backoff;
+use crate::resources::exposure::has_outside_services;
 use crate::resources::labels::pod_name;
 use crate::view::ClusterView;
 
@@ -56,8 +57,17 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Opt
     let range = services::usual_indexes(&s.desired);
     let mut usual: Vec<u16> = range.clone().filter(is_free).collect();
     usual.sort_by_key(|index| (!has_address(index), is_cached(index)));
+    let mut may_exceed = true;
     if matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
-        return usual.into_iter().filter(has_address).nth(nth);
+        // A gateway may still find the Pods by their inside names.
+        let has_gateway = !has_outside_services(&s.kubernetes);
+        usual.retain(|index| has_address(index) && !(has_gateway && is_cached(index)));
+        // A failed Pod keeps its name until it has a replacement.
+        may_exceed = v
+            .members(shard)
+            .iter()
+            .any(|m| replacement_backoff::is_kept_for_diagnosis(v, m) && range.contains(&m.pod.index));
     }
-    usual.into_iter().chain(unused.filter(|index| !range.contains(index))).nth(nth)
+    let further = may_exceed.then(|| unused.filter(|index| !range.contains(index)));
+    usual.into_iter().chain(further.into_iter().flatten()).nth(nth)
 }

@@ -119,7 +119,13 @@ fn add_replacement(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Pl
         return;
     }
     let note = replacement_note(why, "create the replacement first");
-    plan.steps.extend(new_member::create_step(v, shard, 0, why, note));
+    if let Some(step) = new_member::create_step(v, shard, 0, why, note) {
+        plan.steps.push(step);
+    } else {
+        let message =
+            format!("The next Pod of shard {shard} waits until clients from outside could reach it");
+        plan.wait(Some(shard), Stage::AddingPods, message);
+    }
 }
 
 /// Returns the step after which a prestarted Pod joins like any new member.

@@ -209,6 +209,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
     let pod = s.kubernetes.pods.get_mut(name).ok_or("no such Pod")?;
     match key {
         "terminating" => pod.terminating = true,
+        "grace-left" => pod.grace_ends = Some(Moment(NOW + parse::<i64>(value)?)),
         "disrupted" => pod.disrupted = true,
         "pending" => pod.phase = Phase::Pending,
         // finished=<ran ms>:<ended ms ago>

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
+use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     FullSyncs, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer,

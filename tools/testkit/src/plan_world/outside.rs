@@ -5,10 +5,10 @@ use valkey_cluster_core::model::endpoint::Endpoint;
 use valkey_cluster_core::model::external::{
     CLIENT_PORTS_SINCE, External, ExternalMode, PresentService, ServiceKind, ServiceState, ServiceTarget,
 };
-use valkey_cluster_core::model::{NodeReport, Observed, Snapshot};
+use valkey_cluster_core::model::{Desired, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::services::wanted_services;
 use valkey_cluster_core::plan::analysis::users::rules_of_user;
-use valkey_cluster_core::resources::{exposure, labels};
+use valkey_cluster_core::resources::{Credentials, build_password_secret, exposure, labels};
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::acquaint;
@@ -29,13 +29,27 @@ pub(super) fn outside(s: &mut Snapshot, word: &str) -> Done {
         ("perNode", on) => s.desired.access.has_node_services = on != "false",
         ("closed", "") => close_default_user(s),
         ("opened", "") => drop(s.desired.users.remove("default")),
+        ("unlisted", user) => {
+            let line = format!("on #{} ~* resetchannels +@all", "a".repeat(64));
+            for node in reports(s) {
+                node.users.get_or_insert_default().insert(user.to_owned(), line.clone());
+            }
+        }
         ("absent", "") => add_services(s, |_, _| ServiceState::Absent)?,
         ("served", "") => add_services(s, |target, kind| ServiceState::Present(served(target, kind)))?,
         ("used", "") => announce_everywhere(s, true)?,
         ("unused", "") => announce_everywhere(s, false)?,
-        ("observed", "") => {
-            s.desired =
-                exposure::with_present_protection(s.desired.clone(), &s.kubernetes, &s.valkey, &s.recorded);
+        ("observed", files) => {
+            let open = Desired::default();
+            let secret = (files == "open-file")
+                .then(|| build_password_secret(&open, &Credentials::new("a", "b", "c")));
+            s.desired = exposure::with_present_protection(
+                s.desired.clone(),
+                &s.kubernetes,
+                &s.valkey,
+                &s.recorded,
+                secret.as_ref(),
+            );
         }
         _ => return Err(format!("unknown word {word:?}")),
     }
