@@ -8,7 +8,7 @@ use valkey_cluster_core::protocol::rdb::{self, Reader};
 
 use crate::archive::{Archive, BackupName, Manifest, ShardFile};
 use crate::error::{Error, Result, with_attempts};
-use crate::load::{LoadedShard, Needs, Selection, Targets, Writer, load_snapshot, summary_of};
+use crate::load::{LoadedShard, Needs, Selection, SourceModules, Targets, Writer, load_snapshot, summary_of};
 use crate::node::Access;
 use crate::parallel::map_parallel;
 use crate::progress::Progress;
@@ -43,7 +43,8 @@ pub fn restore(
         };
     };
     tracing::info!(%name, "restoring");
-    let run = Run { task, access, archive, name: &name, manifest: &manifest, progress };
+    let modules = SourceModules::named(manifest.shards.iter().flat_map(|file| file.modules.clone()));
+    let run = Run { task, access, archive, name: &name, manifest: &manifest, modules, progress };
     with_attempts(|| run.check_fit())?;
     run.verify()?;
     let mut loaded: Vec<LoadedShard> = Vec::new();
@@ -53,7 +54,7 @@ pub fn restore(
         loaded.extend(shards);
         failure.map_or(Ok(()), Err)
     })?;
-    Ok(summary_of(name.to_string(), &loaded))
+    Ok(summary_of(name.to_string(), &loaded, run.modules.warning()))
 }
 
 fn start_empty(task: &Task, access: &Access) -> Result<Loaded> {
@@ -64,7 +65,7 @@ fn start_empty(task: &Task, access: &Access) -> Result<Loaded> {
         failure.map_or(Ok(shards), Err)
     })?;
     let warning = Some("the storage has no backup, so that they start empty".to_owned());
-    Ok(Loaded { warning, ..summary_of(String::new(), &shards) })
+    Ok(Loaded { warning, ..summary_of(String::new(), &shards, None) })
 }
 
 fn missing_backup(archive: &Archive, choice: &BackupChoice) -> Result<Error> {
@@ -86,6 +87,7 @@ struct Run<'a> {
     archive: &'a Archive,
     name: &'a BackupName,
     manifest: &'a Manifest,
+    modules: SourceModules,
     progress: &'a Progress,
 }
 
@@ -105,7 +107,10 @@ impl Run<'_> {
                 self.files_with(slots).iter().map(|file| file.memory_of(slots)).fold(0, u64::saturating_add)
             },
         };
-        Targets::find(self.task, self.access, &self.task.slots)?.check(&needs)
+        let targets = Targets::find(self.task, self.access, &self.task.slots)?;
+        targets.check(&needs)?;
+        let mut types = files.iter().flat_map(|file| &file.module_types);
+        types.try_for_each(|name| self.modules.check_type(&targets, name))
     }
 
     fn verify(&self) -> Result<()> {
@@ -130,7 +135,7 @@ impl Run<'_> {
         let has_large_value = files.iter().any(|file| file.largest_value > LARGE_VALUE);
         let streams = if has_large_value { 1 } else { STREAMS.min(files.len()) };
         map_parallel(files, streams, |file, stop| {
-            let selection = Selection { slots: &file.slots.and(slots), libraries };
+            let selection = Selection { slots: &file.slots.and(slots), libraries, modules: &self.modules };
             let mut writer = Writer::new(&targets, streams, false);
             self.archive.open_parts(self.name, self.manifest, file)?.load(|stream| {
                 let mut reader = Reader::new(stream, io::sink())?;

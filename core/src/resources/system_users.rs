@@ -86,6 +86,19 @@ pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
     rights.into_iter().flat_map(str::split_whitespace)
 }
 
+/// Returns the permissions of [`BACKUP_USER`] or [`RESTORE_USER`].
+///
+/// With modules, a restore asks by `SCAN` whether a type is known, and an import repeats their
+/// commands. Those are in no category unless their module says so, while every command of Valkey
+/// itself is `@fast` or `@slow` (measured on 8.0.1, 8.1.1 and 9.1.2).
+pub fn transfer_rights(user: &str, has_modules: bool) -> Vec<&'static str> {
+    let with_modules = |right| match right {
+        "-@all" if has_modules && user == RESTORE_USER => vec!["+@all", "-@fast", "-@slow", "+scan"],
+        right => vec![right],
+    };
+    user_rights(user).flat_map(with_modules).collect()
+}
+
 /// Shortest password, in characters: the operator generates no shorter ones.
 const MIN_PASSWORD_LENGTH: usize = 16;
 

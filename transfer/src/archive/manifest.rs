@@ -1,6 +1,8 @@
 //! `manifest.json`: what a backup consists of. Later releases read every field of it, and ignore
 //! fields that they do not know.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use valkey_cluster_core::model::transfer::{BackupEntry, Consistency};
@@ -67,6 +69,12 @@ pub struct ShardFile {
     pub dataset_bytes: u64,
     /// The size of the names and values in each of its slots, in the RDB.
     pub slot_bytes: Vec<u64>,
+    /// The names of the modules of the node.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub modules: BTreeSet<String>,
+    /// The types of modules of which it has keys.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub module_types: BTreeSet<String>,
 }
 
 /// The files of one snapshot.

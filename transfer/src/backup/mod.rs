@@ -182,6 +182,7 @@ impl Run<'_> {
                 };
                 *of_slot += key.name.len() as u64 + size;
                 file.keys += 1;
+                file.module_types.extend(key.module_type);
                 file.databases = file.databases.max(key.database.saturating_add(1));
                 file.largest_value = file.largest_value.max(size);
                 self.progress.add_keys(1);

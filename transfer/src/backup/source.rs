@@ -1,5 +1,6 @@
 //! Chooses the node whose snapshot stands for a shard, and makes it fork.
 
+use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,8 @@ pub(super) struct Source {
     guard: ForkGuard,
     /// What the node has said about itself.
     info: Info,
+    /// The modules of the primary, which the node has too.
+    modules: BTreeSet<String>,
 }
 
 /// A snapshot that has begun.
@@ -38,11 +41,15 @@ pub(super) struct Snapshot {
 impl Source {
     /// Takes a replica that is in sync, or else the primary. A reader of a primary would delay
     /// full syncs and slot migrations, and its fork would delay the clients.
+    ///
+    /// A replica that lacks a module seems to be in sync, but has none of that module's keys.
     pub(super) fn open(shard: ShardNodes, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
         let mut primary = Connection::open(&shard.primary, access)?;
         check_slots(&mut primary, &shard)?;
+        let modules = primary.modules()?;
         let replica = shard.replicas.iter().find_map(|address| {
             let mut replica = Connection::open(address, access).ok()?;
+            replica.modules().ok().filter(|own| own.is_superset(&modules))?;
             wait_for_writes(&mut replica, &primary.info(&["replication"]).ok()?).ok().map(|()| replica)
         });
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;
@@ -50,7 +57,7 @@ impl Source {
         introduce_replica(&mut stream, true)?;
         let mut guard = ForkGuard::new(primary, replica, memory, info.count("used_memory"));
         guard.prepare().map_err(|error| stream.failure(error))?;
-        Ok(Self { shard, stream, guard, info })
+        Ok(Self { shard, stream, guard, info, modules })
     }
 
     /// Makes the node fork now.
@@ -77,6 +84,8 @@ impl Source {
             largest_value: 0,
             dataset_bytes: self.info.count("used_memory_dataset"),
             slot_bytes: Vec::new(),
+            modules: self.modules,
+            module_types: BTreeSet::new(),
         };
         Ok(Snapshot { stream: self.stream, guard: self.guard, file })
     }

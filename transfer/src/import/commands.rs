@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::protocol::rdb::with_common_version;
 
 use crate::error::{Error, Result};
-use crate::load::{Targets, Writer};
+use crate::load::{SourceModules, Targets, Writer};
 use crate::node::{Connection, Value, slot_of};
 
 /// Sends each command to the shard of its key.
 pub(super) struct Router<'a> {
     targets: &'a Targets<'a>,
+    modules: &'a SourceModules,
     has_libraries: bool,
     database: u64,
     /// The place of the first key of each command; 0 if that depends on its arguments.
@@ -23,8 +24,8 @@ pub(super) struct Router<'a> {
 }
 
 impl<'a> Router<'a> {
-    pub(super) fn new(targets: &'a Targets<'a>, has_libraries: bool) -> Self {
-        Self { targets, has_libraries, database: 0, first_keys: BTreeMap::new(), adviser: None }
+    pub(super) fn new(targets: &'a Targets<'a>, modules: &'a SourceModules, has_libraries: bool) -> Self {
+        Self { targets, modules, has_libraries, database: 0, first_keys: BTreeMap::new(), adviser: None }
     }
 
     pub(super) fn apply(&mut self, mut words: Vec<Vec<u8>>, writer: &mut Writer<'_>) -> Result<()> {
@@ -90,8 +91,9 @@ impl<'a> Router<'a> {
         match self.ask(&[b"COMMAND", b"INFO", name])?.items().first().map(Value::items) {
             Some([_, _, _, Value::Number(place), ..]) => Ok(usize::try_from(*place).unwrap_or(0)),
             _ => Err(Error::Refused(format!(
-                "the Valkey of spec.image has no command {}",
-                name.escape_ascii()
+                "the Valkey of spec.image has no command {}{}",
+                name.escape_ascii(),
+                self.modules.lacking_on(&mut self.targets.open_any()?)?
             ))),
         }
     }

@@ -42,7 +42,7 @@ pub fn import(
     follows: &dyn Fn() -> bool,
     progress: &Progress,
 ) -> Result<Loaded> {
-    let shards = with_attempts(|| {
+    with_attempts(|| {
         let (sources, targets) =
             (Sources::find(address, source_access)?, Targets::find(task, access, &task.slots)?);
         let is_following = follows();
@@ -60,9 +60,8 @@ pub fn import(
             Run { sources: &sources, targets: &targets, progress, follows: is_following.then_some(follows) };
         run.run_streams(links)?;
         let (shards, failure) = targets.loaded_shards()?;
-        failure.map_or(Ok(shards), Err)
-    })?;
-    Ok(summary_of(address.to_owned(), &shards))
+        failure.map_or_else(|| Ok(summary_of(address.to_owned(), &shards, sources.modules.warning())), Err)
+    })
 }
 
 /// Makes all sources fork.
@@ -101,6 +100,7 @@ impl Run<'_> {
                     let stream = Stream {
                         source,
                         access: sources.access,
+                        modules: &sources.modules,
                         link,
                         position,
                         offsets,

@@ -4,7 +4,7 @@ use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::protocol::Info;
 
 use crate::error::{Error, Result};
-use crate::load::{Needs, Targets};
+use crate::load::{Needs, SourceModules, Targets};
 use crate::node::{Access, Connection, ShardNodes, own_line, shards_listed_by};
 use crate::parallel::map_parallel;
 
@@ -14,6 +14,7 @@ const PARALLEL: usize = 16;
 pub(super) struct Sources<'a> {
     pub(super) access: &'a Access,
     pub(super) all: Vec<Source>,
+    pub(super) modules: SourceModules,
 }
 
 pub(super) struct Source {
@@ -34,13 +35,14 @@ impl<'a> Sources<'a> {
         } else {
             vec![None]
         };
+        let modules = SourceModules::named(seed.modules()?);
         let all = map_parallel(shards, PARALLEL, |shard, _| {
             let (address, slots) =
                 shard.as_ref().map_or((address, Slots::all()), |s| (&s.primary, s.slots.clone()));
             let info = Connection::open(address, access)?.info(&["server", "memory", "keyspace"])?;
             Ok(Source { address: address.to_owned(), slots, shard, info })
         })?;
-        let this = Self { access, all };
+        let this = Self { access, all, modules };
         this.check_unchanged().map(|()| this)
     }
 

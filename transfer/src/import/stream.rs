@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::commands::Router;
 use super::sources::Source;
 use crate::error::{Error, Result};
-use crate::load::{Selection, Targets, Writer, load_snapshot};
+use crate::load::{Selection, SourceModules, Targets, Writer, load_snapshot};
 use crate::node::{
     Access, Connection, Position, continue_stream, introduce_replica, read_command, read_snapshot,
 };
@@ -49,6 +49,7 @@ impl Offsets {
 pub(super) struct Stream<'a> {
     pub(super) source: &'a Source,
     pub(super) access: &'a Access,
+    pub(super) modules: &'a SourceModules,
     pub(super) link: Connection,
     /// The place up to which the source is read.
     pub(super) position: Position,
@@ -67,12 +68,13 @@ impl Stream<'_> {
         progress: &Progress,
         stop: &Stop,
     ) -> Result<()> {
-        let selection = Selection { slots: &self.source.slots, libraries: self.has_libraries };
+        let selection =
+            Selection { slots: &self.source.slots, libraries: self.has_libraries, modules: self.modules };
         read_snapshot(&mut self.link, io::sink(), |reader| {
             load_snapshot(reader, &selection, &mut writer, (progress, stop))
         })?;
         if let Some(targets) = following {
-            self.follow(&mut Router::new(targets, self.has_libraries), &mut writer, stop)?;
+            self.follow(&mut Router::new(targets, self.modules, self.has_libraries), &mut writer, stop)?;
         }
         writer.finish()
     }

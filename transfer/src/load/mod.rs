@@ -1,5 +1,6 @@
 //! Writes keys into closed shards, for a restore and for an import.
 
+mod modules;
 mod targets;
 mod writer;
 
@@ -8,6 +9,7 @@ use std::io::{BufRead, Write};
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
+pub(crate) use modules::SourceModules;
 pub(crate) use targets::{LoadedShard, Needs, Targets, summary_of};
 pub(crate) use writer::Writer;
 
@@ -25,6 +27,8 @@ pub(crate) struct Selection<'a> {
     pub(crate) slots: &'a Slots,
     /// Whether to take its function libraries, which all shards have.
     pub(crate) libraries: bool,
+    /// Checks the keys of modules, and learns of their other data.
+    pub(crate) modules: &'a SourceModules,
 }
 
 /// Sends the selected entries of a snapshot to their shards.
@@ -44,10 +48,17 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
                 continue;
             }
             Entry::Library(_) => continue,
+            Entry::ModuleData(name) => {
+                selection.modules.leave_out(name);
+                continue;
+            }
         };
         let slot = slot_of(&key.name);
         if !selection.slots.contains(slot) {
             continue;
+        }
+        if let Some(name) = &key.module_type {
+            selection.modules.check_type(writer.targets, name)?;
         }
         reader.read_value(&mut payload)?;
         let [expiry, usage] = &mut numbers;

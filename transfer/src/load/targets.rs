@@ -90,7 +90,10 @@ impl<'a> Targets<'a> {
         Connection::open(&first.shard.primary, self.access)
     }
 
-    fn on_each<T: Send>(&self, ask: impl Fn(&Target, &mut Connection) -> Result<T> + Sync) -> Result<Vec<T>> {
+    pub(super) fn on_each<T: Send>(
+        &self,
+        ask: impl Fn(&Target, &mut Connection) -> Result<T> + Sync,
+    ) -> Result<Vec<T>> {
         map_parallel(&self.all, PARALLEL, |target, _| {
             ask(target, &mut Connection::open(&target.shard.primary, self.access)?)
         })
@@ -173,14 +176,15 @@ impl Target {
     }
 }
 
-/// Returns the result of a load from this source.
-pub(crate) fn summary_of(source: String, shards: &[LoadedShard]) -> Loaded {
+/// Returns the result of a load from this source. `left_out` says what else is missing.
+pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
+    let eviction = (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was loaded"));
     Loaded {
         source,
         keys: shards.iter().map(|shard| shard.keys).sum(),
         owners: fingerprint_of_owners(shards.iter().map(|shard| (&shard.id, &shard.slots))),
-        warning: (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was loaded")),
+        warning: eviction.into_iter().chain(left_out).reduce(|first, second| format!("{first}; {second}")),
     }
 }
 

@@ -24,7 +24,7 @@ const IDLE: Duration = Duration::from_millis(500);
 /// A primary that fails over gets no more commands, while the others go on; see
 /// [`Targets::loaded_shards`]. Any other refusal is an error.
 pub(crate) struct Writer<'a> {
-    targets: &'a Targets<'a>,
+    pub(super) targets: &'a Targets<'a>,
     pipes: Vec<Option<Pipe>>,
     sizes: Sizes,
     is_import_source: bool,

@@ -1,5 +1,6 @@
 //! One blocking connection to a server, in plain text or with TLS.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, BufRead as _, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -146,6 +147,11 @@ impl Connection {
         self.send_all(commands.iter().map(<[_; 2]>::as_slice))?;
         let texts = sections.iter().map(|_| Ok(self.expect_reply()?.text())).collect::<Result<String>>()?;
         Ok(Info::parse(&texts)?)
+    }
+
+    /// Returns the names of its modules, without the one for Lua that Valkey 9.1 always has.
+    pub(crate) fn modules(&mut self) -> Result<BTreeSet<String>> {
+        Ok(self.info(&["modules"])?.modules().names().map(str::to_owned).collect())
     }
 
     pub(crate) fn address(&self) -> &str {

@@ -14,6 +14,7 @@
 mod backup_failures;
 mod benchmark;
 mod imports;
+mod modules;
 mod one_moment;
 mod restore_failures;
 mod round_trips;

@@ -23,6 +23,8 @@ const LAST_COMMON_TYPE: u8 = 21;
 const VALKEY_VERSION: u16 = 80;
 /// The release of Valkey whose format this reader knows, as a replica announces it.
 pub const KNOWN_RELEASE: &str = "9.0.0";
+/// The byte before a length of 8 bytes.
+const LENGTH_OF_64_BITS: u8 = 0x81;
 /// How many characters of a key a message shows.
 const SHOWN: usize = 80;
 
@@ -33,6 +35,8 @@ pub enum Entry {
     Library(Vec<u8>),
     /// A key. [`Reader::read_value`] returns its value.
     Key(Key),
+    /// Data of a module that belongs to no key, such as search indexes, by the name of its type.
+    ModuleData(String),
 }
 
 /// A key without its value.
@@ -48,6 +52,8 @@ pub struct Key {
     pub idle_seconds: Option<u64>,
     /// Its counter of uses, under an LFU policy.
     pub frequency: Option<u8>,
+    /// The name of its type, such as `ReJSON-RL`, if that is of a module.
+    pub module_type: Option<String>,
 }
 
 /// Returns the start of a key's name for a message, in quotes and with escapes.
@@ -72,8 +78,17 @@ pub struct Reader<R, W> {
     input: Input<R, W>,
     version: u16,
     database: u64,
-    /// The type of the value that comes next, if the last entry was a key.
-    unread: Option<u8>,
+    /// The value that comes next, if the last entry was a key.
+    unread: Option<Unread>,
+}
+
+/// What is known of a value before it is read.
+struct Unread {
+    kind: u8,
+    /// Its place in the RDB.
+    start: u64,
+    /// The id with which the value of a module begins, which was read with the key.
+    module_id: Option<u64>,
 }
 
 impl<R: BufRead, W: Write> Reader<R, W> {
@@ -107,8 +122,13 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 // The size of a slot.
                 244 => input.skip_lengths(3)?,
                 245 => return Ok(Some(Entry::Library(input.string()?))),
-                // Data of a module that belongs to no key.
-                247 => value::skip_module_value(input)?,
+                247 => {
+                    let name = value::module_type_name(input.length()?);
+                    // The first value only says whether this comes before or after the keys.
+                    if value::skip_module_values(input)? > 1 {
+                        return Ok(Some(Entry::ModuleData(name)));
+                    }
+                }
                 248 => key.idle_seconds = Some(input.length()?),
                 249 => key.frequency = Some(input.byte()?),
                 // A property of the server.
@@ -122,7 +142,10 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 kind => {
                     (key.name, key.database) = (input.string()?, self.database);
                     self.check_type(kind, &key)?;
-                    self.unread = Some(kind);
+                    let start = self.input.position();
+                    let module_id = (kind == value::MODULE).then(|| self.input.length()).transpose()?;
+                    key.module_type = module_id.map(value::module_type_name);
+                    self.unread = Some(Unread { kind, start, module_id });
                     return Ok(Some(Entry::Key(key)));
                 }
             }
@@ -143,16 +166,21 @@ impl<R: BufRead, W: Write> Reader<R, W> {
 
     /// Passes over the value of the last key, and returns its size in bytes.
     pub fn skip_value(&mut self) -> Result<u64> {
-        let start = self.input.position();
-        self.unread.take().map_or(Ok(()), |kind| value::skip_value(&mut self.input, kind))?;
+        let Some(Unread { kind, start, .. }) = self.unread.take() else { return Ok(0) };
+        value::skip_value(&mut self.input, kind)?;
         Ok(self.input.position() - start)
     }
 
     /// Replaces `payload` with the value of the last key, as `RESTORE` takes it.
     pub fn read_value(&mut self, payload: &mut Vec<u8>) -> Result<()> {
-        let kind = self.unread.take().ok_or(RdbError::Damaged("there is no value to read"))?;
+        let Unread { kind, module_id, .. } =
+            self.unread.take().ok_or(RdbError::Damaged("there is no value to read"))?;
         payload.clear();
         payload.push(kind);
+        if let Some(id) = module_id {
+            payload.push(LENGTH_OF_64_BITS);
+            payload.extend(id.to_be_bytes());
+        }
         self.input.capture(payload, |input| value::skip_value(input, kind))?;
         seal_payload(payload, if kind <= LAST_COMMON_TYPE { COMMON_VERSION } else { self.version });
         Ok(())

@@ -24,7 +24,7 @@ fn names_are_decoded_and_properties_belong_to_the_next_key() {
         database: 2,
         expires_ms: Some(1000),
         frequency: Some(7),
-        idle_seconds: None,
+        ..Key::default()
     };
     let compressed = Key { name: vec![b'a'; 21], database: 2, ..Key::default() };
     assert_eq!(entries(&snapshot("REDIS0011", body)).unwrap(), [Entry::Key(number), Entry::Key(compressed)]);
@@ -91,4 +91,21 @@ fn a_payload_of_redis_gets_the_common_version() {
         payload
     };
     assert_eq!(with_common_version(sealed(12)), sealed(11));
+}
+
+#[test]
+fn keys_and_other_data_of_a_module_have_the_name_of_its_type() {
+    let id = &b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03"[..];
+    let value = [id, b"\x05\x02{}\0"].concat();
+    let (empty, data) = ([id, b"\x02\x01\0"].concat(), [id, b"\x02\x02\x02\x07\0"].concat());
+    let bytes = snapshot("REDIS0011", &[b"\xf7", &empty[..], b"\x07\x01k", &value, b"\xf7", &data].concat());
+    let key = Key { name: b"k".to_vec(), module_type: Some("ReJSON-RL".to_owned()), ..Key::default() };
+    assert_eq!(entries(&bytes).unwrap(), [Entry::Key(key), Entry::ModuleData("ReJSON-RL".to_owned())]);
+    let [mut skipping, mut reading] = [(); 2].map(|()| Reader::new(&bytes[..], io::sink()).unwrap());
+    skipping.next_entry().unwrap();
+    assert_eq!(skipping.skip_value().unwrap(), value.len() as u64);
+    let mut payload = Vec::new();
+    reading.next_entry().unwrap();
+    reading.read_value(&mut payload).unwrap();
+    assert!(payload.starts_with(&[b"\x07", &value[..], b"\x0b\0"].concat()));
 }

@@ -5,11 +5,15 @@ use std::io::{BufRead, Write};
 use super::error::{RdbError, Result};
 use super::input::Input;
 
+/// The type of all values of modules. The id of the module's own type follows the key.
+pub(super) const MODULE: u8 = 7;
+
 /// Whether [`skip_value`] knows this type. 6 was that of modules before Redis 4.0, and 8 is unused.
 pub(super) fn is_known(kind: u8) -> bool {
     matches!(kind, 0..=5 | 7 | 9..=22)
 }
 
+/// Passes over a value; for that of a module, over what follows its id.
 pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: u8) -> Result<()> {
     match kind {
         // A string, or a small collection that is packed into one.
@@ -26,7 +30,7 @@ pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: u8
         4 => skip_items(input, |input| input.skip_strings(2)),
         // A sorted set.
         5 => skip_items(input, |input| input.skip_string().and_then(|()| input.skip(8))),
-        7 => skip_module_value(input),
+        MODULE => skip_module_values(input).map(drop),
         15 | 19 | 21 => skip_stream(input, kind),
         // A list of plain and packed nodes.
         18 => skip_items(input, |input| input.length().and_then(|_| input.skip_string())),
@@ -45,18 +49,28 @@ fn skip_items<R: BufRead, W: Write>(
     (0..input.length()?).try_for_each(|_| skip_item(input))
 }
 
-/// Passes over the id of a module and its values, each of which says what it is.
-pub(super) fn skip_module_value<R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<()> {
-    input.length()?;
+/// Returns the name in the id of a module's type: nine characters of 6 bits, before 10 bits of its
+/// version.
+pub(super) fn module_type_name(id: u64) -> String {
+    let alphabet = ('A'..='Z').chain('a'..='z').chain('0'..='9').chain(['-', '_']);
+    let character = |place: u32| alphabet.clone().nth((id >> (58 - 6 * place) & 63) as usize);
+    (0..9).filter_map(character).collect()
+}
+
+/// Passes over what a module has written, and returns the number of these values. Each of them says
+/// what it is.
+pub(super) fn skip_module_values<R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<u64> {
+    let mut count = 0;
     loop {
         match input.length()? {
-            0 => return Ok(()),
+            0 => return Ok(count),
             1 | 2 => input.skip_lengths(1)?,
             3 => input.skip(4)?,
             4 => input.skip(8)?,
             5 => input.skip_string()?,
             _ => return Err(RdbError::Damaged("a module has written an unknown kind of value")),
         }
+        count += 1;
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use testkit::valkey::{Config, PORT, Server, Subnet, programs_by_version};
 use valkey_cluster_core::model::transfer::{self, Order, Task, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
-use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER, user_rights};
+use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER, transfer_rights};
 use valkey_cluster_transfer::{Access, Connection, Login, Value};
 
 use super::wait_until;
@@ -90,8 +90,13 @@ impl Cluster {
         is_standalone: bool,
     ) -> Self {
         let mut config = Config::default().with_lines(SETTINGS).with_lines(lines);
+        let has_modules = lines.contains("loadmodule");
+        if has_modules {
+            // The test module cannot be loaded beside former data.
+            config = config.with_lines("repl-diskless-load on-empty-db");
+        }
         for user in [BACKUP_USER, RESTORE_USER] {
-            let rights = user_rights(user).collect::<Vec<_>>().join(" ");
+            let rights = transfer_rights(user, has_modules).join(" ");
             config = config.with_lines(&format!("user {user} on >{PASSWORD} {rights}"));
         }
         if replicas > 0 {

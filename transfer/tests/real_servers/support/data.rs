@@ -129,6 +129,7 @@ fn describe(node: &mut Connection, key: &[u8]) -> String {
                 }
             }
         }
+        "note-text" => content = words(&ask("NOTE.GET", &[]).unwrap()),
         other => panic!("{} has the type {other}", key.escape_ascii()),
     }
     format!("{kind} {} {}", words(&expiry)[0].escape_ascii(), digest(&content))

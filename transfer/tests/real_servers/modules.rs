@@ -1,0 +1,162 @@
+//! Keys of modules are backed up, restored and imported, or refused with the name of their module.
+
+use tempfile::TempDir;
+use testkit::valkey::compile_note_module;
+use valkey_cluster_core::model::transfer::Consistency::Shard;
+use valkey_cluster_core::model::transfer::{Loaded, TransferPhase};
+use valkey_cluster_core::resources::system_users::RESTORE_USER;
+use valkey_cluster_transfer::{Access, Progress, Result, import};
+
+use crate::support::{
+    Cluster, Folder, assert_equal, assert_refused, back_up, beside, call, clusters, contents, fill, restore,
+    valkey, wait_until,
+};
+
+const LACKS_NOTE: &str = "keys of the type note-text, which needs a module that the cluster lacks (only the \
+                          source has the module note); add it to spec.modules";
+const LEFT_OUT: &str = "that of the type Vk-Search (the source has the modules note, search)";
+
+/// The files of the test module, and the lines of `valkey.conf` that load them.
+struct Modules {
+    note: String,
+    search: String,
+    both: String,
+    _folder: TempDir,
+}
+
+impl Modules {
+    fn compile() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let [note, search] = [("note.so", ""), ("search.so", "--search")].map(|(file, arguments)| {
+            let path = folder.path().join(file);
+            compile_note_module(&path);
+            format!("loadmodule {} {arguments}", path.display())
+        });
+        Self { both: format!("{note}\n{search}"), note, search, _folder: folder }
+    }
+}
+
+fn write_notes(cluster: &Cluster, numbers: std::ops::Range<usize>) {
+    let mut client = cluster.client();
+    for at in numbers {
+        client.run(&format!("NOTE.SET note:{at} {}", format!("{at}-").repeat(at * at + 1)));
+    }
+    client.run("NOTE.SET note:expiring text; PEXPIREAT note:expiring 4102444800000");
+}
+
+fn import_from(source: &Cluster, target: &Cluster, meanwhile: Option<&dyn Fn()>) -> Result<Loaded> {
+    let (address, progress) = (source.primaries[0].addr().to_string(), Progress::default());
+    let (task, access) = (target.task(), Cluster::access(RESTORE_USER));
+    let run = |follows: &dyn Fn() -> bool| {
+        import(&task, &access, (&address, &Access::default()), follows, &progress)
+    };
+    let Some(meanwhile) = meanwhile else { return run(&|| false) };
+    let foreground = || {
+        wait_until("the import follows", || progress.current().phase == TransferPhase::Following);
+        meanwhile();
+    };
+    beside(run, foreground).0
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_restore_brings_module_keys_into_another_number_of_shards() {
+    let modules = Modules::compile();
+    for (from, to) in [("8.0", "8.1"), ("8.1", "9."), ("9.", "9.")] {
+        // The target needs no module of which the backup has nothing.
+        let source = Cluster::start(&valkey(from), (2, 1), &modules.both);
+        let [source, mut target] = clusters([source, Cluster::start(&valkey(to), (3, 1), &modules.note)]);
+        fill(&source);
+        write_notes(&source, 0..100);
+        let (folder, expected) = (Folder::new(), contents(&source));
+        back_up(&source.task(), &folder.plain(), Shard).unwrap();
+        assert_eq!(restore(&target.task(), &folder.plain()).unwrap().warning, None);
+        assert_equal(&target, &expected);
+        (0..3).for_each(|shard| target.fail_over(shard));
+        target.wait_until_whole();
+        assert_equal(&target, &expected);
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_restore_without_the_module_is_refused_before_the_first_key() {
+    let modules = Modules::compile();
+    for line in ["8.0", "8.1", "9."] {
+        let start = |lines: &str| Cluster::start(&valkey(line), (1, 0), lines);
+        let [source, bare, other] = clusters([start(&modules.note), start(""), start(&modules.search)]);
+        write_notes(&source, 0..3);
+        let folder = Folder::new();
+        back_up(&source.task(), &folder.plain(), Shard).unwrap();
+        for target in [bare, other] {
+            target.client().run("SET untouched 1");
+            let before = contents(&target);
+            assert_refused(restore(&target.task(), &folder.plain()), LACKS_NOTE);
+            assert_equal(&target, &before);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn indexes_are_named_as_not_loaded() {
+    let modules = Modules::compile();
+    let start = || Cluster::start(&valkey("9."), (2, 0), &modules.both);
+    let [source, target] = clusters([start(), start()]);
+    write_notes(&source, 0..20);
+    source.call_all("FT.CREATE products");
+    let folder = Folder::new();
+    back_up(&source.task(), &folder.plain(), Shard).unwrap();
+    let loads: [&dyn Fn() -> Result<Loaded>; 2] =
+        [&|| restore(&target.task(), &folder.plain()), &|| import_from(&source, &target, None)];
+    for load in loads {
+        let warning = load().unwrap().warning.unwrap();
+        assert!(warning.ends_with(LEFT_OUT), "{warning}");
+        assert_equal(&target, &contents(&source));
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_backup_does_not_read_a_replica_that_lacks_a_module() {
+    let modules = Modules::compile();
+    let source = Cluster::start(&valkey("9."), (1, 1), "enable-module-command yes");
+    let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), &modules.note)]);
+    call(&source.primaries[0], modules.note.replace("loadmodule", "MODULE LOAD").trim_end());
+    write_notes(&source, 0..20);
+    // The replica confirms writes that it could not apply.
+    source.client().run("SET plain 1; WAIT 1 0");
+    assert!(call(&source.replicas[0], "INFO keyspace").text().contains("keys=1,"));
+    let folder = Folder::new();
+    back_up(&source.task(), &folder.plain(), Shard).unwrap();
+    restore(&target.task(), &folder.plain()).unwrap();
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn an_import_follows_the_commands_of_a_module() {
+    let modules = Modules::compile();
+    for line in ["8.1", "9."] {
+        let source = Cluster::start(&valkey("8.0"), (1, 0), &modules.note);
+        let target = Cluster::start(&valkey(line), (2, 0), &format!("import-mode yes\n{}", modules.note));
+        let [source, target] = clusters([source, target]);
+        write_notes(&source, 0..50);
+        let loaded = import_from(&source, &target, Some(&|| write_notes(&source, 40..90))).unwrap();
+        assert_eq!((loaded.keys, loaded.warning), (91, None));
+        assert_equal(&target, &contents(&source));
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn an_import_without_the_module_is_refused_at_its_first_write_or_key() {
+    let modules = Modules::compile();
+    let source = Cluster::start(&valkey("9."), (1, 0), &modules.note);
+    let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), "import-mode yes")]);
+    assert_refused(
+        import_from(&source, &target, Some(&|| write_notes(&source, 0..1))),
+        "has no command NOTE.SET (spec.modules lacks the module note)",
+    );
+    assert_refused(import_from(&source, &target, None), LACKS_NOTE);
+}
