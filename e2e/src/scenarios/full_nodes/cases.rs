@@ -22,7 +22,7 @@ const CASES: &str = "CASES";
 pub(super) const LIMIT: Duration = Duration::from_mins(3);
 
 /// One case of a scenario.
-pub(super) trait Case {
+pub(crate) trait Case {
     /// Returns its name: words that are joined by dashes.
     fn name(&self) -> String;
     /// Whether the suite `ci` runs it.
@@ -36,7 +36,7 @@ pub(super) trait Case {
 }
 
 /// Runs the selected cases, and fails with all that have failed.
-pub(super) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Result<()> {
+pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Result<()> {
     let patterns = std::env::var(CASES).ok();
     let is_selected = |case: &&_| match &patterns {
         Some(patterns) => is_named(&Case::name(*case), patterns),

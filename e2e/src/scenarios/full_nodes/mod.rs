@@ -1,7 +1,7 @@
 //! Nodes that are full and busy: planned work and single faults lose nothing.
 
 mod buffers;
-mod cases;
+pub(super) mod cases;
 pub(crate) mod changes_when_full;
 mod files;
 mod forks;
@@ -9,4 +9,4 @@ mod members;
 pub(crate) mod memory_pressure;
 mod rows;
 mod scale_in;
-mod trial;
+pub(super) mod trial;

@@ -16,23 +16,23 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// One run of a case.
-pub(super) struct Trial<'a> {
-    pub(super) context: &'a TestContext,
-    pub(super) namespace: String,
+pub(crate) struct Trial<'a> {
+    pub(crate) context: &'a TestContext,
+    pub(crate) namespace: String,
     /// Limit for each wait.
-    pub(super) limit: Duration,
+    pub(crate) limit: Duration,
     /// Figures for the line of the case.
     figures: RefCell<Vec<String>>,
 }
 
 impl<'a> Trial<'a> {
     /// Creates the namespace.
-    pub(super) async fn begin(context: &'a TestContext, limit: Duration) -> Result<Self> {
+    pub(crate) async fn begin(context: &'a TestContext, limit: Duration) -> Result<Self> {
         Ok(Self { context, namespace: context.namespace().await?, limit, figures: RefCell::default() })
     }
 
     /// Adds a figure to the line of the case.
-    pub(super) fn note(&self, figure: impl Display) {
+    pub(crate) fn note(&self, figure: impl Display) {
         self.figures.borrow_mut().push(figure.to_string());
     }
 
@@ -42,14 +42,14 @@ impl<'a> Trial<'a> {
     }
 
     /// Creates a cluster, and waits until it is whole.
-    pub(super) async fn cluster(&self, spec: Value) -> Result<Cluster> {
+    pub(crate) async fn cluster(&self, spec: Value) -> Result<Cluster> {
         let cluster = self.context.apply(&self.namespace, "demo", spec).await?;
         self.wait_until_whole(&cluster).await?;
         Ok(cluster)
     }
 
     /// Waits until the nodes have the shards and copies of the spec, and the status says Ready.
-    pub(super) async fn wait_until_whole(&self, cluster: &Cluster) -> Result<()> {
+    pub(crate) async fn wait_until_whole(&self, cluster: &Cluster) -> Result<()> {
         let spec = cluster.get().await?.spec;
         let (shards, replicas) = (usize::try_from(spec.shards)?, usize::try_from(spec.replicas)?);
         let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms: None };
@@ -101,12 +101,12 @@ pub(super) fn would_not_fit(cr: &ValkeyCluster) -> bool {
 }
 
 /// Returns the spec of a cluster of this size, whose Pods have this memory limit.
-pub(super) fn spec_with_memory_limit(shards: u16, replicas: u16, limit: &str) -> Value {
+pub(crate) fn spec_with_memory_limit(shards: u16, replicas: u16, limit: &str) -> Value {
     json!({ "shards": shards, "replicas": replicas, "resources": { "limits": { "memory": limit } } })
 }
 
 /// Returns a spec with one more field, or with another value of it.
-pub(super) fn with_field(spec: &Value, field: &str, value: impl Into<Value>) -> Value {
+pub(crate) fn with_field(spec: &Value, field: &str, value: impl Into<Value>) -> Value {
     let mut fields = spec.as_object().cloned().unwrap_or_default();
     fields.insert(field.to_owned(), value.into());
     fields.into()

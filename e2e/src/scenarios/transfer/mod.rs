@@ -6,4 +6,4 @@ pub(crate) mod backup_when_full;
 pub(crate) mod import;
 pub(crate) mod refill;
 pub(crate) mod restore_failures;
-mod steps;
+pub(super) mod steps;

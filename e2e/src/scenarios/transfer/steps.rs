@@ -20,7 +20,7 @@ use crate::harness::wait::eventually;
 pub(super) const LIMIT: Duration = Duration::from_mins(3);
 
 /// Returns the spec of a cluster that restores the newest backup of a storage.
-pub(super) fn restoring_spec(shards: u16, replicas: u16, storage: &BackupStorage) -> Value {
+pub(crate) fn restoring_spec(shards: u16, replicas: u16, storage: &BackupStorage) -> Value {
     json!({ "shards": shards, "replicas": replicas, "restore": { "backup": { "storage": storage.spec } } })
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn wait_for_backup(cluster: &Cluster, request: &str) -> Result<
 }
 
 /// Makes a backup of all that is written so far.
-pub(super) async fn back_up(cluster: &Cluster) -> Result<Duration> {
+pub(crate) async fn back_up(cluster: &Cluster) -> Result<Duration> {
     wait_for_backup(cluster, &request_backup(cluster).await?).await
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn running_pod(cluster: &Cluster, kind: &str) -> Result<String>
 }
 
 /// Deletes a cluster, and waits until its Pods are gone.
-pub(super) async fn delete_cluster(context: &TestContext, cluster: &Cluster) -> Result<()> {
+pub(crate) async fn delete_cluster(context: &TestContext, cluster: &Cluster) -> Result<()> {
     context.kubectl(&["delete", "vkc", "-n", &cluster.namespace, &cluster.name]).await?;
     eventually("its Pods to be gone", LIMIT, async || {
         ensure!(cluster.pods().await?.is_empty(), "some are left");

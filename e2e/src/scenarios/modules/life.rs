@@ -1,0 +1,184 @@
+//! Takes a cluster from the addition of a module through every change to its restore.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::{Api, ResourceExt as _};
+use serde_json::{Value, json};
+use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::resources::labels;
+
+use super::removal::attempt_removal;
+use super::subject::{LABEL, Modules, SETTING, Subject, load_image};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::fault_guard::kill_server;
+use crate::harness::load::outage_report::wait_for_new_primary;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::full_nodes::trial::{Trial, spec_with_memory_limit, with_field};
+use crate::scenarios::transfer::steps::{back_up, delete_cluster, restoring_spec};
+
+/// The port on which the nodes of the module `search` talk to each other.
+const SEARCH_PORT: u16 = 26673;
+/// The share of `maxmemory` that full nodes use, in percent. The write load needs the rest.
+const FULL: u64 = 70;
+/// How long a new shard without indexes is watched. With them, it gets its first slots within 1 s.
+const WATCHED: Duration = Duration::from_secs(3);
+
+/// What differs between the runs.
+#[derive(Clone, Copy)]
+pub(super) struct Life {
+    /// The line of Valkey at the start.
+    pub(super) line: &'static str,
+    /// The line to which it is upgraded at the end.
+    pub(super) upgrade: Option<&'static str>,
+    /// Whether the nodes have a memory limit, and are filled with notes.
+    pub(super) is_full: bool,
+}
+
+impl Life {
+    pub(super) async fn run(self, trial: &Trial<'_>) -> Result<()> {
+        let context = trial.context;
+        let volume = BackupStorage::volume(context, &trial.namespace, "backups", None).await?;
+        let spec = if self.is_full {
+            spec_with_memory_limit(2, 1, "256Mi")
+        } else {
+            json!({ "shards": 2, "replicas": 1 })
+        };
+        let spec = with_field(&spec, "backup", json!({ "storage": volume.spec }));
+        let mut subject = Subject::create(trial, self.line, &spec).await?;
+        ensure!(search_peers(&subject).await?.is_empty(), "port {SEARCH_PORT} is open without modules");
+
+        // The writer does not wait for Ready, so a replica without the module may get notes.
+        subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
+        if self.is_full {
+            subject.notes.fill(&subject.cluster, FULL).await?;
+        }
+        let before = subject.cluster.uids().await?;
+        subject
+            .change("replacing all Pods for a second module", Modules::Both.in_spec(&subject.spec))
+            .await?;
+        for (name, pod) in subject.cluster.pods().await? {
+            let is_old = pod.uid().is_some_and(|uid| before.contains(&uid));
+            ensure!(!is_old || pod.metadata.deletion_timestamp.is_some(), "{name} was not replaced");
+        }
+        ensure_search_port(&subject).await?;
+
+        let crash = async |cluster: &Cluster| {
+            let primary = cluster.primary_of(0).await?;
+            kill_server(context, cluster, &primary).await?;
+            wait_for_new_primary(cluster, 0, &primary).await.map(drop)
+        };
+        subject.under_writes("crash of a primary", 1, crash).await?;
+        scale_out(&mut subject).await?;
+        ensure_configured(&subject.cluster).await?;
+        subject.change("scale-in", with_field(&subject.spec, "shards", 2)).await?;
+        attempt_removal(&mut subject, Modules::Search).await?;
+        if let Some(line) = self.upgrade {
+            let spec = with_field(&subject.spec, "image", load_image(context, line)?);
+            subject.change(&format!("upgrade to {line}"), spec).await?;
+        }
+        back_up_and_restore(&subject, &volume).await
+    }
+}
+
+/// Checks that every node has the argument and the setting of the spec.
+async fn ensure_configured(cluster: &Cluster) -> Result<()> {
+    for (pod, address) in cluster.addresses().await? {
+        let mut server = Server::at(cluster, address).await?;
+        let value = server.setting(SETTING.0).await?;
+        ensure!(value == SETTING.1, "{pod} has {} {value}", SETTING.0);
+        let info = server.call(&["INFO", "note"]).await?;
+        let label = info.text().unwrap_or_default().lines().find_map(|line| line.strip_prefix("note_label:"));
+        ensure!(label == Some(LABEL), "{pod} has got the argument {label:?}");
+    }
+    Ok(())
+}
+
+/// Returns the peers of each rule of the network policy that opens the port of `search`.
+async fn search_peers(subject: &Subject<'_>) -> Result<Vec<Value>> {
+    let Cluster { namespace, name, .. } = &subject.cluster;
+    let policies = Api::<NetworkPolicy>::namespaced(subject.trial.context.client.clone(), namespace);
+    let rules = policies.get(&labels::common_name(name)).await?.spec.and_then(|spec| spec.ingress);
+    let opening = rules
+        .into_iter()
+        .flatten()
+        .filter(|rule| rule.ports.iter().flatten().any(|port| json!(port.port) == json!(SEARCH_PORT)));
+    Ok(opening.map(|rule| json!(rule.from)).collect())
+}
+
+/// Checks that the policy opens the port of `search` to the members and to nobody else.
+async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
+    let uid = subject.cluster.get().await?.uid();
+    let members = json!([{ "podSelector": { "matchLabels": { labels::CLUSTER_UID: uid } } }]);
+    let peers = search_peers(subject).await?;
+    ensure!(peers == [members], "port {SEARCH_PORT} is open to {peers:?}");
+    Ok(())
+}
+
+/// Creates an index on both shards and adds a third one, which must wait for the index.
+async fn scale_out(subject: &mut Subject<'_>) -> Result<()> {
+    for shard in 0..2 {
+        Server::primary(&subject.cluster, shard).await?.call(&["FT.CREATE", "products"]).await?;
+    }
+    subject.spec = with_field(&subject.spec, "shards", 3);
+    let (spec, limit) = (subject.spec.clone(), subject.trial.limit);
+    let scale = async |cluster: &Cluster| {
+        cluster.change(spec).await?;
+        let primary = eventually("the new shard to have a copy", limit, async || new_primary(cluster).await);
+        let mut primary = primary.await?;
+        cluster.says("the status to name the indexes", limit, waits_for_indexes).await?;
+        let began = Instant::now();
+        while began.elapsed() < WATCHED {
+            let owners = cluster.check().await?.shards().iter().filter(|shard| shard.slots > 0).count();
+            ensure!(owners == 2, "{owners} shards have slots while the new one has no index");
+            tokio::time::sleep(WATCHED / 10).await;
+        }
+        // The real module learns this from the other shards.
+        primary.call(&["FT.CREATE", "products"]).await.map(drop)
+    };
+    subject.under_writes("scale-out", 0, scale).await
+}
+
+/// Connects to the node of shard 2 that has a replica.
+async fn new_primary(cluster: &Cluster) -> Result<Server> {
+    let is_new = |shard: Option<&String>| shard.is_some_and(|shard| shard == "2");
+    for (name, pod) in cluster.pods().await? {
+        if is_new(pod.labels().get(labels::SHARD_INDEX)) {
+            let mut server = Server::of_pod(cluster, &name).await?;
+            if server.info(["connected_slaves"]).await? == [1] {
+                return Ok(server);
+            }
+        }
+    }
+    bail!("no node of shard 2 has a replica")
+}
+
+fn waits_for_indexes(cr: &ValkeyCluster) -> bool {
+    let mut delayed = cr.status.iter().flat_map(|status| status.waiting.iter().chain(&status.refused));
+    delayed.any(|step| step.message.contains("indexes"))
+}
+
+/// Restores a backup into three shards: first without the module, which is refused, then with it.
+async fn back_up_and_restore(subject: &Subject<'_>, volume: &BackupStorage) -> Result<()> {
+    let Trial { context, namespace, limit, .. } = subject.trial;
+    back_up(&subject.cluster).await?;
+    delete_cluster(context, &subject.cluster).await?;
+    let image = subject.spec.get("image").cloned().unwrap_or_default();
+    let spec = with_field(&restoring_spec(3, 0, volume), "image", image);
+    let restored = context.apply(namespace, "restored", Modules::Search.in_spec(&spec)).await?;
+    let is_refused = |cr: &ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|s| s.reason == "RestoreFailed" && s.message.contains("module note"))
+    };
+    restored.says("the restore to be refused with the name of the module", *limit, is_refused).await?;
+    restored.change(Modules::Both.in_spec(&spec)).await?;
+    subject.trial.wait_until_whole(&restored).await.context("the restore with the module")?;
+    subject.notes.ensure_kept(&restored).await.context("the restore")?;
+    let last = restored.get().await?.status.and_then(|status| status.last_restore);
+    let warning = last.and_then(|last| last.warning).unwrap_or_default();
+    ensure!(warning.contains("Vk-Search"), "the index is not named as left out: {warning:?}");
+    context.say(format_args!("a restore brings all {} notes, and says: {warning}", subject.notes.count()));
+    Ok(())
+}

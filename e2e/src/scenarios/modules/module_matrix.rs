@@ -1,0 +1,103 @@
+//! Modules on Valkey 8.1 and 9.1: all changes on empty and on full nodes, and the rare cases.
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+
+use super::life::Life;
+use super::removal;
+use super::subject::{Modules, Subject};
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{running_server, suspend_server};
+use crate::harness::load::pipelines::Pipelines;
+use crate::harness::server::Server;
+use crate::scenarios::full_nodes::cases::{Case, run_selected};
+use crate::scenarios::full_nodes::trial::{Trial, spec_with_memory_limit};
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "keys of a module survive on 8.1 and 9.1, on full nodes, without replicas, and when they come late",
+    run: |context| run(context).boxed_local(),
+};
+
+/// The lines of Valkey, the newest last.
+const LINES: [&str; 2] = ["8.1", "9.1"];
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Life { is_full: bool },
+    NoReplicas,
+    LateKeys,
+    NoKeys,
+    SecondSync,
+}
+
+struct Row {
+    kind: Kind,
+    line: &'static str,
+}
+
+async fn run(context: &TestContext) -> Result<()> {
+    context.sandbox("gives the workers an image with a module")?;
+    let lives = [false, true].map(|is_full| Kind::Life { is_full });
+    let kinds = lives.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys, Kind::SecondSync]);
+    let rows: Vec<Row> = kinds.flat_map(|kind| LINES.map(|line| Row { kind, line })).collect();
+    run_selected(context, &rows).await
+}
+
+impl Case for Row {
+    fn name(&self) -> String {
+        let kind = match self.kind {
+            Kind::Life { is_full: false } => "life-empty",
+            Kind::Life { is_full: true } => "life-full",
+            Kind::NoReplicas => "removal-alone",
+            Kind::LateKeys => "removal-late",
+            Kind::NoKeys => "removal-unused",
+            Kind::SecondSync => "resync",
+        };
+        format!("{kind}-{}", self.line)
+    }
+
+    /// CI does not run this scenario, and whoever names it wants all of it.
+    fn is_quick(&self) -> bool {
+        true
+    }
+
+    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
+        let (line, [_, newest]) = (self.line, LINES);
+        match self.kind {
+            Kind::Life { is_full } => {
+                Life { line, upgrade: (line != newest).then_some(newest), is_full }.run(trial).await
+            }
+            Kind::NoReplicas => removal::without_replicas(trial, line).await,
+            Kind::LateKeys => removal::with_late_keys(trial, line).await,
+            Kind::NoKeys => removal::without_keys(trial, line).await,
+            Kind::SecondSync => second_sync(trial, line).await,
+        }
+    }
+}
+
+/// A replica with keys misses more than the backlog has. With this module, as with those for JSON and
+/// Bloom filters, it cannot load a full sync beside its keys. The shard must become whole anyway.
+async fn second_sync(trial: &Trial<'_>, line: &str) -> Result<()> {
+    let spec = Modules::Note.in_spec(&spec_with_memory_limit(1, 1, "256Mi"));
+    let Subject { cluster, mut notes, .. } = Subject::create(trial, line, &spec).await?;
+    let mut pipelines = Pipelines::new(&cluster, trial.limit).await?;
+    notes.write_batch(&mut pipelines, 1).await?;
+    let name = cluster.primary_of(0).await?;
+    let mut primary = Server::of_pod(&cluster, &name).await?;
+    let replica = running_server(trial.context, &cluster, &cluster.replica_of(0, &name).await?).await?;
+    let suspended = suspend_server(trial.context.sandbox("suspends a server")?, replica)?;
+    primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;
+    let [missed, syncs] = primary.info(["master_repl_offset", "sync_full"]).await?;
+    while primary.info(["repl_backlog_first_byte_offset"]).await? <= [missed + 1] {
+        notes.write_batch(&mut pipelines, 0).await?;
+    }
+    suspended.repair()?;
+    trial.wait_until_whole(&cluster).await?;
+    notes.ensure_kept(&cluster).await?;
+    let [after] = primary.info(["sync_full"]).await?;
+    ensure!(after > syncs, "there was no full sync");
+    trial.note(format_args!("{} notes after {} full syncs", notes.count(), after - syncs));
+    Ok(())
+}

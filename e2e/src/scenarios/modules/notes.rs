@@ -1,0 +1,206 @@
+//! Keys of the test module: writes them as an application does, and reads them from every copy.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use ledger::resp::{Connection, Redirect, Reply, key_slot};
+use rand::seq::IteratorRandom as _;
+
+use crate::harness::load::pipelines::{Command, Pipelines};
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+
+/// Limit for a pipeline on a busy machine, and for a replica to catch up.
+const ANSWER: Duration = Duration::from_secs(30);
+/// Limit for a single write. One that takes longer does not count as acknowledged.
+const WRITE: Duration = Duration::from_secs(2);
+/// The pause after each write.
+const PAUSE: Duration = Duration::from_millis(10);
+/// The bytes of a note of the writer.
+const SMALL: usize = 24;
+/// The bytes of a note that fills a node.
+const LARGE: usize = 12_000;
+/// Notes in one pipeline.
+const BATCH: usize = 50;
+
+/// One key, which is only ever written with one text.
+#[derive(Clone, Copy)]
+struct Note {
+    number: usize,
+    bytes: usize,
+}
+
+impl Note {
+    fn key(self) -> String {
+        format!("note:{}", self.number)
+    }
+
+    fn text(self) -> String {
+        format!("{:011}-", self.number).repeat(self.bytes / 12)
+    }
+}
+
+/// The notes that a cluster has acknowledged.
+#[derive(Default)]
+pub(super) struct Notes {
+    acknowledged: Vec<Note>,
+    attempts: usize,
+}
+
+impl Notes {
+    pub(super) fn count(&self) -> usize {
+        self.acknowledged.len()
+    }
+
+    fn next_note(&mut self, bytes: usize) -> Note {
+        self.attempts += 1;
+        Note { number: self.attempts, bytes }
+    }
+
+    /// Writes one note after the other, for as long as `goes_on` is true. A note counts once so many
+    /// replicas have it. Refusals are expected: the module may be missing, or a primary dead.
+    pub(super) async fn write_while(&mut self, cluster: &Cluster, copies: u16, goes_on: &Cell<bool>) {
+        let mut client = Client { cluster, node: None, connections: BTreeMap::new() };
+        while goes_on.get() {
+            let note = self.next_note(SMALL);
+            match client.write(note, copies).await {
+                Ok(()) => self.acknowledged.push(note),
+                Err(_) => client.start_again(),
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Writes a batch of large notes, and waits for so many replicas.
+    pub(super) async fn write_batch(&mut self, pipelines: &mut Pipelines, copies: u64) -> Result<()> {
+        let notes: Vec<Note> = (0..BATCH).map(|_| self.next_note(LARGE)).collect();
+        let pairs: Vec<_> = notes.iter().map(|note| (note.key(), note.text())).collect();
+        let commands: Vec<_> = pairs
+            .iter()
+            .map(|(key, text)| Command { slot: key_slot(key), words: vec!["NOTE.SET", key, text] })
+            .collect();
+        if let Some(error) = pipelines.send(&commands).await?.iter().find_map(Reply::error) {
+            bail!("a note is refused after {} of them: {error}", self.count());
+        }
+        self.acknowledged.extend(notes);
+        pipelines.wait_for_replicas(copies).await
+    }
+
+    /// Writes large notes until the primary of shard 0 uses this share of its `maxmemory`.
+    pub(super) async fn fill(&mut self, cluster: &Cluster, percent: u64) -> Result<()> {
+        let (mut pipelines, mut primary) =
+            (Pipelines::new(cluster, ANSWER).await?, Server::primary(cluster, 0).await?);
+        let replicas = u64::try_from(cluster.get().await?.spec.replicas)?;
+        loop {
+            let [used, apart, most] =
+                primary.info(["used_memory", "mem_not_counted_for_evict", "maxmemory"]).await?;
+            if used.saturating_sub(apart) * 100 >= most * percent {
+                return Ok(());
+            }
+            self.write_batch(&mut pipelines, replicas).await?;
+        }
+    }
+
+    /// Checks that each note is on its primary, and on every replica of that. No slot may move.
+    pub(super) async fn ensure_kept(&self, cluster: &Cluster) -> Result<()> {
+        let (owners, mut found) = (Pipelines::new(cluster, ANSWER).await?, 0);
+        for shard in cluster.check().await?.shards() {
+            let primary = shard.primary_addr.context("a primary does not reply")?;
+            let is_own = |note: &Note| owners.owner(key_slot(&note.key())) == Some(primary);
+            let own: Vec<Note> = self.acknowledged.iter().copied().filter(is_own).collect();
+            read_notes(cluster, primary, &own).await?;
+            for replica in &shard.replicas {
+                let has_all = async || read_notes(cluster, replica.addr, &own).await;
+                eventually("a replica to have all notes", ANSWER, has_all).await?;
+            }
+            found += own.len();
+        }
+        ensure!(found == self.count(), "only {found} of {} notes have a primary", self.count());
+        Ok(())
+    }
+
+    /// Checks that each note is on its primary.
+    pub(super) async fn ensure_served(&self, cluster: &Cluster) -> Result<()> {
+        let (owners, mut by_owner) = (Pipelines::new(cluster, ANSWER).await?, BTreeMap::<_, Vec<_>>::new());
+        for note in &self.acknowledged {
+            let owner = owners.owner(key_slot(&note.key())).context("a slot has no owner")?;
+            by_owner.entry(owner).or_default().push(*note);
+        }
+        for (owner, notes) in by_owner {
+            read_notes(cluster, owner, &notes).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a node has these notes.
+async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[Note]) -> Result<()> {
+    let mut connection = Connection::open(&cluster.open_access(), node, ANSWER).await?;
+    connection.call(&["READONLY"], ANSWER).await?;
+    for batch in notes.chunks(BATCH) {
+        let keys: Vec<String> = batch.iter().map(|note| note.key()).collect();
+        let commands: Vec<[&str; 2]> = keys.iter().map(|key| ["NOTE.GET", key]).collect();
+        let commands: Vec<&[&str]> = commands.iter().map(<[_; 2]>::as_slice).collect();
+        for (note, reply) in batch.iter().zip(connection.pipeline(&commands, ANSWER).await?) {
+            let what =
+                || reply.error().unwrap_or(if reply.text().is_some() { "another text" } else { "nil" });
+            ensure!(reply.text() == Some(&note.text()), "{node} answers for {} with {}", note.key(), what());
+        }
+    }
+    Ok(())
+}
+
+/// A client that follows redirects.
+struct Client<'a> {
+    cluster: &'a Cluster,
+    /// The node that it asks first.
+    node: Option<SocketAddr>,
+    connections: BTreeMap<SocketAddr, Connection>,
+}
+
+impl Client<'_> {
+    async fn write(&mut self, note: Note, copies: u16) -> Result<()> {
+        let (key, text, copies_text) = (note.key(), note.text(), copies.to_string());
+        let (mut node, mut first) = (self.first_node().await?, "PING");
+        for _ in 0..4 {
+            let connection = match self.connections.entry(node) {
+                Entry::Occupied(open) => open.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(Connection::open(&self.cluster.open_access(), node, WRITE).await?)
+                }
+            };
+            let replies = connection.pipeline(&[&[first], &["NOTE.SET", &key, &text]], WRITE).await?;
+            let Some(error) = replies.last().context("there is no reply")?.error() else {
+                if copies > 0 {
+                    let confirmed = connection.call(&["WAIT", &copies_text, "500"], WRITE).await?;
+                    ensure!(confirmed.number() >= Some(copies.into()), "no replica confirms it");
+                }
+                return Ok(());
+            };
+            let (to, word) = match Redirect::read(error, &node.ip().to_string()).context("it is refused")? {
+                Redirect::Moved(to) => (to, "PING"),
+                Redirect::Ask(to) => (to, "ASKING"),
+            };
+            (node, first) = (SocketAddr::new(to.host.parse()?, to.port), word);
+        }
+        bail!("the redirects do not end")
+    }
+
+    async fn first_node(&mut self) -> Result<SocketAddr> {
+        if self.node.is_none() {
+            self.node = self.cluster.addresses().await?.into_values().choose(&mut rand::rng());
+        }
+        self.node.context("no Pod has an address")
+    }
+
+    /// Forgets all nodes, since one may be gone or have a reply on its way.
+    fn start_again(&mut self) {
+        self.node = None;
+        self.connections.clear();
+    }
+}

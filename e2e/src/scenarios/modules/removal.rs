@@ -1,0 +1,144 @@
+//! Removes a module from the spec: with its keys, without any, and with keys that come late.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use k8s_openapi::api::core::v1::ResourceQuota;
+use kube::Api;
+use kube::api::{DeleteParams, Patch, PatchParams};
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use super::subject::{Modules, Subject};
+use crate::harness::load::test_data::count_keys;
+use crate::harness::load::write_load::Load;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::full_nodes::trial::Trial;
+
+/// The name of the quota that holds a replacement up.
+const QUOTA: &str = "pods";
+/// How long the operator may go on trying, before the notes are read.
+const TRYING: Duration = Duration::from_secs(2);
+
+/// Takes the module of the notes out of the spec, which leaves `rest`, and puts it back.
+pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) -> Result<()> {
+    let (without, limit) = (rest.in_spec(&subject.spec), subject.trial.limit);
+    let remove = async |cluster: &Cluster| {
+        cluster.change(without).await?;
+        wait_for_refusal(cluster, limit).await
+    };
+    subject.beside_writes("attempt to remove the module", 0, remove).await?;
+    put_back(subject).await
+}
+
+async fn wait_for_refusal(cluster: &Cluster, limit: Duration) -> Result<()> {
+    let names_module = |cr: &ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|s| s.reason == "ModuleMissing" && s.message.contains("note"))
+    };
+    cluster.says("the status to name the module", limit, names_module).await?;
+    tokio::time::sleep(TRYING).await;
+    Ok(())
+}
+
+/// Checks that the notes are served while the removal is refused, and that the former spec heals.
+async fn put_back(subject: &mut Subject<'_>) -> Result<()> {
+    let status = subject.cluster.get().await?.status.unwrap_or_default();
+    subject.trial.context.say(format_args!("{}: {}", status.reason, status.message));
+    subject.notes.ensure_served(&subject.cluster).await.context("while the module is not in the spec")?;
+    subject.change("putting the module back", subject.spec.clone()).await
+}
+
+/// A shard without replicas keeps its only node.
+pub(super) async fn without_replicas(trial: &Trial<'_>, line: &str) -> Result<()> {
+    let mut subject = Subject::create(trial, line, &json!({ "shards": 2, "replicas": 0 })).await?;
+    subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
+    attempt_removal(&mut subject, Modules::None).await
+}
+
+/// A module whose keys were all deleted can be removed.
+pub(super) async fn without_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
+    let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
+    let Subject { cluster, spec, .. } = Subject::create(trial, line, &spec).await?;
+    let mut primary = Server::primary(&cluster, 0).await?;
+    primary.call(&["NOTE.SET", "brief", "text"]).await?;
+    primary.call(&["DEL", "brief"]).await?;
+    let load = Load::start(trial.context, &cluster).await?;
+    cluster.change(Modules::None.in_spec(&spec)).await?;
+    trial.wait_until_whole(&cluster).await?;
+    load.kept(trial.context, "removing an unused module", 2).await?;
+    for (pod, address) in cluster.addresses().await? {
+        let mut server = Server::at(&cluster, address).await?;
+        ensure!(!has_module(&mut server).await?, "{pod} still has the module");
+        let behavior = server.setting("propagation-error-behavior").await?;
+        ensure!(behavior == "ignore", "{pod} still has propagation-error-behavior {behavior}");
+    }
+    Ok(())
+}
+
+/// The first notes are written when the only replica lacks the module and is in sync. Such a
+/// replica would confirm them, and have none.
+pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> {
+    let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
+    let mut subject = Subject::create(trial, line, &spec).await?;
+    let (cluster, limit) = (&subject.cluster, trial.limit);
+    let quotas: Api<ResourceQuota> = Api::namespaced(trial.context.client.clone(), &trial.namespace);
+    Server::primary(cluster, 0).await?.call(&["SET", "plain", "text"]).await?;
+
+    // The quota admits the first replacement only, so that the primary has to stay.
+    set_quota(&quotas, 3, limit).await?;
+    cluster.change(Modules::None.in_spec(&subject.spec)).await?;
+    eventually("the first replacement", limit, async || {
+        ensure!(cluster.pods().await?.len() == 3, "it is not there");
+        Ok(())
+    })
+    .await?;
+    set_quota(&quotas, 0, limit).await?;
+    eventually("the only replica to lack the module", limit, async || ensure_mixed(cluster).await).await?;
+    ensure!(count_keys(cluster).await? == 1, "the cluster has other keys than the string");
+
+    let go_on = async |cluster: &Cluster| {
+        eventually("the primary to have a note", limit, async || {
+            let scan = ["SCAN", "0", "COUNT", "1000000", "TYPE", "note-text"];
+            let reply = Server::primary(cluster, 0).await?.call(&scan).await?;
+            ensure!(reply.items().and_then(|pair| pair.last()?.items()?.first()).is_some(), "it has none");
+            Ok(())
+        })
+        .await?;
+        quotas.delete(QUOTA, &DeleteParams::default()).await?;
+        wait_for_refusal(cluster, limit).await
+    };
+    subject.beside_writes("first notes beside a replica without the module", 0, go_on).await?;
+    put_back(&mut subject).await
+}
+
+/// Checks that there are just a primary with the module, and a replica in sync without it.
+async fn ensure_mixed(cluster: &Cluster) -> Result<()> {
+    ensure!(cluster.pods().await?.len() == 2, "the former replica is still there");
+    let primary = cluster.primary_of(0).await?;
+    let mut replica = Server::of_pod(cluster, &cluster.replica_of(0, &primary).await?).await?;
+    ensure!(has_module(&mut Server::of_pod(cluster, &primary).await?).await?, "the primary lacks the module");
+    ensure!(!has_module(&mut replica).await?, "the replica has the module");
+    match replica.number(&["DBSIZE"]).await? {
+        1 => Ok(()),
+        keys => bail!("the replica has {keys} keys"),
+    }
+}
+
+async fn has_module(server: &mut Server) -> Result<bool> {
+    Ok(server.call(&["INFO", "modules"]).await?.text().is_some_and(|text| text.contains("name=note,")))
+}
+
+/// Admits new Pods only up to this number, and waits until that is enforced.
+async fn set_quota(quotas: &Api<ResourceQuota>, pods: u32, limit: Duration) -> Result<()> {
+    let hard = json!({ "pods": pods.to_string() });
+    let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "spec": { "hard": hard } });
+    quotas.patch(QUOTA, &PatchParams::apply("scenario").force(), &Patch::Apply(&quota)).await?;
+    eventually("the quota to be in force", limit, async || {
+        let found = json!(quotas.get(QUOTA).await?.status.and_then(|status| status.hard));
+        ensure!(found == hard, "it is {found}");
+        Ok(())
+    })
+    .await
+}

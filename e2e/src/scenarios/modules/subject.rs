@@ -1,0 +1,134 @@
+//! A cluster with the test module, and the checks that follow each of its changes.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+use testkit::valkey::compile_note_module;
+
+use super::notes::Notes;
+use crate::harness::context::TestContext;
+use crate::harness::load::write_load::Load;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::full_nodes::trial::{Trial, with_field};
+
+const NOTE_PATH: &str = "/usr/lib/valkey/libnote.so";
+const SEARCH_PATH: &str = "/usr/lib/valkey/libsearch.so";
+/// An argument that a shell, Kubernetes or Valkey's parser would change if it were not quoted.
+pub(super) const LABEL: &str = r#"two "words" $(POD_NAME) $HOME \n --port"#;
+/// A setting of the module, with a value that is not its default.
+pub(super) const SETTING: (&str, &str) = ("note.max-length", "20000");
+/// How long notes are written after a change, so that some are even if none could be before.
+const AFTERWARDS: Duration = Duration::from_millis(300);
+
+/// Which modules a spec has.
+#[derive(Clone, Copy)]
+pub(super) enum Modules {
+    None,
+    Note,
+    Search,
+    Both,
+}
+
+impl Modules {
+    /// Returns a spec with these modules, and with the settings that they have.
+    pub(super) fn in_spec(self, spec: &Value) -> Value {
+        let note = json!({ "path": NOTE_PATH, "args": ["--label", LABEL] });
+        let search = json!({ "path": SEARCH_PATH, "args": ["--search", "--use-coordinator"] });
+        let (modules, config) = match self {
+            Self::None => (json!([]), json!({})),
+            Self::Search => (json!([search]), json!({})),
+            Self::Note => (json!([note]), json!({ SETTING.0: SETTING.1 })),
+            Self::Both => (json!([note, search]), json!({ SETTING.0: SETTING.1 })),
+        };
+        with_field(&with_field(spec, "modules", modules), "config", config)
+    }
+}
+
+/// Gives the workers an image of this line of Valkey that has the files of both modules, and returns
+/// its name.
+pub(super) fn load_image(context: &TestContext, line: &str) -> Result<String> {
+    let sandbox = context.sandbox("gives the workers an image with a module")?;
+    tokio::task::block_in_place(|| {
+        let folder = tempfile::tempdir()?;
+        let path = folder.path().join("module.so");
+        compile_note_module(&path);
+        let module = std::fs::read(path)?;
+        let files = BTreeMap::from([NOTE_PATH, SEARCH_PATH].map(|path| (path, module.as_slice())));
+        sandbox.load_valkey_with_files(line, &files)
+    })
+}
+
+/// A cluster, its present spec, and the notes that it must have.
+pub(super) struct Subject<'a> {
+    pub(super) trial: &'a Trial<'a>,
+    pub(super) cluster: Cluster,
+    pub(super) spec: Value,
+    pub(super) notes: Notes,
+}
+
+impl<'a> Subject<'a> {
+    /// Creates a cluster of this line of Valkey, and waits until it is whole.
+    pub(super) async fn create(trial: &'a Trial<'a>, line: &str, spec: &Value) -> Result<Self> {
+        let spec = with_field(spec, "image", load_image(trial.context, line)?);
+        Ok(Self { trial, cluster: trial.cluster(spec.clone()).await?, spec, notes: Notes::default() })
+    }
+
+    /// Applies a spec under writes.
+    pub(super) async fn change(&mut self, what: &str, spec: Value) -> Result<()> {
+        self.spec = spec.clone();
+        self.under_writes(what, 0, async |cluster| cluster.change(spec).await).await
+    }
+
+    /// Does something while strings and notes are written, and waits until the cluster is whole.
+    /// No write may be lost that the primary and so many replicas have acknowledged.
+    pub(super) async fn under_writes(
+        &mut self,
+        what: &str,
+        copies: u16,
+        act: impl AsyncFnOnce(&Cluster) -> Result<()>,
+    ) -> Result<()> {
+        let (trial, before) = (self.trial, self.notes.count());
+        let until_whole = async |cluster: &Cluster| {
+            act(cluster).await?;
+            trial.wait_until_whole(cluster).await
+        };
+        let took = self.beside_writes(what, copies, until_whole).await?.as_secs_f64();
+        self.notes.ensure_kept(&self.cluster).await.context(what.to_owned())?;
+        let (all, new) = (self.notes.count(), self.notes.count() - before);
+        trial
+            .context
+            .say(format_args!("{what}: {took:.1} s; all copies have {all} notes, {new} of them new"));
+        Ok(())
+    }
+
+    /// Does something while strings and notes are written, checks the strings, and returns how long
+    /// it took.
+    pub(super) async fn beside_writes(
+        &mut self,
+        what: &str,
+        copies: u16,
+        act: impl AsyncFnOnce(&Cluster) -> Result<()>,
+    ) -> Result<Duration> {
+        let (context, cluster, before) = (self.trial.context, &self.cluster, self.notes.count());
+        let load = match copies {
+            0 => Load::start(context, cluster).await?,
+            _ => Load::confirmed(context, cluster).await?,
+        };
+        let (began, goes_on) = (Instant::now(), Cell::new(true));
+        let acting = async {
+            let took = act(cluster).await.map(|()| began.elapsed());
+            tokio::time::sleep(AFTERWARDS).await;
+            goes_on.set(false);
+            took
+        };
+        let (took, ()) = tokio::join!(acting, self.notes.write_while(cluster, copies, &goes_on));
+        let took = took.context(what.to_owned())?;
+        let (report, _) = load.end(context, what).await?;
+        ensure!(report.lost() == 0, "{what}: acknowledged writes are lost: {}", report.summary());
+        ensure!(self.notes.count() > before, "{what}: no note was acknowledged");
+        Ok(took)
+    }
+}
