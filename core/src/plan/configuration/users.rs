@@ -14,7 +14,8 @@ use crate::model::{BlockReason, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::users::{DEFAULT_USER, UserChange, UserRules, user_problems};
 use crate::plan::configuration::password_rotation::{fully_rotated_users, hash_of, rotate_passwords};
 use crate::resources::system_users::{
-    BACKUP_USER, IMPORT_RIGHTS, OPERATOR_USER, REPLICATION_USER, RESTORE_USER, SYSTEM_USERS, user_rights,
+    BACKUP_USER, IMPORT_RIGHTS, OPERATOR_USER, REPLICATION_USER, RESTORE_USER, SYSTEM_USERS, transfer_rights,
+    user_rights,
 };
 use crate::view::{ClusterView, Member};
 
@@ -92,7 +93,8 @@ fn apply_transfer_users(
             let former =
                 shown.get(user).filter(|_| pod.is_some()).into_iter().flat_map(|line| password_digests(line));
             let digests: BTreeSet<&str> = former.chain([accounts.transfer.as_str()]).collect();
-            let rules = AclRules::new(system_rules(user, true, false, &Vec::from_iter(digests)));
+            let rights = transfer_rights(user, !v.snapshot.desired.template.modules.is_empty());
+            let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), rights));
             if !is_in_effect(&node.id, user, shown.get(user), &rules, &v.snapshot.valkey.applied) {
                 set_user(member, user, rules.words, "system user of the operator", plan);
             }
@@ -171,10 +173,14 @@ fn wanted_system_user<'a>(
 
 /// Returns the rules of one of the operator's own users.
 pub fn system_rules(user: &str, on: bool, imports: bool, digests: &[&str]) -> Vec<String> {
+    login_rules(on, digests, user_rights(user).chain(IMPORT_RIGHTS.into_iter().filter(|_| imports)))
+}
+
+/// Returns the rules of a user that has exactly these passwords and rights.
+fn login_rules(on: bool, digests: &[&str], rights: impl IntoIterator<Item = &'static str>) -> Vec<String> {
     let mut rules = vec!["reset".to_owned(), if on { "on" } else { "off" }.to_owned()];
     rules.extend(digests.iter().map(|d| format!("#{d}")));
-    rules.extend(user_rights(user).map(str::to_owned));
-    rules.extend(IMPORT_RIGHTS.iter().filter(|_| imports).map(|r| (*r).to_owned()));
+    rules.extend(rights.into_iter().map(str::to_owned));
     rules
 }
 
