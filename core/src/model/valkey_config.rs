@@ -116,9 +116,13 @@ pub const SYNCS_WAIT: &str = "2147483647";
 /// Setting with the way in which a replica with keys receives a full sync.
 pub const SYNC_LOAD: &str = "repl-diskless-load";
 
-/// The [`SYNC_LOAD`] of a node whose modules do not allow `swapdb`. It needs no file while the node
-/// is empty.
-pub const LOAD_IF_EMPTY: &str = "on-empty-db";
+/// Setting with which a replica gets the writes during a full sync on a second connection.
+pub const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
+
+/// Settings of a node whose modules do not allow `swapdb`. It needs no file while it is empty. With
+/// keys it does, and blocks for 5 s whenever it fails to open one. With two channels it would try
+/// that at once and again and again, and so never reply (measured on Valkey 8.0.1 to 9.1.2).
+pub const WITHOUT_SWAP: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_CHANNEL, "no")];
 
 /// Setting that keeps keys from expiring, because an import brings their deletions (Valkey 8.1 and
 /// later).
@@ -201,6 +205,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         STOP_AFTER_FAILED_SNAPSHOT,
         IMPORT_MODE,
         ON_WRITE_ERROR,
+        DUAL_CHANNEL,
     ];
     let of_memory = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
     let managed: Vec<&str> = managed.into_iter().chain(of_memory).collect();

@@ -11,9 +11,9 @@ use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::{RestoreReason, Work};
 use crate::model::valkey_config::{
-    CLUSTER_DATABASES, COMPRESSION, DATABASES, IMPORT_MODE, LOAD_IF_EMPTY, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
-    SYNCS_WAIT, WITHOUT_FILES, check_start_value, is_in_effect, is_live, is_live_on, is_read_once,
-    stored_refusal,
+    CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, IMPORT_MODE, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
+    SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value, is_in_effect, is_live, is_live_on,
+    is_read_once, stored_refusal,
 };
 use crate::model::{NodeReport, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
@@ -114,7 +114,7 @@ pub(crate) fn memory_settings(
     let desired = &v.snapshot.desired;
     let mut all: BTreeMap<_, _> = WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     if !node.modules.allow_sync_beside_keys() {
-        all.insert(SYNC_LOAD.to_owned(), LOAD_IF_EMPTY.to_owned());
+        all.extend(WITHOUT_SWAP.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     if let Some(budget) = forks::member_budget(member, desired) {
         all.extend(budget.buffer_settings(&desired.config));
@@ -172,6 +172,7 @@ pub(crate) fn restore_settings(
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,
+        DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
         SYNC_DELAY => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),
         _ => false,
