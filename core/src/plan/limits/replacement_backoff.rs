@@ -13,6 +13,7 @@
 use crate::model::backoff::doubled_delay;
 use crate::model::{Phase, Shard};
 use crate::plan::analysis::members;
+use crate::plan::analysis::modules::missing_module_problem;
 use crate::view::{ClusterView, Member};
 
 /// The run time in milliseconds below which a node that was in service has failed.
@@ -87,11 +88,12 @@ pub(crate) fn is_last_failure(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 }
 
 /// Whether the Pod is kept to explain the failures of its shard. It failed last, and its
-/// replacement does not exist yet or, from the second failure on, is not in service yet.
+/// replacement does not exist yet. From the second failure on, or if it lacked a module, it is kept
+/// until the replacement is in service.
 pub(crate) fn is_kept_for_diagnosis(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let failures = failures_in_a_row(v, m);
     let is_awaited = || match replacement_of(v, m) {
-        Some(next) => failures > 1 && !is_in_service(next),
+        Some(next) => (failures > 1 || missing_module_problem(v, m).is_some()) && !is_in_service(next),
         None => v.staying(m.pod.shard).any(|member| v.replacement_reason(member).is_some()),
     };
     failures > 0 && is_last_failure(v, m) && is_awaited()
