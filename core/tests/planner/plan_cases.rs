@@ -116,6 +116,8 @@ fn evictions_wait_for_the_data() {
             &["pod 0-1 absent", "pod 0-0 worker=w2", "pod 1-1 worker=w2", "worker w2 cordoned"],
             0,
         ),
+        ("cluster 3x2 healthy", &["spec shards=2", "pod 2-2 absent"], 1),
+        ("cluster 3x1 healthy", &["spec shards=2", "pod 2-1 absent"], 0),
         ("cluster 1x0 healthy", &["pod 0-0 modules=/a.so", "spec modules=/a.so"], 1),
         ("cluster 1x0 healthy", &["pod 0-0 modules=/a.so"], 0),
         ("cluster 1x0 healthy", &["spec grace=30", "node 0-0 data=1000", "past sync 1000 10000"], 1),

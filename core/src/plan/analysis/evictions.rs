@@ -46,7 +46,9 @@ fn awaits_second_copy(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// Whether the eviction of a member could cost the shard its data: another one is stopping, a copy
 /// is missing, or its only copy may not be copied in time or at all.
 fn is_exposed(v: &ClusterView<'_>, shard: Shard, wanted_shards: u16) -> bool {
-    let replicas = if shard.0 < wanted_shards { usize::from(v.snapshot.desired.replicas) } else { 0 };
+    let all = usize::from(v.snapshot.desired.replicas);
+    // A shard that gives its slots away gets no new replicas, but its last copy still has data.
+    let replicas = if shard.0 < wanted_shards { all } else { all.min(1) };
     let is_needed = |m: &Member<'_>| m.node().is_some_and(|node| !node.is_released(&m.pod.uid));
     v.primary(shard).is_none()
         || v.members(shard).iter().any(|m| m.is_stopping() && is_needed(m))
