@@ -20,7 +20,7 @@ fn recorded_server(
     move |argv| match argv.join(" ").as_str() {
         "CLUSTER NODES" => Some(bulk(&recorded(line, nodes))),
         "CLUSTER INFO" => Some(bulk(&recorded(line, cluster))),
-        "INFO server clients persistence replication keyspace memory errorstats stats" => {
+        "INFO server clients persistence replication keyspace memory errorstats stats modules" => {
             Some(bulk(&recorded(line, info)))
         }
         "ACL GETUSER _replication" => Some(
