@@ -19,7 +19,7 @@ use crate::harness::results::Skipped;
 const CASES: &str = "CASES";
 /// Limit for each wait of a case, unless it has its own. On a busy machine, a scale-in that moves
 /// key by key takes up to 100 s.
-pub(super) const LIMIT: Duration = Duration::from_mins(3);
+pub(crate) const LIMIT: Duration = Duration::from_mins(3);
 
 /// One case of a scenario.
 pub(crate) trait Case {

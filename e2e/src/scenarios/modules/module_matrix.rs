@@ -1,7 +1,10 @@
 //! Modules on Valkey 8.1 and 9.1: all changes on empty and on full nodes, and the rare cases.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use futures::FutureExt;
+use serde_json::json;
 
 use super::life::Life;
 use super::removal;
@@ -10,7 +13,7 @@ use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{running_server, suspend_server};
 use crate::harness::load::pipelines::Pipelines;
 use crate::harness::server::Server;
-use crate::scenarios::full_nodes::cases::{Case, run_selected};
+use crate::scenarios::full_nodes::cases::{Case, LIMIT, run_selected};
 use crate::scenarios::full_nodes::trial::{Trial, spec_with_memory_limit};
 use crate::scenarios::scenario::Scenario;
 
@@ -29,7 +32,7 @@ enum Kind {
     NoReplicas,
     LateKeys,
     NoKeys,
-    SecondSync,
+    SecondSync { has_limit: bool },
 }
 
 struct Row {
@@ -40,7 +43,8 @@ struct Row {
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("gives the workers an image with a module")?;
     let lives = [false, true].map(|is_full| Kind::Life { is_full });
-    let kinds = lives.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys, Kind::SecondSync]);
+    let syncs = [true, false].map(|has_limit| Kind::SecondSync { has_limit });
+    let kinds = lives.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys]).chain(syncs);
     let rows: Vec<Row> = kinds.flat_map(|kind| LINES.map(|line| Row { kind, line })).collect();
     run_selected(context, &rows).await
 }
@@ -53,7 +57,8 @@ impl Case for Row {
             Kind::NoReplicas => "removal-alone",
             Kind::LateKeys => "removal-late",
             Kind::NoKeys => "removal-unused",
-            Kind::SecondSync => "resync",
+            Kind::SecondSync { has_limit: true } => "resync-limited",
+            Kind::SecondSync { has_limit: false } => "resync-unlimited",
         };
         format!("{kind}-{}", self.line)
     }
@@ -61,6 +66,10 @@ impl Case for Row {
     /// CI does not run this scenario, and whoever names it wants all of it.
     fn is_quick(&self) -> bool {
         true
+    }
+
+    fn limit(&self) -> Duration {
+        if matches!(self.kind, Kind::Life { .. }) { LIMIT } else { Duration::from_mins(1) }
     }
 
     async fn run(&self, trial: &Trial<'_>) -> Result<()> {
@@ -72,15 +81,17 @@ impl Case for Row {
             Kind::NoReplicas => removal::without_replicas(trial, line).await,
             Kind::LateKeys => removal::with_late_keys(trial, line).await,
             Kind::NoKeys => removal::without_keys(trial, line).await,
-            Kind::SecondSync => second_sync(trial, line).await,
+            Kind::SecondSync { has_limit } => second_sync(trial, line, has_limit).await,
         }
     }
 }
 
 /// A replica with keys misses more than the backlog has. With this module, as with those for JSON and
 /// Bloom filters, it cannot load a full sync beside its keys. The shard must become whole anyway.
-async fn second_sync(trial: &Trial<'_>, line: &str) -> Result<()> {
-    let spec = Modules::Note.in_spec(&spec_with_memory_limit(1, 1, "256Mi"));
+async fn second_sync(trial: &Trial<'_>, line: &str, has_limit: bool) -> Result<()> {
+    let spec =
+        if has_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };
+    let spec = Modules::Note.in_spec(&spec);
     let Subject { cluster, mut notes, .. } = Subject::create(trial, line, &spec).await?;
     let mut pipelines = Pipelines::new(&cluster, trial.limit).await?;
     notes.write_batch(&mut pipelines, 1).await?;

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
-use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::api::ValkeyClusterStatus;
 
 use super::subject::{Modules, Subject};
 use crate::harness::load::test_data::count_keys;
@@ -24,28 +24,29 @@ const TRYING: Duration = Duration::from_secs(2);
 
 /// Takes the module of the notes out of the spec, which leaves `rest`, and puts it back.
 pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) -> Result<()> {
-    let (without, limit) = (rest.in_spec(&subject.spec), subject.trial.limit);
+    let (without, trial) = (rest.in_spec(&subject.spec), subject.trial);
     let remove = async |cluster: &Cluster| {
         cluster.change(without).await?;
-        wait_for_refusal(cluster, limit).await
+        wait_for_refusal(trial, cluster).await
     };
     subject.beside_writes("attempt to remove the module", 0, remove).await?;
     put_back(subject).await
 }
 
-async fn wait_for_refusal(cluster: &Cluster, limit: Duration) -> Result<()> {
-    let names_module = |cr: &ValkeyCluster| {
-        cr.status.as_ref().is_some_and(|s| s.reason == "ModuleMissing" && s.message.contains("note"))
-    };
-    cluster.says("the status to name the module", limit, names_module).await?;
+/// Waits until the status names the module, and lets the operator try again.
+async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
+    let message = eventually("the status to name the module", trial.limit, async || {
+        let ValkeyClusterStatus { reason, message, .. } = cluster.get().await?.status.unwrap_or_default();
+        ensure!(reason == "ModuleMissing" && message.contains("libnote.so"), "{reason}: {message}");
+        Ok(message)
+    });
+    trial.context.say(message.await?);
     tokio::time::sleep(TRYING).await;
     Ok(())
 }
 
 /// Checks that the notes are served while the removal is refused, and that the former spec heals.
 async fn put_back(subject: &mut Subject<'_>) -> Result<()> {
-    let status = subject.cluster.get().await?.status.unwrap_or_default();
-    subject.trial.context.say(format_args!("{}: {}", status.reason, status.message));
     subject.notes.ensure_served(&subject.cluster).await.context("while the module is not in the spec")?;
     subject.change("putting the module back", subject.spec.clone()).await
 }
@@ -107,7 +108,7 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> 
         })
         .await?;
         quotas.delete(QUOTA, &DeleteParams::default()).await?;
-        wait_for_refusal(cluster, limit).await
+        wait_for_refusal(trial, cluster).await
     };
     subject.beside_writes("first notes beside a replica without the module", 0, go_on).await?;
     put_back(&mut subject).await
@@ -133,7 +134,7 @@ async fn has_module(server: &mut Server) -> Result<bool> {
 /// Admits new Pods only up to this number, and waits until that is enforced.
 async fn set_quota(quotas: &Api<ResourceQuota>, pods: u32, limit: Duration) -> Result<()> {
     let hard = json!({ "pods": pods.to_string() });
-    let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "spec": { "hard": hard } });
+    let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": QUOTA }, "spec": { "hard": hard } });
     quotas.patch(QUOTA, &PatchParams::apply("scenario").force(), &Patch::Apply(&quota)).await?;
     eventually("the quota to be in force", limit, async || {
         let found = json!(quotas.get(QUOTA).await?.status.and_then(|status| status.hard));
