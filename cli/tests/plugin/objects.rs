@@ -3,7 +3,9 @@
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use kubectl_valkey::commands::bundle::redacted_yaml;
+use kubectl_valkey::commands::shell::connection_options;
 use kubectl_valkey::connection::{nearest_names, parse_cluster};
+use kubectl_valkey::forecast::obstacles::spec_obstacles;
 use kubectl_valkey::in_pod::spec_users;
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::status::render_status;
@@ -82,4 +84,25 @@ fn users_and_replicas_are_read_in_both_notations() {
         &Style::plain(Timestamp::UNIX_EPOCH),
     );
     assert!(lines.join("\n").contains("3 shards, 2 replicas each"), "{lines:?}");
+}
+
+#[test]
+fn access_from_outside_is_shown_and_its_mistakes_are_named() {
+    let cluster = |image: &str, users| {
+        let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" },
+            "external": { "mode": "NodePort", "domain": "example.com" } });
+        let object = json!({ "metadata": { "name": "demo", "namespace": "a", "uid": "u" },
+            "spec": { "shards": 3, "image": image, "users": users, "networking": networking },
+            "status": { "endpoints": ["valkey-demo.example.com:31000"] } });
+        parse_cluster(serde_json::from_value(object).unwrap()).unwrap()
+    };
+    let obstacles = |cluster| spec_obstacles(&valkey_cluster_core::api::desired(&cluster).unwrap()).concat();
+    let closed = || json!([{ "name": "default" }]);
+    assert!(obstacles(cluster("valkey:9.1", json!([]))).contains("open to everybody"));
+    assert!(obstacles(cluster("valkey:8.1", closed())).contains("needs Valkey 9.0"));
+    let exposed = cluster("valkey:9.1", closed());
+    let lines = render_status(&exposed, None, &Style::plain(Timestamp::UNIX_EPOCH));
+    assert!(lines.concat().contains("connect to valkey-demo.example.com:31000"), "{lines:?}");
+    assert!(connection_options(&exposed).is_empty(), "redirects are not followed");
+    assert_eq!(obstacles(exposed), "");
 }

@@ -1,8 +1,6 @@
 //! Access from outside Kubernetes: the schema of `spec.networking.external`, its validation rules
 //! and its conversion. Pure.
 
-#![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
-
 use std::collections::BTreeMap;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};

@@ -1,7 +1,5 @@
 //! `spec.modules`: the modules that every node loads.
 
-#![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
-
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 

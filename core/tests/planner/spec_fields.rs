@@ -259,14 +259,14 @@ fn transfer_pods(desired: &Desired) -> Vec<Pod> {
 
 /// Returns three clusters: one that matches the usual spec, one with outdated members, and one with
 /// fewer shards.
-fn worlds(desired: &Desired) -> [Snapshot; 3] {
+fn worlds(desired: &Desired) -> Vec<Snapshot> {
     let as_is =
         || Snapshot { desired: desired.clone(), revision: "now".into(), ..large_cluster::settled(3, 1) };
     let spread_for = DataLayout { shards: 3, revision: "now".into() };
     let mut other = Snapshot { revision: "other".into(), ..as_is() };
     other.recorded.shape = Some(spread_for);
     let fewer = Snapshot { desired: desired.clone(), revision: "now".into(), ..large_cluster::settled(2, 1) };
-    [as_is(), other, fewer]
+    vec![as_is(), other, fewer]
 }
 
 #[test]

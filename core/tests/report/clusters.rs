@@ -5,8 +5,8 @@ use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr};
 
 use testkit::defaults::{self, START};
-use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::api::ValkeyClusterStatus;
+use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{

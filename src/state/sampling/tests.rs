@@ -2,8 +2,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::*;
-use crate::model::modules::LoadedModules;
 use crate::model::Peer;
+use crate::model::modules::LoadedModules;
 use crate::model::node_summary::NodeSummary;
 use crate::model::step::Target;
 use crate::model::{FullSyncs, OpenSlots, PodName, ReplicationLink, Role, Slots, Stage, Version, WriteState};

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::acl::SystemUserHashes;
+use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     FullSyncs, KubernetesState, Moment, NodeId, NodeReport, Observed, OpenSlots, Peer, Peers, Phase, Pod,

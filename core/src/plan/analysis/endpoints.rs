@@ -87,7 +87,7 @@ impl<'a> WantedEndpoints<'a> {
         v.responding().filter(|(m, _)| !m.is_unused()).filter(is_on_the_way).count()
     }
 
-    /// Whether no node, not even a silent one, can refer clients to an earlier outside name or port.
+    /// Whether no node, not even a silent one, can refer clients to an earlier outside endpoint.
     pub(crate) fn are_settled(&self, v: &ClusterView<'_>) -> bool {
         !has_silent_member(v) && self.count_members_on_the_way(v) == 0
     }

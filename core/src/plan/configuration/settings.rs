@@ -211,10 +211,10 @@ fn apply_spec_settings(
         if let Some(before) = node.config.get(key).filter(|_| !member.pod.original_config.contains_key(key)) {
             save_original(plan, member, key, Some(before), "saved before spec.config sets it");
         }
-        let note = format!("{} sets {key}", asking_field(v, key, &value));
+        let why = format!("{} sets {key}", asking_field(v, key, &value));
         let settings = BTreeMap::from([(key.to_owned(), value)]);
         let step = NodeStep::Configure { on, settings, only_empty: false };
-        plan.steps.push(Proposal::new(step, Reason::Settings, note));
+        plan.steps.push(Proposal::new(step, Reason::Settings, why));
     }
     refused
 }

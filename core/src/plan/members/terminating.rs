@@ -17,8 +17,8 @@ use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shards::has_slots;
 use crate::view::{ClusterView, Member};
 
-/// Milliseconds before the end of its grace period from which a primary also hands over to a replica
-/// that clients from outside cannot reach. The preStop hook gives up after half of them.
+/// Milliseconds before the end of its grace period from which a primary also hands over to a
+/// replica that clients from outside cannot reach. The preStop hook gives up after half of them.
 const LAST_RESORT_MS: i64 = 30_000;
 
 pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {

@@ -130,9 +130,9 @@ async fn service_types(exposed: &ExposedCluster<'_>) -> Result<Vec<String>> {
     Ok(exposed.services().await?.into_values().filter_map(|service| service.spec?.type_).collect())
 }
 
-async fn ensure_services(exposed: &ExposedCluster<'_>, type_: &str, count: usize) -> Result<()> {
+async fn ensure_services(exposed: &ExposedCluster<'_>, wanted: &str, count: usize) -> Result<()> {
     let types = service_types(exposed).await?;
-    ensure!(types == vec![type_; count], "{count} Services should have the type {type_}: {types:?}");
+    ensure!(types == vec![wanted; count], "{count} Services should have the type {wanted}: {types:?}");
     Ok(())
 }
 

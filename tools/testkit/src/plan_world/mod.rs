@@ -39,9 +39,10 @@
 //! outside closed NodePort served used    # in this order. The user default: closed, opened (in the
 //!                                # spec). The spec: SNI[=<port>], LoadBalancer, domain=, perNode,
 //!                                # off. All Services: absent, served. All names: used, unused.
-//!                                # observed[=open-file]: the spec keeps what an exposed cluster needs
+//!                                # observed[=open-file]: with what an exposed cluster keeps
 //! outside unlisted=app           # all nodes have this user with a password, and the spec does not
-//! service 0-1 pending            # or external; absent, foreign, served, outdated, terminating, port=
+//! service 0-1 pending            # or external; absent, foreign, served, outdated, terminating,
+//!                                # port=<node port>
 //! pod 0-0 nameless               # created by an earlier release
 //! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago
 //! past lost                      # the operator has just started: the cluster memory is empty

@@ -16,14 +16,14 @@ use super::words::{Done, pair, parse, place};
 
 /// Applies one word of an `outside` line.
 pub(super) fn outside(s: &mut Snapshot, word: &str) -> Done {
-    s.desired.access.cluster_domain = "cluster.local".to_owned();
+    "cluster.local".clone_into(&mut s.desired.access.cluster_domain);
     match pair(word) {
         ("SNI", "") => set_mode(s, ExternalMode::Sni(6379)),
         ("SNI", port) => set_mode(s, ExternalMode::Sni(parse(port)?)),
         ("NodePort", "") => set_mode(s, ExternalMode::NodePort),
         ("LoadBalancer", "") => set_mode(s, ExternalMode::LoadBalancer),
         ("domain", domain) => {
-            domain.clone_into(&mut s.desired.access.external.as_mut().ok_or("no mode")?.domain)
+            domain.clone_into(&mut s.desired.access.external.as_mut().ok_or("no mode")?.domain);
         }
         ("off", "") => s.desired.access.external = None,
         ("perNode", on) => s.desired.access.has_node_services = on != "false",

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use testkit::defaults;
-use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
+use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::pod::running_pods_by_address;
