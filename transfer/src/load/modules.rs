@@ -66,7 +66,7 @@ impl SourceModules {
 
     /// Says what was left out.
     pub(crate) fn warning(&self) -> Option<String> {
-        let types = Vec::from_iter(locked(&self.left_out).iter().cloned());
+        let types: Vec<String> = locked(&self.left_out).iter().cloned().collect();
         (!types.is_empty()).then(|| {
             format!(
                 "module data that belongs to no key, such as search indexes, was not loaded and has to be created \

@@ -164,8 +164,8 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    async fn write(&mut self, note: Note, copies: u16) -> Result<()> {
-        let (key, text, copies_text) = (note.key(), note.text(), copies.to_string());
+    async fn write(&mut self, wanted: Note, copies: u16) -> Result<()> {
+        let (key, text, copies_text) = (wanted.key(), wanted.text(), copies.to_string());
         let (mut node, mut first) = (self.first_node().await?, "PING");
         for _ in 0..4 {
             let connection = match self.connections.entry(node) {
