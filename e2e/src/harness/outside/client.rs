@@ -26,7 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(crate) struct OutsideClient {
     network: Outside,
     zone: Zone,
-    pki: Arc<Pki>,
+    /// `None` for plain text.
+    pki: Option<Arc<Pki>>,
     login: Credentials,
     /// The endpoints that it was given so far, by their numbers.
     endpoints: Arc<Mutex<Vec<Endpoint>>>,
@@ -34,7 +35,7 @@ pub(crate) struct OutsideClient {
 }
 
 impl OutsideClient {
-    pub(crate) fn new(network: Outside, zone: Zone, pki: Arc<Pki>, login: Credentials) -> Self {
+    pub(crate) fn new(network: Outside, zone: Zone, pki: Option<Arc<Pki>>, login: Credentials) -> Self {
         Self { network, zone, pki, login, endpoints: Arc::default(), failed_verifications: Arc::default() }
     }
 
@@ -112,8 +113,11 @@ impl OutsideClient {
                 async move { network.connect(address).await.map(plain_socket).map_err(io::Error::other) },
             )
         });
-        let verifying = self.pki.connector_to(plain, &host).map_err(io::Error::other)?;
-        let socket = verifying(SocketAddr::new(ip.into(), port)).await;
+        let connector = match &self.pki {
+            Some(pki) => pki.connector_to(plain, &host).map_err(io::Error::other)?,
+            None => plain,
+        };
+        let socket = connector(SocketAddr::new(ip.into(), port)).await;
         if let Err(error) = &socket
             && let Some(rustls::Error::InvalidCertificate(why)) =
                 error.get_ref().and_then(|e| e.downcast_ref())

@@ -60,8 +60,17 @@ impl<'a> ExposedCluster<'a> {
         cluster.login = Credentials { user: Some("app".to_owned()), password: Some(password) };
         context.note(&cluster);
         let client =
-            OutsideClient::new(network.clone(), zone.clone(), Arc::clone(&pki), cluster.login.clone());
+            OutsideClient::new(network.clone(), zone.clone(), cluster.pki.clone(), cluster.login.clone());
         Ok(Self { context, cluster, pki, network, zone, client, spec: sample_spec()? })
+    }
+
+    /// Takes TLS from a cluster that is not created yet, and from its client.
+    pub(super) fn without_tls(mut self) -> Self {
+        self.cluster.pki = None;
+        self.context.note(&self.cluster);
+        merge(&mut self.spec, json!({ "networking": { "tls": null } }));
+        let (network, zone) = (self.network.clone(), self.zone.clone());
+        Self { client: OutsideClient::new(network, zone, None, self.cluster.login.clone()), ..self }
     }
 
     /// Issues a certificate that also has the names outside.
@@ -114,12 +123,15 @@ impl<'a> ExposedCluster<'a> {
     /// contact, reaches under each name the node of that Pod, and needs its password there.
     pub(super) async fn ensure_reachable(&self) -> Result<()> {
         let (pods, first) = (self.cluster.addresses().await?, self.first_contact().await?);
-        let slots = eventually("the first contact to answer", ANSWER, async || {
+        // `CLUSTER SLOTS` leaves out a replica until gossip has brought an offset above 0 for it.
+        let listed = eventually("the first contact to list every member", ANSWER, async || {
             let mut node = self.client.open(&first, self.cluster.login.clone()).await?;
-            Ok(node.call(&["CLUSTER", "SLOTS"], ANSWER).await?)
-        });
-        let listed = endpoints_in(&SlotMap::read(&slots.await?, "").map_err(anyhow::Error::msg)?);
-        ensure!(listed.len() == pods.len(), "{first} lists {listed:?}, and there are {:?}", pods.keys());
+            let slots = node.call(&["CLUSTER", "SLOTS"], ANSWER).await?;
+            let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
+            ensure!(listed.len() == pods.len(), "{first} lists {listed:?}, and there are {:?}", pods.keys());
+            Ok(listed)
+        })
+        .await?;
         for (pod, address) in pods {
             self.client.ensure_no_route(address).await?;
             let endpoint = listed.iter().find(|endpoint| endpoint.host == format!("{pod}.{DOMAIN}"));

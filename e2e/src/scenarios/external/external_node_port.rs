@@ -27,14 +27,38 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    let mut exposed = ExposedCluster::prepare(context).await?;
-    let sandbox = context.sandbox("runs the plugin")?;
-    let plugin = Plugin::new(context, sandbox, &exposed.cluster.namespace).await?;
-    let workers = sandbox.workers().filter_map(|worker| match IpFamily::Ipv4.primary().worker(worker) {
+    with_tls(context).await?;
+    context.clean().await?;
+    in_plain_text(context).await.context("without TLS")
+}
+
+/// Nodes have another setting for the port that they announce to clients without TLS.
+async fn in_plain_text(context: &TestContext) -> Result<()> {
+    let mut exposed = ExposedCluster::prepare(context).await?.without_tls();
+    point_domain_at_workers(&exposed)?;
+    let networking = json!({ "external": { "mode": "NodePort" }, "allowedClients": null });
+    exposed.change(json!({ "networking": networking })).await?;
+    context.say("without TLS:");
+    let load = OutsideLoad::start(&exposed).await?;
+    load.through(&[Change::HandOver, Change::ScaleOut], &mut exposed).await?;
+    load.judge(&exposed).await
+}
+
+fn point_domain_at_workers(exposed: &ExposedCluster<'_>) -> Result<()> {
+    let workers = exposed.context.sandbox("connects to its workers")?.workers();
+    let addresses = workers.filter_map(|worker| match IpFamily::Ipv4.primary().worker(worker) {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
     });
-    exposed.zone.publish([(format!("*.{DOMAIN}"), workers.collect())].into());
+    exposed.zone.publish([(format!("*.{DOMAIN}"), addresses.collect())].into());
+    Ok(())
+}
+
+async fn with_tls(context: &TestContext) -> Result<()> {
+    let mut exposed = ExposedCluster::prepare(context).await?;
+    let plugin =
+        Plugin::new(context, context.sandbox("runs the plugin")?, &exposed.cluster.namespace).await?;
+    point_domain_at_workers(&exposed)?;
     exposed.certify_domain().await?;
     let off = json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
     exposed.change(off.clone()).await?;
