@@ -229,8 +229,8 @@ impl Sandbox {
         self.import_into_running_workers(&[images::operator_image(program, &Cache::open()?)?])
     }
 
-    /// Gives the workers an image of a series of Valkey, such as `9.1`, that has more files by their
-    /// absolute paths. Returns the name of the image.
+    /// Gives the workers an image of a series of Valkey, such as `9.1`, that has more files by
+    /// their absolute paths. Returns the name of the image.
     ///
     /// # Errors
     /// If there is no such series, or an import fails.

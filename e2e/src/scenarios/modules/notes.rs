@@ -62,8 +62,8 @@ impl Notes {
         Note { number: self.attempts, bytes }
     }
 
-    /// Writes one note after the other, for as long as `goes_on` is true. A note counts once so many
-    /// replicas have it. Refusals are expected: the module may be missing, or a primary dead.
+    /// Writes one note after the other, for as long as `goes_on` is true. A note counts once so
+    /// many replicas have it. Refusals are expected: the module may be missing, or a primary dead.
     pub(super) async fn write_while(&mut self, cluster: &Cluster, copies: u16, goes_on: &Cell<bool>) {
         let mut client = Client { cluster, node: None, connections: BTreeMap::new() };
         while goes_on.get() {

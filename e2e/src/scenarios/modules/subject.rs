@@ -47,8 +47,8 @@ impl Modules {
     }
 }
 
-/// Gives the workers an image of this line of Valkey that has the files of both modules, and returns
-/// its name.
+/// Gives the workers an image of this line of Valkey that has the files of both modules, and
+/// returns its name.
 pub(super) fn load_image(context: &TestContext, line: &str) -> Result<String> {
     let sandbox = context.sandbox("gives the workers an image with a module")?;
     tokio::task::block_in_place(|| {
