@@ -87,7 +87,7 @@ impl Case for Row {
 }
 
 /// A replica with keys misses more than the backlog has. With this module, as with those for JSON
-/// and Bloom filters, it cannot load a full sync beside its keys. The shard must become whole anyway.
+/// and Bloom filters, it cannot load a full sync beside its keys. The shard must heal anyway.
 async fn second_sync(trial: &Trial<'_>, line: &str, has_limit: bool) -> Result<()> {
     let spec =
         if has_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };
