@@ -12,8 +12,10 @@ use valkey_cluster_transfer::{Access, Connection, Login, Value};
 use super::wait_until;
 
 const PASSWORD: &str = "password";
-/// No node fails over by itself, however busy the machine is.
-const SETTINGS: &str = "cluster-node-timeout 60000\nhz 100\nrepl-backlog-size 64mb";
+/// No node fails over by itself, however busy the machine is. A primary follows the node that takes
+/// its last slot, even if it has not learned yet that both are in one shard (seen on Valkey 9.1.2).
+const SETTINGS: &str =
+    "cluster-node-timeout 60000\nhz 100\nrepl-backlog-size 64mb\ncluster-allow-replica-migration yes";
 
 /// Returns the server of a line of releases, such as "8.1".
 pub(crate) fn valkey(line: &str) -> String {
