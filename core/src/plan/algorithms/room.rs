@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::slot_moves::SlotMove;
+use crate::model::balance::Layout;
 use crate::model::memory_budget::percent_of;
 use crate::model::{Memory, Shard, Slots};
 
@@ -20,6 +21,22 @@ pub struct Shortage {
     pub needed: u64,
     /// The room that it has under `maxmemory`, after evicting all that it may.
     pub free: u64,
+}
+
+/// Returns the first shard whose slots in this layout are larger than its capacity. Every change of
+/// the slot layout goes through this check: scaling, balancing, restores and refills.
+///
+/// `size` returns the bytes in a set of slots. `capacity` returns the bytes that a shard may hold,
+/// after any margin of the caller, or `None` if it has no limit. The shortage has these two figures.
+pub fn first_shortage(
+    layout: &Layout,
+    size: impl Fn(&Slots) -> u64,
+    capacity: impl Fn(Shard) -> Option<u64>,
+) -> Option<Shortage> {
+    layout.iter().find_map(|(shard, slots)| {
+        let (free, needed) = (capacity(*shard)?, size(slots));
+        (needed > free).then_some(Shortage { shard: *shard, needed, free })
+    })
 }
 
 /// Returns the first shard without room for the data of these moves, each of which has so many
