@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use valkey_cluster_core::model::transfer::Division;
 use valkey_cluster_core::protocol::error::ValkeyError;
 use valkey_cluster_core::protocol::rdb::RdbError;
 
@@ -17,6 +18,9 @@ pub enum Error {
     /// Another attempt of this Pod would fail in the same way.
     #[error("{0}")]
     Refused(String),
+    /// The operator has to move the slots of the closed shards first, which are empty.
+    #[error("the data needs another slot layout")]
+    NeedsLayout(Division),
 }
 
 /// The result of a part of a transfer.
@@ -28,6 +32,7 @@ impl Error {
         match self {
             Self::Interrupted(why) => Self::Interrupted(format!("{context}: {why}")),
             Self::Refused(why) => Self::Refused(format!("{context}: {why}")),
+            Self::NeedsLayout(_) => self,
         }
     }
 }

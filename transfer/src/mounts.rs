@@ -8,7 +8,9 @@ use std::sync::Arc;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use valkey_cluster_core::model::transfer::{Bucket, Place, Server, Storage, Task, TransferResult, Work};
+use valkey_cluster_core::model::transfer::{
+    Bucket, Loaded, Place, Server, Storage, Task, TransferResult, Work,
+};
 use valkey_cluster_core::resources::pod::transfer::folders;
 use valkey_cluster_core::resources::system_users::{
     BACKUP_USER, EXPORTER_USER, REPLICATION_USER, RESTORE_USER, transfer_password,
@@ -49,14 +51,26 @@ pub fn run_task(
         }
         Work::Restore { storage, choice, may_be_missing } => {
             let archive = mounts.archive(storage)?;
-            restore(task, &access(RESTORE_USER), &archive, (choice, *may_be_missing), progress)
-                .map(TransferResult::Loaded)
+            result_of_load(restore(
+                task,
+                &access(RESTORE_USER),
+                &archive,
+                (choice, *may_be_missing),
+                progress,
+            ))
         }
         Work::Import(server) => {
             let source = (server.address.as_str(), &mounts.server_access(server)?);
-            import(task, &access(RESTORE_USER), source, &|| mounts.follows(), progress)
-                .map(TransferResult::Loaded)
+            result_of_load(import(task, &access(RESTORE_USER), source, &|| mounts.follows(), progress))
         }
+    }
+}
+
+/// A Pod that asks for another layout has not failed.
+fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
+    match load {
+        Err(Error::NeedsLayout(division)) => Ok(TransferResult::NeedsLayout(division)),
+        load => load.map(TransferResult::Loaded),
     }
 }
 

@@ -4,6 +4,7 @@ use std::io;
 
 use valkey_cluster_core::model::transfer::{BackupChoice, Loaded, Task, TransferPhase};
 use valkey_cluster_core::model::{Slots, Version};
+use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
 use valkey_cluster_core::protocol::rdb::{self, Reader};
 
 use crate::archive::{Archive, BackupName, Manifest, ShardFile};
@@ -20,12 +21,12 @@ const LARGE_VALUE: u64 = 16 << 20;
 /// How many names the error about a missing backup has.
 const SUGGESTED: usize = 5;
 
-/// Replaces the keys in the slots of the task with those of a backup. No key is touched before the
+/// Replaces the keys in the slots of the task with those of a backup. No key is loaded before the
 /// whole backup was read once and found to fit.
 ///
 /// # Errors
-/// If the backup is missing or damaged, if the nodes cannot take it, or if one fails over four
-/// times.
+/// If the backup is missing or damaged, if the nodes cannot take it or need another slot layout for
+/// it, or if one fails over four times.
 pub fn restore(
     task: &Task,
     access: &Access,
@@ -102,13 +103,14 @@ impl Run<'_> {
         let needs = Needs {
             version: files.iter().filter_map(|file| file.server_version.parse::<Version>().ok()).max(),
             databases: files.iter().map(|file| file.databases).max().unwrap_or(0),
-            largest_value: files.iter().map(|file| file.largest_value).max().unwrap_or(0),
-            memory_of: &|slots| {
-                self.files_with(slots).iter().map(|file| file.memory_of(slots)).fold(0, u64::saturating_add)
+            data: SourceData {
+                bytes: files.iter().flat_map(|file| file.memory_by_slot()).collect(),
+                shards: files.iter().map(|file| file.slots.clone()).collect(),
+                largest_value: files.iter().map(|file| file.largest_value).max().unwrap_or(0),
             },
         };
         let targets = Targets::find(self.task, self.access, &self.task.slots)?;
-        targets.check(&needs)?;
+        targets.check(self.task, &needs)?;
         let mut types = files.iter().flat_map(|file| &file.module_types);
         types.try_for_each(|name| self.modules.check_type(&targets, name))
     }

@@ -104,6 +104,12 @@ pub struct RestoreStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_bytes: Option<i64>,
 
+    /// The slot layout that was chosen from the sizes of the data. The shards are loaded after their
+    /// slots have moved. The field is absent if they keep the slots that they have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub layout: Vec<ShardSlots>,
+
     /// Why the last run has failed. The field is absent if it has not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
@@ -111,6 +117,17 @@ pub struct RestoreStatus {
     /// How the last run has ended. The field is absent during the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_run: Option<TransferRun>,
+}
+
+/// Slots that a closed shard is to have.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[schemars(inline)]
+pub struct ShardSlots {
+    /// The index of the shard.
+    pub shard: i32,
+
+    /// Its slots, such as `0-5460 6000`.
+    pub slots: String,
 }
 
 /// Why shards are closed.

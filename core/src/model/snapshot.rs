@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
-use super::balance::{BalanceRecord, LoadObservation};
+use super::balance::{BalanceRecord, Layout, LoadObservation};
 use super::certificates::Certificates;
 use super::data_layout::DataLayout;
 use super::desired::Desired;
@@ -142,6 +142,8 @@ pub struct RecordedState {
     /// The shards that have slots according to `status.topology`. A shard whose owner does not
     /// reply is still included. Empty before the formation is complete.
     pub shards_with_slots: BTreeSet<Shard>,
+    /// The slots that `status.topology` lists for them.
+    pub slots: Layout,
     /// The layout that the data was last distributed for (`status.shape`); `None` before the
     /// formation is complete.
     pub shape: Option<DataLayout>,

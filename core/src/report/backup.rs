@@ -33,7 +33,7 @@ pub(super) fn backup_status(
             status.recent = recent.into_iter().map(recent_backup).collect();
         }
         TransferResult::Failed(error) => status.last_error = Some(error),
-        TransferResult::Loaded(_) => {}
+        TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {}
     }
     let (request, last_scheduled) = (task.order.request.clone(), Some(api_time(task.order.at)));
     Some(BackupStatus { request, last_scheduled, storage, last_run: Some(run), ..status })
@@ -103,7 +103,7 @@ pub(super) fn backup_events(
             completed.into_iter().chain(kept).collect()
         }
         TransferResult::Failed(error) => vec![event(true, StatusReason::BackupFailed.as_str(), error)],
-        TransferResult::Loaded(_) => Vec::new(),
+        TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => Vec::new(),
     }
 }
 

@@ -4,14 +4,16 @@ use super::backup::recorded_backup;
 use super::balance::recorded_balance;
 use super::restore::recorded_restore;
 use crate::api::status::HandOverState;
-use crate::api::{StatusReason, ValkeyClusterStatus};
+use crate::api::{ShardTopology, StatusReason, ValkeyClusterStatus};
 use crate::model::{HandOverRequest, PodName, RecordedState, Shard};
 
 /// Returns the facts that this status records.
 pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
     let with_slots = status.topology.iter().filter(|shard| !shard.slots.is_empty());
     let known_fault = status.conditions.iter().find(|c| c.type_ == StatusReason::KnownFault.as_str());
+    let slots_of = |t: &ShardTopology| Some((Shard(t.shard.try_into().ok()?), t.slots.parse().ok()?));
     RecordedState {
+        slots: with_slots.clone().filter_map(slots_of).collect(),
         formation_started: status.formed,
         formation_complete: !status.topology.is_empty(),
         shards_with_slots: with_slots.filter_map(|t| u16::try_from(t.shard).ok()).map(Shard).collect(),

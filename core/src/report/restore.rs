@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use super::health::Health;
 use super::transfer_runs::{EndedRun, ended_run, progress_of, progress_text, recorded_run};
 use super::types::{Problem, api_count, api_time, short_list};
-use crate::api::transfer_status::{LastRestore, RestoreCause, RestoreStatus};
+use crate::api::transfer_status::{LastRestore, RestoreCause, RestoreStatus, ShardSlots};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::transfer::{
     Loaded, RestoreReason, RestoreRecord, TransferKind, TransferPhase, TransferResult,
 };
-use crate::model::{Shard, Snapshot};
+use crate::model::{Shard, Slots, Snapshot};
+use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, has_lost_its_status, wanted_load};
 use crate::view::ClusterView;
 
@@ -65,6 +66,7 @@ fn first_record(health: &Health<'_, '_>) -> Option<RestoreStatus> {
         since: api_time(s.now),
         progress: None,
         lag_bytes: None,
+        layout: Vec::new(),
         last_error: None,
         last_run: None,
     })
@@ -86,6 +88,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
     let last = s.recorded.restore.as_ref()?.run.as_ref();
     let EndedRun { task, result, run } = ended_run(s, health.done, TransferKind::Restore, last)
         .filter(|ended| ended.task.order.settings == load.settings)?;
+    let mut layout = Vec::new();
     status.last_error = match result {
         TransferResult::Loaded(loaded) => {
             // A primary that is silent for a moment has not lost its keys: wait for it.
@@ -95,16 +98,25 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             }
             None
         }
+        TransferResult::NeedsLayout(division) => {
+            let parts = division.parts(&task.slots).unwrap_or_default();
+            let entry =
+                |(shard, slots): (Shard, Slots)| ShardSlots { shard: shard.0.into(), slots: slots.into() };
+            layout.extend(ClosedLayout::new(v)?.assign(&parts).into_iter().map(entry));
+            None
+        }
         TransferResult::Failed(error) => Some(error),
         TransferResult::BackedUp { .. } => None,
     };
-    status.last_run = Some(run);
+    (status.layout, status.last_run) = (layout, Some(run));
     None
 }
 
 /// Reads back the closed shards.
 pub(super) fn recorded_restore(status: &RestoreStatus) -> RestoreRecord {
+    let entry = |entry: &ShardSlots| Some((Shard(entry.shard.try_into().ok()?), entry.slots.parse().ok()?));
     RestoreRecord {
+        layout: status.layout.iter().filter_map(entry).collect(),
         reason: match status.reason {
             RestoreCause::Create => RestoreReason::Create,
             RestoreCause::ShardLost => RestoreReason::ShardLost,

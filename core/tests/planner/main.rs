@@ -19,5 +19,6 @@ mod initial_primaries;
 mod load_layouts;
 mod load_rounds;
 mod plan_cases;
+mod restore_layouts;
 mod slot_moves;
 mod spec_fields;

@@ -244,7 +244,7 @@ fn effects(spec: &Value) -> Result<String, String> {
 /// Returns the Pods that back up a cluster with this spec, and that load a new one.
 fn transfer_pods(desired: &Desired) -> Vec<Pod> {
     let backup = desired.backup.as_ref().map(|backup| (&backup.pod, ["done transfers"].as_slice()));
-    let closed = ["all nodes keys=0", "closed new", "done users", "done transfers"];
+    let closed = ["all nodes keys=0", "all pods gate=none", "closed new", "done users", "done transfers"];
     let restore = desired.restore.as_ref().map(|restore| (&restore.pod, closed.as_slice()));
     let pod = |(settings, lines)| {
         let mut s = plan_world::parse_world(&["cluster 3x1 healthy"]).unwrap();

@@ -247,6 +247,23 @@ fn a_running_pod_keeps_its_password_in_a_rotation() {
     }
 }
 
+#[test]
+fn the_layout_that_a_pod_asks_for_is_reached_before_the_next_one_starts() {
+    let mut c = loading("restore backup");
+    c.change(&["all nodes keys=0"]);
+    assert_eq!(c.after(&["backup off", "transfer restore needs=10922-16383/0-99/100-10921"]), [STOP]);
+    c.restart_operator();
+    assert_eq!(c.after(&[]), NOTHING);
+    assert_closed(&c);
+    assert_eq!(c.condition("Degraded"), "");
+    let layout = &c.status.restore.as_ref().unwrap().layout;
+    let slots: Vec<&str> = layout.iter().map(|entry| entry.slots.as_str()).collect();
+    assert_eq!(slots, ["0-99", "100-10921", "10922-16383"], "each shard keeps most of its slots");
+    assert_eq!(c.after(&["node 0-0 primary=0-99", "node 1-0 primary=100-10921", "known"]), [START]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!((c.status.restore.is_none(), c.nodes_open_to("default").as_str()), (true, ALL));
+}
+
 /// Returns a cluster without replicas that has a backup, and refills lost shards.
 fn with_refill() -> Passes {
     let mut c = Passes::new(&["cluster 3x0 healthy", "backup refill"]);
@@ -275,6 +292,24 @@ fn a_lost_shard_alone_is_closed_and_refilled_each_time_and_no_backup_sees_it_emp
         assert_open(&c, &format!("n0-0 n1-{} n2-0", index + 1));
         assert_eq!(c.status.last_loss.as_ref().unwrap().slots, "5461-10921");
     }
+}
+
+#[test]
+fn a_shard_that_is_added_after_a_failed_refill_is_loaded_too() {
+    let mut c = with_refill();
+    lose(&mut c, 1, 0);
+    c.after(&[]);
+    assert_eq!(c.after(&["transfer restore failed"]), [STOP]);
+    c.wait(10);
+    assert_eq!(c.after(&["spec shards=4"]), [format!("{REFILL} for 2 shards")]);
+    assert_eq!(c.after(&["transfer restore needs=5461-7999/8000-10921"]), [STOP]);
+    c.change(&["pod 3-0 fresh", "node 3-0 admitted=true", "pod 3-0 leads=true", "known"]);
+    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.nodes_open_to("default"), "n0-0 n2-0");
+    let moved = ["node 1-1 primary=8000-10921", "node 3-0 primary=5461-7999 state=ok epoch=100", "known"];
+    assert_eq!(c.after(&moved), [REFILL]);
+    c.after(&[SUCCEEDED]);
+    assert_eq!(c.nodes_open_to("default"), "n0-0 n1-1 n2-0 n3-0");
 }
 
 #[test]

@@ -121,7 +121,7 @@ async fn one_pass(
 ) -> valkey_cluster_operator::error::Result<kube::runtime::controller::Action> {
     let began = Instant::now();
     let uid = cluster.uid().unwrap_or_default();
-    let ended = reconcile(cluster, Arc::clone(&ctx)).await;
+    let ended = Box::pin(reconcile(cluster, Arc::clone(&ctx))).await;
     let plan = ctx.memory.lock_cluster(&uid).await.published.plan.clone();
     let effects = process.pass_ended();
     if process.is_dead() {

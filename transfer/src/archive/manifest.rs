@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use valkey_cluster_core::model::balance::part_of;
 use valkey_cluster_core::model::transfer::{BackupEntry, Consistency};
 use valkey_cluster_core::model::{ClusterKey, Moment, Slots};
 
@@ -129,13 +130,11 @@ impl Manifest {
 }
 
 impl ShardFile {
-    /// Estimates the memory that its keys in these slots need, in bytes.
-    pub(crate) fn memory_of(&self, slots: &Slots) -> u64 {
-        let sizes =
-            || self.slots.iter().zip(&self.slot_bytes).map(|(slot, bytes)| (slot, u128::from(*bytes)));
-        let all: u128 = sizes().map(|(_, bytes)| bytes).sum();
-        let part: u128 = sizes().filter(|(slot, _)| slots.contains(*slot)).map(|(_, bytes)| bytes).sum();
-        let share = part.saturating_mul(self.dataset_bytes.into()).checked_div(all).unwrap_or(0);
-        u64::try_from(share).unwrap_or(u64::MAX)
+    /// Estimates the memory that the keys in each of its slots need, in bytes.
+    pub(crate) fn memory_by_slot(&self) -> impl Iterator<Item = (u16, u64)> {
+        let all = self.slot_bytes.iter().copied().fold(0, u64::saturating_add);
+        self.slots
+            .iter()
+            .zip(self.slot_bytes.iter().map(move |bytes| part_of(self.dataset_bytes, *bytes, all)))
     }
 }

@@ -51,7 +51,7 @@ pub fn import(
                 "Valkey {old} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
             )));
         }
-        sources.check_fit(&targets)?;
+        sources.check_fit(task, &targets)?;
         let links = open_links(&sources, is_following)?;
         // Not earlier: if the source is gone for good, what was imported is all that is left of it.
         targets.empty(true)?;

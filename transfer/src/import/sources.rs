@@ -1,6 +1,8 @@
 //! The primaries that an import reads: one server, or those of a cluster.
 
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::transfer::Task;
+use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
 use valkey_cluster_core::protocol::Info;
 
 use crate::error::{Error, Result};
@@ -51,24 +53,23 @@ impl<'a> Sources<'a> {
     }
 
     /// Refuses data that the targets cannot take, as far as `INFO` shows it.
-    pub(super) fn check_fit(&self, targets: &Targets<'_>) -> Result<()> {
+    pub(super) fn check_fit(&self, task: &Task, targets: &Targets<'_>) -> Result<()> {
         let infos = || self.all.iter().map(|source| &source.info);
-        let share = |source: &Source, slots: &Slots| {
-            let bytes = source.info.count("used_memory_dataset") / u64::from(source.slots.len().max(1));
-            bytes.saturating_mul(source.slots.and(slots).len().into())
-        };
-        targets.check(&Needs {
+        let by_slot = self.all.iter().flat_map(|source| {
+            let average = source.info.count("used_memory_dataset") / u64::from(source.slots.len().max(1));
+            source.slots.iter().map(move |slot| (slot, average))
+        });
+        let shards = self.all.iter().map(|source| source.slots.clone()).collect();
+        let needs = Needs {
             version: infos().filter_map(|info| info.get("valkey_version")?.parse().ok()).max(),
             databases: infos()
                 .flat_map(Info::used_databases)
                 .map(|number| u64::from(number) + 1)
                 .max()
                 .unwrap_or(0),
-            largest_value: 0,
-            memory_of: &|slots| {
-                self.all.iter().map(|source| share(source, slots)).fold(0, u64::saturating_add)
-            },
-        })
+            data: SourceData { bytes: by_slot.collect(), shards, largest_value: 0 },
+        };
+        targets.check(task, &needs)
     }
 
     /// Returns an error unless all reply, and have the slots that they had.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::{Loaded, NodeMemory, Task, fingerprint_of_owners};
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version};
+use valkey_cluster_core::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
 use valkey_cluster_core::resources::system_users::RESTORE_USER;
 
 use crate::error::{Error, Result};
@@ -37,16 +38,14 @@ pub(super) struct Target {
     pub(super) interruption: OnceLock<String>,
 }
 
-/// What data needs of the nodes. Sizes are in bytes.
-pub(crate) struct Needs<'a> {
+/// What data needs of the nodes.
+pub(crate) struct Needs {
     /// The newest Valkey that has written a part of it; `None` for Redis.
     pub(crate) version: Option<Version>,
     /// The highest number of a database with keys, plus 1.
     pub(crate) databases: u64,
-    /// The size of the largest value, if it is known.
-    pub(crate) largest_value: u64,
-    /// Estimates the memory for the keys of some slots.
-    pub(crate) memory_of: &'a (dyn Fn(&Slots) -> u64 + Sync),
+    /// Its sizes.
+    pub(crate) data: SourceData,
 }
 
 /// A shard whose copies have all keys.
@@ -99,17 +98,22 @@ impl<'a> Targets<'a> {
         })
     }
 
-    /// Refuses data that the nodes cannot take.
-    pub(crate) fn check(&self, needs: &Needs<'_>) -> Result<()> {
-        let checked = self.on_each(|target, node| {
+    /// Refuses data that the nodes cannot take. If they can in another slot layout, this empties
+    /// them, so that the slots move without keys, and asks for that layout.
+    pub(crate) fn check(&self, task: &Task, needs: &Needs) -> Result<()> {
+        let limits = self.on_each(|target, node| {
             check_version(target.version, needs.version)?;
             check_databases(node, needs.databases)?;
-            check_value_size(node, needs.largest_value)?;
-            let size = (needs.memory_of)(&target.shard.slots);
-            check_memory(node.info(&["memory"])?.count("maxmemory"), self.memory, size, needs.largest_value)
-                .map_err(|error| error.within(format!("slots {}", target.shard.slots)))
-        });
-        checked.map(drop)
+            check_value_size(node, needs.data.largest_value)?;
+            Ok(node.info(&["memory"])?.count("maxmemory"))
+        })?;
+        let maxmemory = limits.into_iter().filter(|limit| *limit > 0).min().unwrap_or(0);
+        let present: Vec<Slots> = self.all.iter().map(|target| target.shard.slots.clone()).collect();
+        match choose_layout(task, &present, maxmemory, &needs.data) {
+            LayoutChoice::Keep => Ok(()),
+            LayoutChoice::Change(division) => self.empty(false).and(Err(Error::NeedsLayout(division))),
+            LayoutChoice::TooLarge(why) => Err(Error::Refused(why.to_string())),
+        }
     }
 
     /// Deletes what an earlier attempt has loaded, and waits until its memory is free.
@@ -244,28 +248,4 @@ fn check_value_size(node: &mut Connection, largest: u64) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// A value is in memory three times while it is loaded: as read, as loaded, and for the replicas.
-fn check_memory(maxmemory: u64, memory: Option<NodeMemory>, size: u64, largest: u64) -> Result<()> {
-    let room = [Some(maxmemory), memory.map(|memory| memory.data)]
-        .into_iter()
-        .flatten()
-        .filter(|room| *room > 0)
-        .min();
-    let peak = size.saturating_add(largest.saturating_mul(2));
-    let mib = |bytes: u64| bytes.div_ceil(1 << 20);
-    let why = match (room, memory) {
-        (Some(room), _) if size > room => {
-            format!("their keys need about {} MiB, and maxmemory is {} MiB", mib(size), room >> 20)
-        }
-        (_, Some(memory)) if peak > memory.limit => format!(
-            "their keys need about {} MiB while a value of {} MiB is loaded, and the memory limit is {} MiB",
-            mib(peak),
-            mib(largest),
-            memory.limit >> 20
-        ),
-        _ => return Ok(()),
-    };
-    Err(Error::Refused(format!("{why}; raise spec.resources.limits.memory or spec.shards")))
 }

@@ -229,7 +229,10 @@ impl Pipe {
     fn explain(&self, error: Error, words: &[impl AsRef<[u8]>]) -> Error {
         match (error.within(describe_command(words)), &self.large) {
             (Error::Refused(why), _) if why.contains(": OOM ") => {
-                Error::Refused(format!("{why}; raise spec.resources.limits.memory or spec.shards"))
+                // More shards may not help: the slots that are larger than estimated may stay together.
+                Error::Refused(format!(
+                    "{why}; raise spec.resources.limits.memory, and maxmemory if spec.config sets it"
+                ))
             }
             (Error::Refused(why), _) if why.contains(": CROSSSLOT ") => {
                 Error::Refused(format!("{why}; the application needs hash tags before it can use a cluster"))

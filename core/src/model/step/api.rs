@@ -261,7 +261,10 @@ impl fmt::Display for ApiStep {
             Self::PurgeKeys { on, shape } => write!(f, "purge {} primaries for {shape}", on.len()),
             Self::RotatePasswords => write!(f, "rotate passwords"),
             Self::DropPreviousPassword => write!(f, "drop previous password"),
-            Self::StartTransfer(task) => write!(f, "start {} of {}", task.work.kind(), task.slots),
+            Self::StartTransfer(task) => {
+                write!(f, "start {} of {}", task.work.kind(), task.slots)?;
+                task.reshard_to.map_or(Ok(()), |shards| write!(f, " for {shards} shards"))
+            }
             Self::StopTransfer { kind, at_once, .. } => {
                 write!(f, "stop {kind}{}", if *at_once { " at once" } else { "" })
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::backoff::doubled_delay;
+use crate::model::balance::Layout;
 use crate::model::ids::{Fingerprint, Moment, Shard};
 
 /// Delay after a failed run, in milliseconds. It doubles with each further failure.
@@ -28,6 +29,11 @@ impl LastRun {
     pub fn repeated_at(&self, generation: i64) -> Option<Moment> {
         let delay = doubled_delay(FIRST_DELAY_MS, self.failures.checked_sub(1)?, LONGEST_DELAY_MS);
         Some(self.ended.plus_ms(if generation == self.generation { delay } else { 0 }))
+    }
+
+    /// Returns when a failed run is repeated even if its remedy is still on the way.
+    pub fn repeated_at_the_latest(&self) -> Option<Moment> {
+        (self.failures > 0).then(|| self.ended.plus_ms(LONGEST_DELAY_MS))
     }
 }
 
@@ -55,6 +61,8 @@ pub struct RestoreRecord {
     pub run: Option<LastRun>,
     /// Why that run has failed.
     pub error: Option<String>,
+    /// The slots that the shards are to have, if that run has asked for a layout. Otherwise empty.
+    pub layout: Layout,
 }
 
 /// Why shards are loaded.

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::division::Division;
 use super::records::LastRun;
 use super::settings::Work;
 use crate::model::ids::{ClusterKey, Fingerprint, Moment, NodeId};
@@ -20,10 +21,14 @@ pub struct Task {
     pub seeds: Vec<SocketAddr>,
     /// Whether they use TLS.
     pub tls: bool,
-    /// The memory of its smallest member; `None` without limits.
+    /// The memory of the smallest member of the shards with these slots; `None` without limits.
     pub memory: Option<NodeMemory>,
     /// The slots to read or to load.
     pub slots: Slots,
+    /// The number of shards to load, if other shards than these have the slots now. The Pod then
+    /// only chooses a layout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reshard_to: Option<u16>,
     /// What to do.
     pub work: Work,
     /// Why the Pod was created. Only the operator reads it.
@@ -79,6 +84,8 @@ pub enum TransferResult {
     },
     /// The data is loaded.
     Loaded(Loaded),
+    /// The shards are empty, and are to be loaded after the slots of the task are divided like this.
+    NeedsLayout(Division),
     /// It has failed, as the sentence says.
     Failed(String),
 }
@@ -90,6 +97,7 @@ impl TransferResult {
         let sentence = match &mut self {
             Self::BackedUp { warning, .. } | Self::Loaded(Loaded { warning, .. }) => warning.as_mut(),
             Self::Failed(why) => Some(why),
+            Self::NeedsLayout(_) => None,
         };
         if let Some(sentence) = sentence {
             *sentence = sentence.replace(char::is_control, " ");

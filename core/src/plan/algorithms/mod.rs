@@ -2,7 +2,9 @@
 
 pub mod even_spread;
 pub mod load_balance;
+pub mod restore_layout;
 pub mod room;
 pub mod setting_spelling;
+mod size_spread;
 pub mod slot_moves;
 mod weighted_layout;

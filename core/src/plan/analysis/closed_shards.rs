@@ -3,7 +3,8 @@
 //! The status records them. A restore empties its shards first, so a record that is outdated must
 //! never close a shard again that users have written to. The nodes therefore have the last word:
 //! the user of the restore is switched off before any other gets its keys back, and a shard with
-//! such a node is open. So is a shard that serves keys which no restore has brought.
+//! such a node is open. So is a shard that serves keys which no restore has brought. Replacement
+//! Pods never had that user, but their readiness gate shows that a new cluster was opened.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +31,9 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let opened = opened.filter(|_| v.snapshot.recorded.formation_started);
     let opened: BTreeSet<Shard> = opened.map(|(member, _)| member.pod.shard).collect();
     match record.reason {
-        RestoreReason::Create if !opened.is_empty() || has_lost_its_status(v) => BTreeSet::new(),
+        RestoreReason::Create if !opened.is_empty() || was_in_service(v) || has_lost_its_status(v) => {
+            BTreeSet::new()
+        }
         RestoreReason::Create => v.shards().map(|(shard, _)| shard).collect(),
         RestoreReason::ShardLost => {
             record.shards.difference(&opened).copied().filter(|shard| !has_user_keys(v, *shard)).collect()
@@ -40,15 +43,38 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
 
 /// Whether the cluster only seems to be new, because someone has erased its status.
 pub(crate) fn has_lost_its_status(v: &ClusterView<'_>) -> bool {
-    !v.snapshot.recorded.formation_started && v.shards().any(|(shard, _)| has_user_keys(v, shard))
+    !v.snapshot.recorded.formation_started
+        && (was_in_service(v) || v.shards().any(|(shard, _)| has_user_keys(v, shard)))
+}
+
+/// Whether a member has ever been Ready. The readiness gate of a Pod is not written before that, and
+/// is known whether or not its node replies.
+fn was_in_service(v: &ClusterView<'_>) -> bool {
+    v.all_members().any(|member| member.pod.gate.is_some())
 }
 
 /// Whether the slots of the shard have keys, on a node that is not closed. That may be a primary
-/// that was given up and has come back, or one that got the slots by hand.
+/// that was given up and has come back, or one that got the slots by hand. While no primary replies,
+/// the replicas that are in service count instead.
 fn has_user_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
-    let owners = || v.members(shard).iter().filter_map(Member::node).filter(|node| !node.slots().is_empty());
-    owners().any(|node| node.keys > 0)
-        && owners().all(|node| node.users.is_some() && admits_restore(node) != Some(true))
+    let has_primary = v.primary(shard).is_some();
+    let counts = |member: &&Member<'_>| {
+        if has_primary {
+            member.node().is_some_and(|node| !node.slots().is_empty())
+        } else {
+            member.is_in_service()
+        }
+    };
+    let holders = || v.members(shard).iter().filter(counts).filter_map(Member::node);
+    holders().any(|node| node.keys > 0)
+        && holders().all(|node| node.users.is_some() && admits_restore(node) != Some(true))
+}
+
+/// Whether no node of the shard has slots or keys, or was opened before, so that a refill may empty
+/// it.
+pub(crate) fn is_unused_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let mut nodes = v.members(shard).iter().filter_map(Member::node);
+    nodes.all(|node| node.slots().is_empty() && node.keys == 0 && admits_restore(node) != Some(false))
 }
 
 /// What is to be loaded into the closed shards.

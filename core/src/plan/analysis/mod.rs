@@ -1,6 +1,7 @@
 //! Queries about the cluster that several rules share. Nothing here proposes a step.
 
 pub mod backups;
+pub(crate) mod closed_layout;
 pub mod closed_shards;
 pub mod declared_dead;
 pub(crate) mod endpoints;

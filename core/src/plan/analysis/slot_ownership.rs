@@ -131,11 +131,11 @@ pub fn bytes_left(v: &ClusterView<'_>) -> u64 {
 }
 
 /// Returns all slot moves that are needed, except those from and to shards with two slot owners,
-/// which are merged first. There are none while keys have to be purged.
+/// which are merged first. There are none while keys have to be purged or shards are closed.
 ///
 /// A round does without the moves that no longer fit: nothing depends on them.
 pub(crate) fn wanted_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
-    if is_purge_pending(v) {
+    if is_purge_pending(v) || v.snapshot.recorded.restore.is_some() {
         return Vec::new();
     }
     let split = |shard| shards::duplicate_owners(v, shard).next().is_some();

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::closed_layout::ClosedLayout;
 use super::{forks, tls};
 use crate::model::transfer::{LastRun, NodeMemory, Order, Task, TransferKind, TransferPod, Work};
 use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Slots, Worker};
@@ -25,7 +26,8 @@ pub(crate) fn start_step(
     let members = v.responding().map(|(member, _)| member).filter(|member| is_concerned(member.pod.shard));
     let seeds =
         members.filter_map(|member| Some(SocketAddr::new(member.pod.ip?, port))).take(SEEDS).collect();
-    let budgets = v.all_members().filter_map(|member| forks::member_budget(member, &s.desired));
+    let members = v.all_members().filter(|member| is_concerned(member.pod.shard));
+    let budgets = members.filter_map(|member| forks::member_budget(member, &s.desired));
     let memory = budgets.min_by_key(|budget| budget.limit).map(|budget| NodeMemory {
         limit: budget.limit,
         data: budget.data,
@@ -34,7 +36,9 @@ pub(crate) fn start_step(
     let order =
         Order { settings, generation: s.desired.generation, request: s.requests.backup.clone(), at: s.now };
     let tls = s.desired.template.tls.is_some();
-    let task = Task { cluster: s.desired.key.clone(), seeds, tls, memory, slots, work, order };
+    let loads = work.kind() == TransferKind::Restore;
+    let reshard_to = loads.then(|| ClosedLayout::new(v)?.reshard_to()).flatten();
+    let task = Task { cluster: s.desired.key.clone(), seeds, tls, memory, slots, reshard_to, work, order };
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
 }
 

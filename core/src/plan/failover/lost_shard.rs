@@ -21,7 +21,7 @@ use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, answering_owners, missing_primaries, possibly_alive_replicas,
     proof_for_member,
 };
-use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots, recorded_layout};
+use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
@@ -139,14 +139,14 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     }
 }
 
-/// Returns the share of each shard: that in the recorded layout, or else the usual one. What is left
-/// over goes to the first shard.
+/// Returns the share of each shard: the slots that it had according to the status, or else an even
+/// one. Slots that had just moved are left over, and go to the first shard.
 fn split_orphaned_slots(v: &ClusterView<'_>, orphaned: &Slots, ownerless: &[Shard]) -> Vec<Slots> {
     let of = count_shards_with_slots(v);
     let mut left = orphaned.clone();
     let mut out: Vec<Slots> = Vec::with_capacity(ownerless.len());
     for shard in ownerless {
-        let recorded = recorded_layout(v, of).and_then(|layout| layout.get(shard).cloned());
+        let recorded = v.snapshot.recorded.slots.get(shard).cloned();
         let share = recorded.unwrap_or_else(|| Slots::share(shard.0, of)).and(&left);
         left = left.minus(&share);
         out.push(share);

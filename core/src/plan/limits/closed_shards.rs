@@ -1,16 +1,17 @@
 //! Holds back the steps that would let users reach a shard before it is loaded, or that would bring
 //! keys into a shard that a refill empties.
 
-use std::collections::BTreeSet;
-
 use crate::model::step::FailoverBasis;
 use crate::model::transfer::RestoreReason;
 use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Shard, Stage, Step, Target};
-use crate::plan::analysis::closed_shards::{admits_restore, closed_shards, has_lost_its_status};
+use crate::plan::analysis::closed_layout::shards_joining_refill;
+use crate::plan::analysis::closed_shards::{
+    admits_restore, closed_shards, has_lost_its_status, is_unused_shard,
+};
 use crate::plan::analysis::users::UserRules;
 use crate::view::{ClusterView, Member};
 
-/// Removes these steps from the plan, and notes the lost shards that have to be closed first.
+/// Removes these steps from the plan, and notes the shards that have to be closed first.
 pub(super) fn wait_until_closed(v: &ClusterView<'_>, plan: &mut Plan) {
     let s = v.snapshot;
     let refills = s.desired.backup.as_ref().is_some_and(|backup| backup.refills);
@@ -21,14 +22,19 @@ pub(super) fn wait_until_closed(v: &ClusterView<'_>, plan: &mut Plan) {
     let is_closed = |node: &NodeReport| admits_restore(node) == Some(true) && users.has_all_users(node);
     let is_refill =
         s.recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::ShardLost);
-    let mut to_close = BTreeSet::new();
+    let mut to_close = shards_joining_refill(v);
     plan.steps.retain(|proposal| match &proposal.step {
         Step::Api(ApiStep::MarkFormed) if has_lost_its_status(v) => s.recorded.restore.is_none(),
         Step::Api(ApiStep::MarkFormed) if s.desired.restore.is_some() => {
             !closed.is_empty() && v.responding().all(|(_, node)| is_closed(node))
         }
         Step::Node(NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. }) => {
-            !is_refill || !(closed.contains(&on.shard) || closed.contains(&to.shard))
+            match (closed.contains(&on.shard), closed.contains(&to.shard)) {
+                // A second owner in a lost shard may have keys that are in no backup.
+                (true, true) if is_refill && on.shard == to.shard => false,
+                (true, true) => v.by_id(&to.node).and_then(Member::node).is_some_and(is_closed),
+                (source, target) => source == target,
+            }
         }
         step => {
             let Some((shard, node)) = receiver_without_data(v, step) else { return true };
@@ -58,11 +64,4 @@ fn receiver_without_data<'a>(v: &ClusterView<'a>, step: &Step) -> Option<(Shard,
     };
     let Target { shard, node, .. } = on;
     Some((*shard, v.by_id(node).and_then(Member::node)?))
-}
-
-/// Whether no node of the shard has slots or keys, or was opened before, so that a refill may empty
-/// it.
-fn is_unused_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
-    let mut nodes = v.members(shard).iter().filter_map(Member::node);
-    nodes.all(|node| node.slots().is_empty() && node.keys == 0 && admits_restore(node) != Some(false))
 }

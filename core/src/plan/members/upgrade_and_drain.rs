@@ -14,6 +14,7 @@
 use crate::model::{
     BlockReason, Blocked, NodeStep, PlacementConstraints, Plan, Proposal, Reason, Shard, Stage,
 };
+use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::failover_candidates::hand_over_step;
 use crate::plan::analysis::purge;
 use crate::plan::analysis::slot_ownership::has_unreadable_keys;
@@ -38,17 +39,22 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
             .clone()
             .map(|message| Blocked::new(BlockReason::WouldNotFit, None, message)),
     );
+    let closed = closed_shards(v);
     let mut todo: Vec<(Reason, Shard)> = v
         .shards()
-        .filter(|(shard, _)| v.snapshot.desired.wants(*shard) || has_unreadable_keys(v, *shard))
+        .filter(|(shard, _)| {
+            v.snapshot.desired.wants(*shard) || closed.contains(shard) || has_unreadable_keys(v, *shard)
+        })
         .filter(|(shard, _)| shards::has_slots(v, *shard))
         .filter_map(|(shard, _)| Some((most_urgent_reason(v, shard)?, shard)))
         // Draining and better placement do not depend on the change that waits for a purge.
         .filter(|(why, _)| *why != Reason::Upgrade || !purge::is_purge_pending(v))
         .collect();
     // A draining worker cannot wait. An outdated member can, and a better place can wait even
-    // longer.
-    todo.sort_by_key(|(why, shard)| (*why != Reason::Evacuate, *why == Reason::Placement, *shard));
+    // longer. Closed shards may need their new Pods before they can be loaded.
+    todo.sort_by_key(|(why, shard)| {
+        (*why != Reason::Evacuate, *why == Reason::Placement, !closed.contains(shard), *shard)
+    });
     let on_trial =
         replacement_backoff::first_failing_shard(v).filter(|shard| todo.contains(&(Reason::Upgrade, *shard)));
     let has_prestarted = v.all_members().any(Member::is_prestarted);

@@ -25,7 +25,10 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     if !v.snapshot.recorded.formation_complete || v.snapshot.desired.deleting {
         return None;
     }
-    let may_begin = || is_cluster_quiet(v) && !v.snapshot.history.rests_after_refusal(v.snapshot.now);
+    // A hand-over would make a restore or an import begin again.
+    let is_loading = v.snapshot.recorded.restore.is_some();
+    let may_begin =
+        || !is_loading && is_cluster_quiet(v) && !v.snapshot.history.rests_after_refusal(v.snapshot.now);
     relocation_under_way(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
 }
 

@@ -158,6 +158,7 @@ fn status(s: &mut Snapshot, word: &str) -> Done {
                 value.split(',').filter(|t| !t.is_empty()).map(parse).collect();
             s.recorded.shards_with_slots = all?.into_iter().map(Shard).collect();
         }
+        "slots" => s.recorded.slots = super::transfers::layout_of(&value.split('/').collect::<Vec<_>>())?,
         "budget" => s.low_timeout_budget = parse(value)?,
         _ => return Err(format!("unknown field {key:?}")),
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! cluster 3x1 healthy            # new | pending | fresh | latched | healthy
 //! spec replicas=2 paused=true    # shards, replicas, paused, purge, deleting, image, config.<key>
-//! status whole=false             # formed, whole, served, shape, budget
+//! status whole=false             # formed, whole, served, shape, budget, slots=0:0-9,20/1:10-19
 //! warned valkey:9.1.0: replicas  # the message of the condition KnownFault
 //! member 0-2                     # an additional replica, in sync
 //! pod 1-0 terminating            # by shard and index; absent, ip, worker, gate, revision,
@@ -56,6 +56,8 @@
 //! backup refill schedule=@hourly # spec.backup; claim=<name>, request=<annotation>, off
 //! restore backup                 # spec.restore; import, follow, off
 //! closed new                     # the status has closed shards; or 1,2: lost ones
+//! closed layout 0:0-9 2:10-19    # the slots that they are to have; or `closed failed <ms ago>`
+//! transfer restore needs=0-9/10-19         # its Pod has asked for this layout
 //! done users                     # these steps of the plan so far were executed; or transfers
 //! transfer backup failed         # its Pod; stuck, terminating, absent, copying, succeeded, worker
 //! balance by=Traffic             # spec.balance, with statistics on all nodes; mode=Report,

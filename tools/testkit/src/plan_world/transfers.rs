@@ -1,9 +1,10 @@
 //! Parses the lines about backups and restores, and executes the steps that they need.
 
+use valkey_cluster_core::model::balance::Layout;
 use valkey_cluster_core::model::transfer::{
-    BackupChoice, BackupEntry, BackupSettings, Consistency, Loaded, Place, PodSettings, RestoreReason,
-    RestoreRecord, RestoreSettings, Retention, Server, Storage, TransferKind, TransferPhase, TransferPod,
-    TransferProgress, TransferResult, TransferState, Work, fingerprint_of_owners,
+    BackupChoice, BackupEntry, BackupSettings, Consistency, Division, LastRun, Loaded, Place, PodSettings,
+    RestoreReason, RestoreRecord, RestoreSettings, Retention, Server, Storage, TransferKind, TransferPhase,
+    TransferPod, TransferProgress, TransferResult, TransferState, Work, fingerprint_of_owners,
 };
 use valkey_cluster_core::model::{
     ApiStep, FailureBackoff, NodeReport, NodeStep, Observed, PodUid, Role, Shard, Snapshot, Step, Target,
@@ -34,7 +35,14 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
                 let shards = which.split(',').map(|shard| parse(shard).map(Shard));
                 (RestoreReason::ShardLost, shards.collect::<Result<_, _>>()?)
             };
-            s.recorded.restore = Some(RestoreRecord { reason, shards, run: None, error: None });
+            s.recorded.restore =
+                Some(RestoreRecord { reason, shards, run: None, error: None, layout: Layout::new() });
+        }
+        ["closed", "layout", entries @ ..] => record_of(s)?.layout = layout_of(entries)?,
+        ["closed", "failed", ms] => {
+            let run = LastRun { ended: s.now.plus_ms(-parse::<i64>(ms)?), failures: 1, ..LastRun::default() };
+            let record = record_of(s)?;
+            (record.run, record.error) = (Some(run), Some("it says why".to_owned()));
         }
         ["done", "users"] => execute_planned(s, |step| matches!(step, Step::Node(NodeStep::SetUser { .. })))?,
         ["done", "transfers"] => {
@@ -45,6 +53,19 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
         _ => return Err("unknown line".to_owned()),
     }
     Ok(())
+}
+
+fn record_of(s: &mut Snapshot) -> Result<&mut RestoreRecord, String> {
+    s.recorded.restore.as_mut().ok_or_else(|| "no shard is closed".to_owned())
+}
+
+/// Parses entries such as `2:0-9,20`.
+pub(super) fn layout_of(entries: &[&str]) -> Result<Layout, String> {
+    let entry = |text: &&str| {
+        let (shard, slots) = text.split_once(':').ok_or("<shard>:<slots>")?;
+        Ok((Shard(parse(shard)?), slots.replace(',', " ").parse()?))
+    };
+    entries.iter().map(entry).collect()
 }
 
 fn storage(claim: &str) -> Storage {
@@ -96,6 +117,11 @@ fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
         ("following", "") => pod.state = running(TransferPhase::Following),
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
         ("succeeded", "") => pod.state = TransferState::Ended(success(s, &pod)?),
+        ("needs", parts) => {
+            let parts = parts.split('/').map(|slots| slots.replace(',', " ").parse());
+            let division = Division::of(&parts.collect::<Result<Vec<_>, _>>()?).ok_or("too many ranges")?;
+            pod.state = TransferState::Ended(TransferResult::NeedsLayout(division));
+        }
         _ => return Err(format!("unknown word {word:?}")),
     }
     *pod_of(s, kind) = Some(pod);

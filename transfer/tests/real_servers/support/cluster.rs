@@ -159,6 +159,7 @@ impl Cluster {
             tls: false,
             memory: None,
             slots: Slots::all(),
+            reshard_to: None,
             work: Work::Import(transfer::Server::default()),
             order: Order::default(),
         }

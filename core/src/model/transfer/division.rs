@@ -1,0 +1,80 @@
+//! A division of slots among shards, in a form that fits into a termination message.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::slots::Slots;
+
+/// The longest text, in bytes. The kubelet keeps 4,096 bytes of a termination message.
+const LONGEST: usize = 4000;
+
+/// Divides a set of slots into numbered parts. The set itself is not included, since the operator
+/// and the Pod both have it in their task.
+///
+/// The text lists the runs of slots in ascending order: `LENGTH:PART`, or only `LENGTH` if the run
+/// belongs to the part after that of the previous run. So 1,000 parts with one run each take at most
+/// 3,100 bytes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Division(String);
+
+impl Division {
+    /// Describes these parts, which must not overlap. Returns `None` if they have too many runs.
+    pub fn of(parts: &[Slots]) -> Option<Self> {
+        let numbered = parts.iter().enumerate();
+        let mut ranges: Vec<_> =
+            numbered.flat_map(|(part, slots)| slots.ranges().iter().map(move |r| (*r, part))).collect();
+        ranges.sort_unstable();
+        let (mut runs, mut next) = (Vec::new(), 0);
+        for run in ranges.chunk_by(|(_, a), (_, b)| a == b) {
+            let (length, part) = (run.iter().map(|(range, _)| range.len()).sum::<u16>(), run.first()?.1);
+            runs.push(if part == next { length.to_string() } else { format!("{length}:{part}") });
+            next = part + 1;
+        }
+        Some(runs.join(" ")).filter(|text| text.len() <= LONGEST).map(Self)
+    }
+
+    /// Returns the parts of these slots. Returns `None` if the text is for another number of slots,
+    /// or leaves a part empty.
+    pub fn parts(&self, slots: &Slots) -> Option<Vec<Slots>> {
+        let (mut left, mut parts, mut next) = (slots.iter(), Vec::<Slots>::new(), 0_u16);
+        for run in self.0.split(' ') {
+            let (length, part): (usize, u16) = match run.split_once(':') {
+                Some((length, part)) => (length.parse().ok()?, part.parse().ok()?),
+                None => (run.parse().ok()?, next),
+            };
+            next = part.checked_add(1)?;
+            parts.resize(parts.len().max(next.into()), Slots::none());
+            let taken = Some(left.by_ref().take(length).collect::<Slots>());
+            let all = parts.get_mut(usize::from(part))?;
+            *all = all.or(&taken.filter(|taken| usize::from(taken.len()) == length)?);
+        }
+        (left.next().is_none() && !parts.iter().any(Slots::is_empty)).then_some(parts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_come_back_only_for_as_many_slots() {
+        let parts: Vec<Slots> = ["5-9 20-24 40", "0-4 30", "25-29"].map(|text| text.parse().unwrap()).into();
+        let (division, all) = (Division::of(&parts).unwrap(), "0-9 20-30 40".parse().unwrap());
+        assert_eq!(division.0, "5:1 10:0 5:2 1:1 1:0");
+        assert_eq!(division.parts(&all), Some(parts));
+        for other in ["0-9 20-30", "0-9 20-30 40-41"] {
+            assert_eq!(division.parts(&other.parse().unwrap()), None);
+        }
+        for text in ["", "22:1", "x", "22:65535", "11 11:x"] {
+            assert_eq!(Division(text.to_owned()).parts(&all), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_largest_cluster_fits_unless_its_slots_are_scattered() {
+        let shares: Vec<Slots> = (0..1000).map(|shard| Slots::share(shard, 1000)).collect();
+        assert_eq!(Division::of(&shares).unwrap().parts(&Slots::all()), Some(shares));
+        let scattered = [0, 1].map(|first| (first..16384).step_by(2).collect());
+        assert_eq!(Division::of(&scattered), None);
+    }
+}

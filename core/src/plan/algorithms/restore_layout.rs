@@ -1,0 +1,199 @@
+//! Chooses the slot layout of closed shards from the sizes of the data that is to be loaded. The Pod
+//! of a restore, a refill or an import runs this before its first key, because only it knows them.
+
+use std::fmt;
+
+use super::room::first_shortage;
+use super::size_spread::{spread_by_count, spread_by_size};
+use crate::model::balance::{Layout, PerSlot};
+use crate::model::memory_budget::{MemoryBudget, percent_of};
+use crate::model::transfer::{Division, NodeMemory, Task};
+use crate::model::{Shard, Slots};
+
+/// How full a shard may be, in percent, before a better layout is worth a second Pod. The sizes are
+/// estimates. A remedy aims at this level, too.
+const COMFORTABLE_PERCENT: u64 = 75;
+
+/// The size of the fullest shard up to which a layout is as good as another one, in percent of that
+/// of the other.
+const AS_GOOD_PERCENT: u64 = 105;
+
+/// How many large slots are placed individually. The first number whose layout fits into a
+/// [`Division`] is used, and the last one always does.
+const HEAVY_SLOTS: [usize; 3] = [256, 64, 0];
+
+/// The highest value of `spec.shards`.
+const MOST_SHARDS: usize = 1000;
+
+const MIB: u64 = 1 << 20;
+
+/// The data of a backup or of an imported server.
+#[derive(Clone, Debug, Default)]
+pub struct SourceData {
+    /// The memory that the keys of each slot need, in bytes.
+    pub bytes: PerSlot,
+    /// The slots of each shard of the source.
+    pub shards: Vec<Slots>,
+    /// The size of the largest value, in bytes; 0 if it is not known.
+    pub largest_value: u64,
+}
+
+/// What a Pod does about the layout.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LayoutChoice {
+    /// It loads the shards as they are.
+    Keep,
+    /// It empties the shards and ends, so that the operator moves the slots.
+    Change(Division),
+    /// It fails without touching a key.
+    TooLarge(TooLarge),
+}
+
+/// Data that fits into no layout, and two remedies, each of which suffices. Sizes are in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TooLarge {
+    /// The size of the fullest shard in the best layout.
+    pub needed: u64,
+    /// The `maxmemory` of a shard.
+    pub room: u64,
+    /// The size of the largest value, if loading it is what exceeds the memory limit.
+    pub large_value: Option<u64>,
+    /// The first remedy: the new memory limit, unless the present one suffices.
+    pub limit: Option<u64>,
+    /// Part of the first remedy: the new `maxmemory`, if `spec.config` sets one that is too low.
+    pub maxmemory: Option<u64>,
+    /// The second remedy: the number of shards to add. `None` if a single slot is too large.
+    pub more_shards: Option<usize>,
+}
+
+/// Decides on the layout for the slots of the task. `present` has the slots of each primary that
+/// owns some of them, and `maxmemory` is the lowest setting among these, or 0 if none has a limit.
+///
+/// The new layout does not depend on the present one, so the next Pod keeps it.
+pub fn choose_layout(task: &Task, present: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
+    let fit = Fit { slots: &task.slots, memory: task.memory, maxmemory, data };
+    let may_stay = task.reshard_to.is_none() && fit.holds(present, 100);
+    if may_stay && fit.holds(present, COMFORTABLE_PERCENT) {
+        return LayoutChoice::Keep;
+    }
+    let best = fit.best_layout(task.reshard_to.map_or(present.len(), usize::from));
+    if may_stay && fit.is_as_good(present, &best) {
+        return LayoutChoice::Keep;
+    }
+    let division = Division::of(&best).filter(|_| fit.holds(&best, 100));
+    division.map_or_else(|| LayoutChoice::TooLarge(fit.remedies(&best)), LayoutChoice::Change)
+}
+
+/// The data, and the memory of a shard that it has to fit into.
+struct Fit<'a> {
+    slots: &'a Slots,
+    memory: Option<NodeMemory>,
+    maxmemory: u64,
+    data: &'a SourceData,
+}
+
+impl Fit<'_> {
+    /// Returns the `maxmemory` of a shard once it is open; `None` without a limit.
+    fn room(&self) -> Option<u64> {
+        self.memory
+            .map(|memory| memory.data)
+            .into_iter()
+            .chain([self.maxmemory])
+            .filter(|room| *room > 0)
+            .min()
+    }
+
+    /// Returns the bytes beside the keys: a value is also in memory as read, and for the replicas.
+    fn loading_bytes(&self) -> u64 {
+        self.data.largest_value.saturating_mul(2)
+    }
+
+    fn capacity(&self) -> Option<u64> {
+        let while_loading = self.memory.map(|memory| memory.limit.saturating_sub(self.loading_bytes()));
+        self.room().into_iter().chain(while_loading).min()
+    }
+
+    /// Whether no shard is fuller than this share of its capacity.
+    fn holds(&self, parts: &[Slots], percent: u64) -> bool {
+        let layout: Layout = (0..).map(Shard).zip(parts.iter().cloned()).collect();
+        let capacity = self.capacity().map(|capacity| percent_of(capacity, percent));
+        first_shortage(&layout, |slots| self.data.bytes.sum(slots), |_| capacity).is_none()
+    }
+
+    fn largest_part(&self, parts: &[Slots]) -> u64 {
+        parts.iter().map(|slots| self.data.bytes.sum(slots)).max().unwrap_or(0)
+    }
+
+    fn is_as_good(&self, parts: &[Slots], other: &[Slots]) -> bool {
+        self.largest_part(parts) <= percent_of(self.largest_part(other), AS_GOOD_PERCENT)
+    }
+
+    /// Returns a layout for this number of shards. Even numbers of slots come first, because no slot
+    /// moves afterwards. Next is the layout of the source, whose sizes were measured.
+    fn best_layout(&self, count: usize) -> Vec<Slots> {
+        let even = spread_by_count(self.slots, count);
+        if self.holds(&even, COMFORTABLE_PERCENT) {
+            return even;
+        }
+        let can_report = |parts: &Vec<Slots>| parts.len() == count && Division::of(parts).is_some();
+        let spreads =
+            HEAVY_SLOTS.map(|heavy| move || spread_by_size(&self.data.bytes, self.slots, count, heavy));
+        let spread = spreads.into_iter().map(|spread| spread()).find(can_report).unwrap_or_default();
+        let of_source = self.data.shards.iter().map(|slots| slots.and(self.slots));
+        let of_source: Vec<Slots> = of_source.filter(|slots| !slots.is_empty()).collect();
+        let will_do = |parts: &Vec<Slots>| self.holds(parts, 100) && self.is_as_good(parts, &spread);
+        [even, of_source].into_iter().filter(can_report).find(will_do).unwrap_or(spread)
+    }
+
+    fn remedies(&self, best: &[Slots]) -> TooLarge {
+        let (needed, room) = (self.largest_part(best), self.room().unwrap_or(0));
+        let wanted = needed.saturating_mul(100) / COMFORTABLE_PERCENT;
+        let limit = MemoryBudget::limit_for(wanted).max(wanted.saturating_add(self.loading_bytes()));
+        // The operator gives a closed member more than its usual share, unless the spec has a value.
+        let is_from_spec =
+            self.maxmemory > 0 && self.memory.is_none_or(|memory| self.maxmemory <= memory.data);
+        TooLarge {
+            needed,
+            room,
+            large_value: (needed <= room).then_some(self.data.largest_value),
+            limit: self.memory.filter(|memory| memory.limit < limit).map(|_| limit.next_multiple_of(MIB)),
+            maxmemory: (is_from_spec && room < wanted).then(|| wanted.next_multiple_of(MIB)),
+            more_shards: self.enough_shards(best.len()).map(|enough| enough - best.len()),
+        }
+    }
+
+    /// Returns a higher number of shards that holds the data, if there is one.
+    fn enough_shards(&self, present: usize) -> Option<usize> {
+        let (capacity, bytes) = (self.capacity()?, &self.data.bytes);
+        let largest_slot =
+            self.slots.iter().map(|slot| bytes.of(slot)).max().filter(|size| *size <= capacity)?;
+        let level = percent_of(capacity, COMFORTABLE_PERCENT).max(largest_slot).max(1);
+        let least = usize::try_from(bytes.sum(self.slots).div_ceil(level)).ok()?.max(present + 1);
+        let counts = std::iter::successors(Some(least), |count| Some(count + count.div_ceil(8)));
+        let most = MOST_SHARDS.min(self.slots.len().into());
+        counts.take_while(|count| *count <= most).find(|count| self.holds(&self.best_layout(*count), 100))
+    }
+}
+
+impl fmt::Display for TooLarge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "in the best slot layout, the keys of one shard need about {} MiB",
+            self.needed.div_ceil(MIB)
+        )?;
+        match self.large_value {
+            Some(size) => {
+                write!(f, ", and loading a value of {} MiB exceeds the memory limit", size.div_ceil(MIB))?;
+            }
+            None => write!(f, ", and maxmemory is {} MiB", self.room / MIB)?,
+        }
+        let limit = self.limit.map(|limit| format!("spec.resources.limits.memory to {}Mi", limit / MIB));
+        let maxmemory = self.maxmemory.map(|size| format!("maxmemory in spec.config to {}mb", size / MIB));
+        write!(f, "; raise {}", limit.into_iter().chain(maxmemory).collect::<Vec<_>>().join(" and "))?;
+        match self.more_shards {
+            Some(more) => write!(f, ", or raise spec.shards by {more}"),
+            None => write!(f, " (more shards would not help, since a slot cannot be split)"),
+        }
+    }
+}

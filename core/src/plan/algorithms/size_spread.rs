@@ -1,0 +1,143 @@
+//! Divides slots among empty shards by their sizes: even bytes first, and even numbers of slots as
+//! far as empty slots allow. Where a slot is now does not matter, since an empty one moves for free.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use crate::model::balance::PerSlot;
+use crate::model::{SlotRange, Slots};
+
+/// The size from which a slot may be placed individually, as a divisor of the mean size of a part.
+const HEAVY_SHARE: u64 = 200;
+
+/// The number of consecutive empty slots from which they are used to even out the numbers of slots.
+const SHORTEST_GAP: u16 = 32;
+
+/// The slots of one shard, and their size in bytes.
+#[derive(Clone, Default)]
+struct Part {
+    slots: Vec<u16>,
+    bytes: u64,
+}
+
+/// Returns `count` parts with even numbers of consecutive slots.
+pub(super) fn spread_by_count(slots: &Slots, count: usize) -> Vec<Slots> {
+    let (all, mut left) = (usize::from(slots.len()), slots.iter());
+    let end = |part: usize| all * part / count;
+    (0..count).map(|part| left.by_ref().take(end(part + 1) - end(part)).collect()).collect()
+}
+
+/// Returns `count` parts of about the same size, each with at least one slot if there are enough.
+///
+/// Up to `most_heavy` large slots are placed individually, which fragments the ranges. With 0, the
+/// parts follow one another.
+pub(super) fn spread_by_size(bytes: &PerSlot, slots: &Slots, count: usize, most_heavy: usize) -> Vec<Slots> {
+    let least = bytes.sum(slots) / HEAVY_SHARE / count.max(1) as u64;
+    let heavy = bytes.ranked(slots).into_iter().take(most_heavy).filter(|(_, size)| *size > least);
+    let heavy: Vec<u16> = heavy.map(|(slot, _)| slot).collect();
+    let gaps = if heavy.is_empty() { Slots::none() } else { long_gaps(bytes, slots) };
+    let light: Vec<u16> = slots.minus(&heavy.iter().copied().collect()).minus(&gaps).iter().collect();
+    let mut parts = place_heavy_slots(bytes, &heavy, count);
+    place_light_slots(bytes, &light, &mut parts);
+    even_out_counts(&gaps, &mut parts);
+    parts.into_iter().map(|part| part.slots.into_iter().collect()).collect()
+}
+
+fn long_gaps(bytes: &PerSlot, slots: &Slots) -> Slots {
+    let empty: Slots = slots.iter().filter(|slot| bytes.of(*slot) == 0).collect();
+    Slots::from_ranges(empty.ranges().iter().copied().filter(|gap: &SlotRange| gap.len() >= SHORTEST_GAP))
+}
+
+/// Gives each slot, the largest first, to the smallest part, and then swaps slots while that shrinks
+/// the largest part.
+fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<Part> {
+    let mut parts = vec![Part::default(); count];
+    for slot in heavy {
+        if let Some(part) = parts.iter_mut().min_by_key(|part| part.bytes) {
+            part.slots.push(*slot);
+            part.bytes = part.bytes.saturating_add(bytes.of(*slot));
+        }
+    }
+    for _ in heavy {
+        parts.sort_by_key(|part| Reverse(part.bytes));
+        if shrink_first_part(bytes, &mut parts).is_none() {
+            break;
+        }
+    }
+    parts
+}
+
+/// Makes the swap with another part after which the larger of the two is smallest. Returns `None`
+/// if no swap helps.
+fn shrink_first_part(bytes: &PerSlot, parts: &mut [Part]) -> Option<()> {
+    let (first, others) = parts.split_first_mut()?;
+    let (mut best, mut lowest) = (None, first.bytes);
+    for (at, other) in others.iter().enumerate() {
+        for (given, taken) in first.slots.iter().flat_map(|a| other.slots.iter().map(move |b| (*a, *b))) {
+            let shift = bytes.of(given).saturating_sub(bytes.of(taken));
+            let larger = (first.bytes - shift).max(other.bytes.saturating_add(shift));
+            if larger < lowest {
+                (best, lowest) = (Some((at, given, taken, shift)), larger);
+            }
+        }
+    }
+    let (at, given, taken, shift) = best?;
+    let other = others.get_mut(at)?;
+    *first.slots.iter_mut().find(|slot| **slot == given)? = taken;
+    *other.slots.iter_mut().find(|slot| **slot == taken)? = given;
+    (first.bytes, other.bytes) = (first.bytes - shift, other.bytes + shift);
+    Some(())
+}
+
+/// Fills one part after another with consecutive slots, up to the lowest level that takes them all.
+fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [Part]) {
+    /// The search ends within this fraction of the level.
+    const PRECISION: u64 = 1000;
+    parts.sort_by_key(|part| part.slots.is_empty());
+    let sizes: Vec<u64> = light.iter().map(|slot| bytes.of(*slot)).collect();
+    let all = parts.iter().map(|part| part.bytes).chain(sizes.iter().copied()).fold(0, u64::saturating_add);
+    let (mut low, mut high) = (0, all);
+    while high - low > high / PRECISION {
+        let level = low.midpoint(high);
+        if run_lengths(&sizes, parts, level).is_some() { high = level } else { low = level + 1 }
+    }
+    let (lengths, mut left) = (run_lengths(&sizes, parts, high).unwrap_or_default(), light.iter());
+    for (part, length) in parts.iter_mut().zip(lengths) {
+        part.slots.extend(left.by_ref().take(length));
+    }
+}
+
+/// Returns how many of these slots each part takes up to this level; `None` if some are left over.
+/// One slot is kept back for each later part that has none.
+fn run_lengths(sizes: &[u64], parts: &[Part], level: u64) -> Option<Vec<usize>> {
+    let mut without_slots = parts.iter().filter(|part| part.slots.is_empty()).count();
+    let (mut left, mut lengths) = (sizes, Vec::with_capacity(parts.len()));
+    for part in parts {
+        without_slots -= usize::from(part.slots.is_empty());
+        let mut room = level.saturating_sub(part.bytes);
+        let fits = |size: &&u64| room.checked_sub(**size).inspect(|rest| room = *rest).is_some();
+        let length = left.iter().take(left.len().saturating_sub(without_slots)).take_while(fits).count();
+        if length == 0 && part.slots.is_empty() && left.len() > without_slots {
+            return None;
+        }
+        lengths.push(length);
+        left = left.get(length..)?;
+    }
+    left.is_empty().then_some(lengths)
+}
+
+/// Gives the empty slots to the parts with the fewest slots.
+fn even_out_counts(gaps: &Slots, parts: &mut [Part]) {
+    let mut counts: BinaryHeap<_> = parts.iter().map(|part| part.slots.len()).zip(0..).map(Reverse).collect();
+    for _ in gaps.iter() {
+        if let Some(mut fewest) = counts.peek_mut() {
+            fewest.0.0 += 1;
+        }
+    }
+    let mut left = gaps.iter();
+    for Reverse((count, at)) in counts.into_sorted_vec() {
+        if let Some(part) = parts.get_mut::<usize>(at) {
+            part.slots.extend(left.by_ref().take(count - part.slots.len()));
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Tests the layout that a restore chooses: it fits, the next Pod keeps it, and each advised remedy
+//! works.
+
+use std::collections::BTreeMap;
+
+use valkey_cluster_core::model::memory_budget::MemoryBudget;
+use valkey_cluster_core::model::transfer::{NodeMemory, Order, Server, Task, TransferResult, Work};
+use valkey_cluster_core::model::{ClusterKey, Slots};
+use valkey_cluster_core::plan::algorithms::restore_layout::{
+    LayoutChoice, SourceData, TooLarge, choose_layout,
+};
+
+const MIB: u64 = 1 << 20;
+
+/// The shards that are loaded. Sizes are in bytes.
+#[derive(Clone, Copy, Debug)]
+struct Shape {
+    shards: u16,
+    limit: u64,
+    /// The value in `spec.config`.
+    maxmemory: Option<u64>,
+}
+
+fn shape(shards: u16, limit_mib: u64) -> Shape {
+    Shape { shards, limit: limit_mib * MIB, maxmemory: None }
+}
+
+fn data(bytes: impl IntoIterator<Item = (u16, u64)>) -> SourceData {
+    SourceData { bytes: bytes.into_iter().collect(), ..SourceData::default() }
+}
+
+fn even(shards: u16) -> Vec<Slots> {
+    (0..shards).map(|shard| Slots::share(shard, shards)).collect()
+}
+
+/// Runs up to two Pods on shards with the `present` slots, and returns the layout that is loaded.
+fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
+    let config = shape.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
+    let budget = MemoryBudget::new(shape.limit, &config.collect::<BTreeMap<_, _>>());
+    let maxmemory = shape.maxmemory.unwrap_or(budget.data + budget.client_buffers);
+    let mut task = Task {
+        cluster: ClusterKey::default(),
+        seeds: Vec::new(),
+        tls: false,
+        memory: Some(NodeMemory { limit: budget.limit, data: budget.data, replica_buffer: 0 }),
+        slots: present.iter().fold(Slots::none(), |all, slots| all.or(slots)),
+        reshard_to: Some(shape.shards).filter(|shards| usize::from(*shards) != present.len()),
+        work: Work::Import(Server::default()),
+        order: Order::default(),
+    };
+    let layout = match choose_layout(&task, present, maxmemory, data) {
+        LayoutChoice::Keep => present.to_vec(),
+        LayoutChoice::TooLarge(why) => return Err(why),
+        LayoutChoice::Change(division) => {
+            assert!(TransferResult::NeedsLayout(division.clone()).into_message().len() < 4096);
+            division.parts(&task.slots).unwrap()
+        }
+    };
+    task.reshard_to = None;
+    assert_eq!(choose_layout(&task, &layout, maxmemory, data), LayoutChoice::Keep);
+    assert_eq!(layout.len(), usize::from(shape.shards));
+    assert!(layout.iter().all(|slots| data.bytes.sum(slots) <= budget.data));
+    Ok(layout)
+}
+
+#[test]
+fn tenants_in_the_slots_of_one_shard_are_divided_and_the_numbers_of_slots_stay_even() {
+    let tenants = data((0..60).map(|tenant| (tenant * 131, 3 * MIB / 2)));
+    let layout = loaded(shape(2, 128), &even(2), &tenants).unwrap();
+    let sizes: Vec<_> = layout.iter().map(|slots| (tenants.bytes.sum(slots), slots.len())).collect();
+    assert_eq!(sizes, [(45 * MIB, 8192); 2]);
+}
+
+#[test]
+fn a_layout_with_room_or_without_a_better_one_is_kept() {
+    let uneven = ["0-99".parse().unwrap(), "100-16383".parse().unwrap()];
+    assert_eq!(loaded(shape(2, 128), &uneven, &data((0..16384).map(|slot| (slot, 1000)))).unwrap(), uneven);
+    assert_eq!(
+        loaded(shape(3, 128), &even(3), &data((0..16384).map(|slot| (slot, 15_900)))).unwrap(),
+        even(3)
+    );
+}
+
+#[test]
+fn the_layout_of_the_source_is_found_where_no_other_fits() {
+    // Each shard of the source is exactly full, and no swap of two slots leads there.
+    let sizes = [[13, 13, 0, 0, 0, 0], [9, 9, 8, 0, 0, 0], [5, 5, 4, 4, 4, 4]].concat();
+    let mut source = data((0..).zip(sizes.iter().map(|size| size * MIB)));
+    source.shards = ["0-5", "6-11", "12-16383"].map(|slots| slots.parse().unwrap()).into();
+    let exact = Shape { maxmemory: Some(26 * MIB), ..shape(3, 128) };
+    assert!(loaded(exact, &even(3), &source).is_ok());
+}
+
+#[test]
+fn a_thousand_shards_get_a_layout_that_can_be_reported() {
+    let skewed = data((0..16384).map(|slot| (slot, if slot < 4000 { 6 * MIB } else { MIB })));
+    assert!(loaded(shape(1000, 128), &even(1000), &skewed).is_ok());
+}
+
+#[test]
+fn the_message_names_only_remedies_that_can_work() {
+    let advice = |shape, data: &SourceData| loaded(shape, &even(2), data).unwrap_err().to_string();
+    let uniform = data((0..16384).map(|slot| (slot, 12 << 10)));
+    assert_eq!(
+        advice(shape(2, 128), &uniform),
+        "in the best slot layout, the keys of one shard need about 96 MiB, and maxmemory is 83 MiB; raise \
+         spec.resources.limits.memory to 197Mi, or raise spec.shards by 2"
+    );
+    let configured = Shape { maxmemory: Some(90 * MIB), ..shape(2, 1024) };
+    assert!(advice(configured, &uniform).contains("; raise maxmemory in spec.config to 128mb, or"));
+    assert!(advice(shape(2, 128), &data([(7, 90 * MIB)])).ends_with("since a slot cannot be split)"));
+    let one_value = SourceData { largest_value: 50 * MIB, ..data([(7, 50 * MIB)]) };
+    assert!(advice(shape(2, 128), &one_value).contains("loading a value of 50 MiB exceeds the memory limit"));
+}
+
+#[test]
+fn any_data_is_loaded_at_once_or_after_either_remedy() {
+    let mut state = 1_u64;
+    let mut below = |end: u64| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 33) % end
+    };
+    let mut refusals = 0;
+    for case in 0..60 {
+        let (background, tenants) = (below(2) * below(20_000), [1, 5, 60, 700][case % 4]);
+        let mut bytes: Vec<(u16, u64)> = (0..16384).map(|slot| (slot, below(background + 1))).collect();
+        bytes.extend((0..tenants).map(|_| (u16::try_from(below(9000)).unwrap(), below(300 * MIB / tenants))));
+        let source = SourceData { largest_value: below(2) * below(30 * MIB), ..data(bytes) };
+        // A refill has only some of the shards.
+        let present: Vec<Slots> = even(4).into_iter().step_by(1 + case % 3).collect();
+        let shards = u16::try_from(present.len()).unwrap();
+        let before = Shape { maxmemory: (below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };
+        let Err(why) = loaded(before, &present, &source) else { continue };
+        refusals += 1;
+        let (limit, maxmemory) = (why.limit.unwrap_or(before.limit), why.maxmemory.or(before.maxmemory));
+        let more =
+            why.more_shards.map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
+        for remedied in more.into_iter().chain([Shape { shards, limit, maxmemory }]) {
+            assert!(loaded(remedied, &present, &source).is_ok(), "case {case}: {remedied:?} after: {why}");
+        }
+    }
+    assert!((15..55).contains(&refusals), "{refusals}");
+}
