@@ -1,21 +1,30 @@
-//! Tests scripted runs: `scripts/*.txt` contain the events of a cluster and the resulting log.
+//! Tests scripted runs: `scripts/*.txt` contain the events of a cluster and a summary of the run.
 //!
-//! `UPDATE_EXPECTED=1 cargo test --test simulation every_script` rewrites the logs: review the
-//! differences, because they are changes of behaviour. `SCRIPTS=cordon,zombie` runs only these.
+//! - `UPDATE_EXPECTED=1 cargo test --test simulation every_script` rewrites the summaries. Review
+//!   the differences, because they are changes of behaviour.
+//! - `SCRIPTS=cordon,zombie` runs only these scripts, and `LOG=1` prints their full logs.
+//!
+//! A summary has a part for the start and for each `quiet` event. `33% x2` is a shard with a third
+//! of the slots and two Pods. The clients write 12 counters, which are spread over the slots.
+
+use std::io::Write as _;
 
 use simulation::sim::run::run_script;
 use simulation::sim::run::script::Script;
 use simulation::sim::state::trace::Trace;
 use testkit::cases;
 
-/// The scripts and their logs.
+/// The scripts and their summaries.
 pub(crate) const FOLDER: &str = "tests/simulation/scripts";
 
-/// Separates the script from its log.
+/// Separates the script, its summary and its log.
 const RULER: &str = "----\n";
 
+/// The scripts whose files also have the full log, as examples.
+const WITH_LOG: &[&str] = &["create_1x0", "create_3x0", "full_first_replica", "only_member_deleted"];
+
 #[test]
-fn every_script_gives_its_log() {
+fn every_script_gives_its_summary() {
     let chosen = std::env::var("SCRIPTS").ok().filter(|names| names != "all");
     cases::compare_with_generated(FOLDER, |name, text| {
         if chosen.as_ref().is_some_and(|names| names.split(',').all(|chosen| chosen != name)) {
@@ -24,9 +33,15 @@ fn every_script_gives_its_log() {
         let script = text.split_once(RULER).map_or(text, |(script, _)| script);
         let parsed: Script = script.parse()?;
         let end = run_script(&parsed, Trace::on());
+        let Trace { summary, text: log, .. } = &end.world.trace;
+        if std::env::var_os("LOG").is_some() {
+            // Written directly to stdout, because the test harness captures the output of `println!`.
+            write!(std::io::stdout(), "{name}:\n{log}").unwrap();
+        }
         match end.failure {
-            Some(why) => Err(format!("{why}\n{}", end.world.trace.text)),
-            None => Ok(format!("{script}{RULER}{}", end.world.trace.text)),
+            Some(why) => Err(format!("{why}\nSCRIPTS={name} LOG=1 prints the log")),
+            None if WITH_LOG.contains(&name) => Ok([script, summary, log].join(RULER)),
+            None => Ok([script, summary].join(RULER)),
         }
     });
 }

@@ -26,7 +26,7 @@ const SEARCH: &str = "simulation";
 /// Beginnings of the names of the tests that run in this program. They simulate thousands of
 /// clusters.
 const SEARCHES: [&str; 8] = [
-    "scripts::every_script_gives_its_log",
+    "scripts::every_script_gives_its_summary",
     "random_runs::every_run_ends_well",
     "fault_search::no_single_fault_at_any_point",
     "spec_changes::every_walk_ends",

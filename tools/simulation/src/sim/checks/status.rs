@@ -40,6 +40,7 @@ impl World {
     pub(crate) fn publish(&mut self, snapshot: &Snapshot, pass: &Pass, sees_now: bool) {
         let done = &pass.results;
         let Report { status, events, .. } = report(snapshot, &pass.plan, done, self.resource.status.as_ref());
+        self.summarise_events(&events);
         let was = self.resource.status.as_ref().is_some_and(says_ready);
         let is_idle = pass.fresh && pass.plan.quiet() && pass.plan.blocked.is_empty();
         let needless = self.needless_write(&status, is_idle);

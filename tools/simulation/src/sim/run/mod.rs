@@ -6,6 +6,7 @@ pub mod random_rounds;
 pub mod script;
 pub mod search;
 mod state_hash;
+mod summary;
 pub mod tally;
 mod trace;
 
@@ -75,6 +76,9 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
             if !due {
                 break;
             }
+            if *when == When::Quiet {
+                world.summarise_rest(Some(action));
+            }
             world.happen(action, script.gentle);
             world.happened.push(world.now);
             events.next();
@@ -143,6 +147,7 @@ fn end(mut world: World, failure: Option<String>) -> End {
     world.tally.many(tally::SECONDS, u64::try_from(world.now).unwrap_or(0) * TICK_MS.unsigned_abs() / 1000);
     world.tally.many(tally::HAND_OVERS, world.watch.hand_overs.0 as u64);
     world.tally.many(tally::WRITES, world.clients.acknowledged_writes);
+    world.summarise_rest(None);
     if let Some(why) = &failure {
         let line = format!("FAILED: {why}");
         world.note(&line);

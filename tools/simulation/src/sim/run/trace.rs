@@ -26,6 +26,7 @@ impl World {
         if !self.trace.on {
             return;
         }
+        self.summarise_pass(pass);
         let text = self.pass_text(number, pass);
         if text == self.trace.last_pass && pass.results.is_empty() {
             return;

@@ -1,0 +1,115 @@
+//! Summarises a run for a reviewer. Each part leads from one state of rest to the next, and says
+//! what the operator did and reported on the way. It has no times, names or orders, so that a small
+//! shift in timing leaves it as it is.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use valkey_cluster_operator::model::event::EventNote;
+use valkey_cluster_operator::model::step::StepKind;
+use valkey_cluster_operator::model::{BlockReason, Outcome, SLOTS, Shard};
+
+use crate::sim::operator::Pass;
+use crate::sim::world::World;
+
+/// The steps that cost a Pod, a role or data. The summary says how often each was done.
+const COUNTED: &[StepKind] = &[
+    StepKind::CreatePod,
+    StepKind::DeletePod,
+    StepKind::HandOver,
+    StepKind::ForceFailover,
+    StepKind::ReassignLostSlots,
+    StepKind::MarkStale,
+    StepKind::AcceptStale,
+    StepKind::Shutdown,
+    StepKind::PurgeKeys,
+    StepKind::RotatePasswords,
+    StepKind::StartTransfer,
+];
+
+/// The steps whose number depends on timing. The summary only says that they were done.
+const NAMED: &[StepKind] = &[
+    StepKind::MigrateSlots,
+    StepKind::MigrateSlotsByKey,
+    StepKind::ClaimImportedSlots,
+    StepKind::RestoreSlots,
+    StepKind::SwitchTlsMode,
+    StepKind::PublishCertificates,
+    StepKind::GuardFork,
+    StepKind::CancelRetirement,
+];
+
+/// The refusals that come and go by chance.
+const PASSING: &[BlockReason] =
+    &[BlockReason::BackingOff, BlockReason::MigrationFailed, BlockReason::WouldLoseCopy];
+
+impl World {
+    /// Notes the steps and the refusals of a pass.
+    pub(crate) fn summarise_pass(&mut self, pass: &Pass) {
+        let part = &mut self.trace.part;
+        for result in pass.results.iter().filter(|result| result.outcome == Outcome::Done) {
+            *part.steps.entry(result.proposal.step.kind()).or_default() += 1;
+        }
+        let lasting = pass.plan.blocked.iter().filter(|blocked| !PASSING.contains(&blocked.code));
+        part.refusals.extend(lasting.map(|blocked| format!("{:?}", blocked.code)));
+    }
+
+    /// Notes the warnings among the events of a pass.
+    pub(crate) fn summarise_events(&mut self, events: &[EventNote]) {
+        let warnings = events.iter().filter(|event| event.warning && self.trace.on);
+        self.trace.part.warnings.extend(warnings.map(|event| event.reason.clone()));
+    }
+
+    /// Ends a part of the summary, and begins one with this title unless the run is over.
+    pub(crate) fn summarise_rest(&mut self, next: Option<&dyn std::fmt::Display>) {
+        if !self.trace.on {
+            return;
+        }
+        let part = std::mem::take(&mut self.trace.part);
+        let counted = COUNTED.iter().filter_map(|kind| Some(format!("{} {kind:?}", part.steps.get(kind)?)));
+        let named = NAMED.iter().filter(|kind| part.steps.contains_key(kind)).map(|kind| format!("{kind:?}"));
+        let lines = [
+            ("steps", counted.chain(named).collect()),
+            ("refused", Vec::from_iter(part.refusals)),
+            ("warnings", Vec::from_iter(part.warnings)),
+            ("status", self.status_words()),
+            ("shards", self.shard_words()),
+        ];
+        let mut out = String::new();
+        for (name, words) in lines.iter().filter(|(_, words)| !words.is_empty()) {
+            let _ = writeln!(out, "  {name}: {}", words.join(", "));
+        }
+        let _ = match next {
+            Some(title) => writeln!(out, "{title}"),
+            None => writeln!(out, "lost: {}", self.loss_words()),
+        };
+        self.trace.summary.push_str(&out);
+    }
+
+    /// Returns the state with its reason, and the reason why the load is uneven.
+    fn status_words(&self) -> Vec<String> {
+        let status = self.resource.status.iter();
+        let state = status.filter_map(|status| Some(format!("{:?} {}", status.state?, status.reason)));
+        state.chain(self.unbalanced_reason().map(|reason| format!("Unbalanced {reason}"))).collect()
+    }
+
+    /// Returns the number of Pods of each shard, and its share of the slots.
+    fn shard_words(&self) -> Vec<String> {
+        let mut shards: BTreeMap<Shard, (usize, u32)> = BTreeMap::new();
+        for (name, object) in &self.kube.pods {
+            let (pods, slots) = shards.entry(object.pod.shard).or_default();
+            *pods += 1;
+            *slots = self.process(name).map_or(0, |node| u32::from(node.slots.len())).max(*slots);
+        }
+        let percent = |slots: u32| (slots * 100 + u32::from(SLOTS) / 2) / u32::from(SLOTS);
+        shards.into_values().map(|(pods, slots)| format!("{}% x{pods}", percent(slots))).collect()
+    }
+
+    fn loss_words(&self) -> String {
+        let losses = [(&self.clients.taken, "by faults"), (&self.clients.dropped, "as the spec asks")];
+        let losses = losses.iter().filter(|(slots, _)| !slots.is_empty());
+        let words: Vec<String> =
+            losses.map(|(slots, why)| format!("{} counters {why}", slots.len())).collect();
+        if words.is_empty() { "nothing".to_owned() } else { words.join(", ") }
+    }
+}
