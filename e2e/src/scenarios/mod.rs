@@ -83,6 +83,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         transfer::backup_failures::SCENARIO,
         transfer::backup_when_full::SCENARIO,
         transfer::restore_failures::SCENARIO,
+        transfer::restore_layouts::SCENARIO,
         transfer::refill::SCENARIO,
         transfer::import::SCENARIO,
         modules::module_keys::SCENARIO,
@@ -134,7 +135,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// Tests of the plans and on real processes cover the failures of backups, restores and refills.
 /// `balance_traffic` stands for the other two measures, and `external_gateway` for the other ways
 /// from outside.
-const FULL_ONLY: [&str; 18] = [
+const FULL_ONLY: [&str; 19] = [
     "autoscaler",
     "backup_failures",
     "backup_when_full",
@@ -152,6 +153,7 @@ const FULL_ONLY: [&str; 18] = [
     "refill",
     "reproducible_image",
     "restore_failures",
+    "restore_layouts",
     "scale_under_load",
 ];
 

@@ -17,5 +17,6 @@ mod imports;
 mod modules;
 mod one_moment;
 mod restore_failures;
+mod restore_layouts;
 mod round_trips;
 mod support;

@@ -18,6 +18,8 @@ pub(super) fn wait_until_closed(v: &ClusterView<'_>, plan: &mut Plan) {
     if !refills && s.desired.restore.is_none() && s.recorded.restore.is_none() {
         return;
     }
+    // A layout for the load would be made from shards that lack their keys.
+    plan.balance_record.take_if(|_| s.recorded.restore.is_some());
     let (closed, users) = (closed_shards(v), UserRules::new(v));
     let is_closed = |node: &NodeReport| admits_restore(node) == Some(true) && users.has_all_users(node);
     let is_refill =

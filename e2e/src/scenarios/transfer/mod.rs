@@ -6,4 +6,5 @@ pub(crate) mod backup_when_full;
 pub(crate) mod import;
 pub(crate) mod refill;
 pub(crate) mod restore_failures;
+pub(crate) mod restore_layouts;
 pub(super) mod steps;

@@ -1,0 +1,92 @@
+//! Refills and restores fit whatever slot layout the cluster had, and more shards are a remedy.
+
+use anyhow::Result;
+use futures::FutureExt;
+use nix::sys::signal::Signal;
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use super::steps::{LIMIT, back_up, contents_when_ready, delete_cluster, patch};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::running_server;
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::every_type::Contents;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "two lost shards of a scaled cluster are refilled, and a balanced cluster is restored",
+    run: |context| run(context).boxed_local(),
+};
+
+async fn run(context: &TestContext) -> Result<()> {
+    refill_after_scaling(context).await?;
+    context.clean().await?;
+    restore_after_balancing(context).await
+}
+
+/// The keys of two shards do not fit into one.
+async fn refill_after_scaling(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("kills processes on the workers")?;
+    let namespace = context.namespace().await?;
+    let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
+    let backup = json!({ "storage": volume.spec, "onShardLoss": "Refill" });
+    let spec = json!({ "shards": 2, "replicas": 0, "resources": { "limits": { "memory": "64Mi" } }, "backup": backup });
+    let cluster = context.apply(&namespace, "demo", spec).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    patch(&cluster, json!({ "spec": { "shards": 4 } })).await?;
+    contents_when_ready(&cluster).await?;
+    BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Bytes(90_000_000)).await?;
+    let before = Contents::of(&cluster).await?;
+    back_up(&cluster).await?;
+    let mut lost = Vec::new();
+    for shard in [0, 2] {
+        lost.push(running_server(context, &cluster, &cluster.primary_of(shard).await?).await?);
+    }
+    for server in &lost {
+        sandbox.signal_running(server, Signal::SIGKILL)?;
+    }
+    let is_refilled =
+        |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
+    cluster.says("the refill to end", LIMIT, is_refilled).await?;
+    before.equal(&contents_when_ready(&cluster).await?)
+}
+
+/// All hash tags are in the first half of the slots, and together exceed the memory of a shard.
+async fn restore_after_balancing(context: &TestContext) -> Result<()> {
+    let namespace = context.namespace().await?;
+    let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
+    let manifest = |shards: u16, restores: bool| {
+        json!({
+            "shards": shards, "replicas": 0, "resources": { "limits": { "memory": "128Mi" } },
+            "balance": { "by": "Memory", "windowSeconds": 10 }, "backup": { "storage": volume.spec },
+            "restore": restores.then(|| json!({ "backup": { "name": "latest" } })),
+        })
+    };
+    let cluster = context.apply(&namespace, "demo", manifest(2, false)).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let tenants = BulkData::of(Values::Strings(1000)).in_shard(&cluster, 0).await?.in_tags(60);
+    let tenants = tenants.fill(&cluster, Level::Bytes(50_000_000)).await?;
+    let is_balanced = |cr: &ValkeyCluster| {
+        let balance = cr.status.as_ref().and_then(|status| status.balance.as_ref());
+        balance.is_some_and(|balance| balance.reached_at.is_some())
+    };
+    cluster.says("the tenants to be balanced", LIMIT, is_balanced).await?;
+    tenants.fill(&cluster, Level::Bytes(95_000_000)).await?;
+    let before = Contents::of(&cluster).await?;
+    back_up(&cluster).await?;
+    delete_cluster(context, &cluster).await?;
+
+    let same = context.apply(&namespace, "demo", manifest(2, true)).await?;
+    before.equal(&contents_when_ready(&same).await?)?;
+    delete_cluster(context, &same).await?;
+
+    let small = context.apply(&namespace, "demo", manifest(1, true)).await?;
+    let advises = |cr: &ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|status| status.message.contains("raise spec.shards by 1"))
+    };
+    small.says("the status to advise another shard", LIMIT, advises).await?;
+    patch(&small, json!({ "spec": { "shards": 2 } })).await?;
+    before.equal(&contents_when_ready(&small).await?)
+}

@@ -1,0 +1,64 @@
+//! A restore asks for a slot layout in which the backup fits, and loads every key into it.
+
+use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::transfer::Consistency::Shard;
+use valkey_cluster_core::model::transfer::Task;
+use valkey_cluster_transfer::Error;
+
+use crate::support::{
+    Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, restore, valkey,
+    wait_until,
+};
+
+/// Hash tags whose slots all belong to the first of two shards.
+const TENANTS: [&str; 4] = ["b", "c", "f", "g"];
+
+/// Returns the layout that a restore asks for, after which the shards must be empty.
+fn wanted_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots> {
+    target.client().run("SET left-over 1");
+    let result = restore(task, &folder.plain());
+    let Err(Error::NeedsLayout(division)) = result else { panic!("{result:?}") };
+    assert!(target.primaries.iter().all(|primary| call(primary, "RANDOMKEY").text().is_empty()));
+    division.parts(&task.slots).unwrap()
+}
+
+/// Gives empty primaries these slots, in place of the operator.
+fn assign_slots(target: &Cluster, layout: &[Slots]) {
+    target.call_all("CLUSTER RESET SOFT");
+    for (primary, slots) in target.primaries.iter().zip(layout) {
+        for range in slots.ranges() {
+            call(primary, &format!("CLUSTER ADDSLOTSRANGE {} {}", range.first, range.last));
+        }
+    }
+    let other = target.primaries[1].addr();
+    call(&target.primaries[0], &format!("CLUSTER MEET {} {}", other.ip(), other.port()));
+    wait_until("the primaries know each other", || {
+        target.call_all("CLUSTER INFO").iter().all(|info| info.text().contains("cluster_size:2"))
+    });
+    target.wait_until_whole();
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn tenants_that_overfill_one_shard_are_loaded_in_another_layout() {
+    for line in ["8.0", "9."] {
+        let start = |shards, lines| Cluster::start(&valkey(line), (shards, 0), lines);
+        let [source, target] = clusters([start(1, ""), start(2, "maxmemory 32mb")]);
+        let (folder, mut client) = (Folder::new(), source.client());
+        for (tenant, at) in TENANTS.iter().flat_map(|tenant| (0..100).map(move |at| (tenant, at))) {
+            client.call(&["SET", &format!("{{{tenant}}}{at}"), &"x".repeat(100_000)]);
+        }
+        back_up(&source.task(), &folder.plain(), Shard).unwrap();
+
+        let three = Task { reshard_to: Some(3), ..target.task() };
+        assert_eq!(wanted_layout(&target, &three, &folder).len(), 3);
+        assign_slots(&target, &wanted_layout(&target, &target.task(), &folder));
+        assert_eq!(restore(&target.task(), &folder.plain()).unwrap().keys, 400);
+        assert_equal(&target, &contents(&source));
+
+        target.call_all("CONFIG SET maxmemory 16mb");
+        assert_refused(restore(&target.task(), &folder.plain()), "mb, or raise spec.shards by 2");
+        target.call_all("CONFIG SET maxmemory 8mb");
+        assert_refused(restore(&target.task(), &folder.plain()), "more shards would not help");
+    }
+}
