@@ -5,6 +5,8 @@
 //!   many run in parallel.
 //! - For every 50 of them there is one more, with rounds of `spec.balance`. Their seeds begin at
 //!   1000000000, so that `FIRST=1000000000` selects only such runs.
+//! - For every 100 there is one with a restore, a refill, a remedy or a one-way cut. Their seeds
+//!   begin at 2000000000.
 //! - `LOADED=1` selects only those of them that have full nodes.
 //! - `ENDS=1` prints how each run ends. A change that keeps the behaviour keeps these lines.
 //! - `WITHOUT=<name>` omits a limit of the planner, to compare with a build that lacks it.
@@ -19,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use simulation::sim::operator::mutant::{ADMISSIONS, Mutant};
 use simulation::sim::run::random::{random_script, shrink_script};
+use simulation::sim::run::random_recoveries::{self, script_with_recovery};
 use simulation::sim::run::random_rounds::{FIRST_SEED, script_with_rounds};
 use simulation::sim::run::script::Script;
 use simulation::sim::run::tally::Tally;
@@ -30,8 +33,15 @@ use crate::number;
 /// For this many runs there is one with rounds, which takes much longer.
 const RUNS_PER_ROUND: u64 = 50;
 
+/// For this many runs there is one with a recovery.
+const RUNS_PER_RECOVERY: u64 = 100;
+
 fn script_of(seed: u64) -> Script {
-    if seed < FIRST_SEED { random_script(seed) } else { script_with_rounds(seed) }
+    match seed {
+        ..FIRST_SEED => random_script(seed),
+        FIRST_SEED..random_recoveries::FIRST_SEED => script_with_rounds(seed),
+        _ => script_with_recovery(seed),
+    }
 }
 
 #[test]
@@ -44,8 +54,13 @@ fn every_run_ends_well() {
     let all = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads: usize = number("THREADS").unwrap_or(all).max(1);
     let only_loaded = std::env::var_os("LOADED").is_some();
-    let with_rounds = (first..first + runs).filter(|seed| *seed < FIRST_SEED && seed % RUNS_PER_ROUND == 0);
-    let seeds = with_rounds.map(|seed| FIRST_SEED + seed / RUNS_PER_ROUND).chain(first..first + runs);
+    let family = |base: u64, every: u64| {
+        let usual = (first..first + runs).filter(move |seed| *seed < FIRST_SEED && seed % every == 0);
+        usual.map(move |seed| base + seed / every)
+    };
+    let seeds = family(FIRST_SEED, RUNS_PER_ROUND)
+        .chain(family(random_recoveries::FIRST_SEED, RUNS_PER_RECOVERY))
+        .chain(first..first + runs);
     let chosen = seeds.filter(|seed| !only_loaded || script_of(*seed).start.load.is_some());
     let lanes: Vec<Lane> = std::thread::scope(|scope| {
         let seeds = |lane| chosen.clone().skip(lane).step_by(threads);

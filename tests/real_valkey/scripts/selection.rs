@@ -70,9 +70,16 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("full_stale_copy_promoted", UNDER_A_LIMIT),
     ("full_stalled_readers", UNDER_A_LIMIT),
     ("long_script", UNDER_A_LIMIT),
+    ("one_way_cut", "only the simulated network can be cut in one direction"),
+    ("remedy_no_room", "only the simulated user follows the advice of the status"),
+    ("refill_after_scaling", WITH_A_BACKUP),
+    ("remedy_restore_memory", WITH_A_BACKUP),
+    ("remedy_restore_shards", WITH_A_BACKUP),
+    ("restore_balanced", WITH_A_BACKUP),
 ];
 
 const UNDER_A_DEMAND: &str =
     "its load on each slot is that of the simulated clients, and its events are timed by a round";
+const WITH_A_BACKUP: &str = "it needs the Pod of a transfer, a storage and a memory limit";
 const BY_HAND: &str = "the sandbox runs the commands of an administrator as `by_hand`";
 const UNDER_A_LIMIT: &str = "it needs a memory limit and load; the sandbox runs it as `memory_pressure`";

@@ -81,6 +81,11 @@ impl World {
             | Action::Fill(_)
             | Action::RestartOperator
             | Action::RefuseLayouts(_)
+            | Action::Transfer(_)
+            | Action::Memory(_)
+            | Action::AddWorker
+            | Action::FollowAdvice(_)
+            | Action::OneWayCut(..)
             | Action::Burst(_) => {
                 return Err(format!("{action}: cannot be done to real processes"));
             }

@@ -72,7 +72,7 @@ impl Clients {
             return;
         }
         let node = valkey.get_mut(&owner);
-        if node.cluster == 0 && node.state_ok && node.of.is_none() && takes(node, slot) {
+        if node.cluster == 0 && node.state_ok && node.of.is_none() && takes(node, slot) && !node.is_closed() {
             let value = node.data.entry(slot).or_insert(0);
             *value += 1;
             let value = *value;

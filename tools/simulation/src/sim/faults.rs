@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use rand::Rng;
 use valkey_cluster_operator::model::{NodeId, Object, PodName, PodUid, Shard, WorkerName};
 
 use crate::sim::run::script::{Action, Who};
 use crate::sim::run::tally;
+use crate::sim::state::advice::Advised;
 use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
 use crate::sim::valkey::{Cause, Node};
@@ -55,6 +57,7 @@ impl World {
             | Action::Paused(_)
             | Action::User(..)
             | Action::Disrupted(_)
+            | Action::Memory(_)
             | Action::Purge(_) => {
                 self.edit(action);
             }
@@ -141,12 +144,32 @@ impl World {
             Action::Lose(n) => self.operator_faults.lose += n,
             Action::Slow(n) => self.operator_faults.slow += n,
             Action::Stranger => self.stranger(),
+            Action::Transfer(action) => self.apply_transfer_action(*action),
+            Action::AddWorker => self.add_worker(),
+            Action::FollowAdvice(choice) => {
+                self.advised = Some(Advised { choice: *choice, ..Advised::default() });
+            }
+            Action::OneWayCut(from, to, is_cut) => self.cut_one_way((worker(*from), worker(*to)), *is_cut),
             Action::Certificate(leaf, authorities) => self.issue(authorities, leaf),
             Action::Rotate => self.system_secret.asked += 1,
             Action::Drift => {
                 self.kube.drifted.insert(Object::ConfigMap);
                 self.kube.pods.values_mut().take(2).for_each(|o| o.pod.mislabelled = true);
             }
+        }
+    }
+
+    fn add_worker(&mut self) {
+        self.kube.add_worker(&format!("w{}", self.kube.workers.len() + 1), None, 100);
+        // The workers of the replacements were chosen from other ones.
+        self.watch.upset_at = self.now;
+    }
+
+    fn cut_one_way(&mut self, way: (WorkerName, WorkerName), is_cut: bool) {
+        if is_cut {
+            self.valkey.one_way_cuts.insert(way);
+        } else if self.valkey.one_way_cuts.remove(&way) {
+            self.valkey.healed_at = self.now;
         }
     }
 
@@ -194,6 +217,12 @@ impl World {
             }
             Action::Balance(settings) => desired.balance = *settings,
             Action::Paused(yes) => desired.paused = *yes,
+            Action::Memory(mib) => {
+                let limit = Quantity(format!("{mib}Mi"));
+                desired.template.resources.limits = Some([("memory".to_owned(), limit)].into());
+                self.watch.purgeable = true;
+                self.watch.upset_at = self.now;
+            }
             Action::Purge(yes) => desired.purge = *yes,
             Action::Disrupted(n) => desired.max_disrupted_shards = *n,
             Action::User(name, rule) => self.user(name, rule.as_deref()),

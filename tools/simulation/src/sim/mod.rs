@@ -5,6 +5,7 @@
 //! cluster cron. All random choices come from one seed, so that a run can be repeated. Where a
 //! decision can depend on it, the nodes follow the source code of Valkey 8.1 to 9.1.
 
+mod advice;
 mod by_hand;
 mod checks;
 pub mod clients;
@@ -17,6 +18,7 @@ pub mod run;
 mod startup;
 pub mod state;
 mod traffic;
+mod transfers;
 pub mod valkey;
 pub mod world;
 

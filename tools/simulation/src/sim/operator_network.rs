@@ -61,6 +61,8 @@ impl World {
                     | Action::Operators(_)
                     | Action::Certificate(..)
                     | Action::Rotate
+                    | Action::Memory(_)
+                    | Action::AddWorker
                     | Action::Drift
             )
     }

@@ -3,6 +3,7 @@
 
 use valkey_cluster_operator::model::balance::part_of;
 use valkey_cluster_operator::model::{NodeId, Slots};
+use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
 use crate::sim::TICK_MS;
 use crate::sim::state::load::Load;
@@ -53,11 +54,13 @@ impl World {
             && !self.valkey.is_paused(node)
             && self.resource.whole
             && node.leads()
+            && !node.is_closed()
         {
             let writes_until = |ms: i64| load.writes * ms.unsigned_abs() / 1000;
             let writes = writes_until(self.valkey.clock_ms + ms) - writes_until(self.valkey.clock_ms);
             let node = self.valkey.get_mut(id);
-            node.fill(load, self.first_shards, ms);
+            let capacity = *self.first_capacity.get_or_insert_with(|| node.capacity());
+            node.fill(load, capacity * load.filled_percent / 100 * u64::from(self.first_shards), ms);
             node.overwrite(load, writes);
         }
     }
@@ -66,7 +69,10 @@ impl World {
     /// violation.
     fn kill_if_above_limit(&mut self, id: &NodeId, load: Load) {
         let footprint = self.valkey.nodes[id].footprint();
-        if footprint.total() > load.limit() {
+        let of_pod = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;
+        // A run only ever raises the limit. A process without a Pod may have the latest one.
+        let limit = || of_pod().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
+        if footprint.total() > load.limit() && footprint.total() > limit() {
             self.watch.broken(self.now, format!("{id} is OOMKilled: {footprint}"));
             self.die(id, Cause::Operator);
         }
@@ -74,11 +80,10 @@ impl World {
 }
 
 impl Node {
-    /// Adds keys for this many milliseconds, until its slots have their share of the data or the
+    /// Adds keys for this many milliseconds, until its slots have their share of `all` bytes or the
     /// node is full.
-    fn fill(&mut self, load: Load, first_shards: u16, ms: i64) {
+    fn fill(&mut self, load: Load, all: u64, ms: i64) {
         let most = self.capacity();
-        let all = most * load.filled_percent / 100 * u64::from(first_shards);
         let share = part_of(all, load.data_share(&self.slots), load.data_share(&Slots::all()));
         let more = load.limit() * ms.unsigned_abs() / FILL_MS;
         self.memory.data = (self.memory.data + more).min(share).min(most);

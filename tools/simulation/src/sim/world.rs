@@ -21,6 +21,7 @@ use crate::sim::clients::Clients;
 use crate::sim::kubernetes::{Kubelet, Kubernetes, PodObject};
 use crate::sim::operator::mutant::Mutant;
 use crate::sim::run::tally::Tally;
+use crate::sim::state::advice::Advised;
 use crate::sim::state::checks::Watch;
 use crate::sim::state::fork_guard::ForkGuard;
 use crate::sim::state::operator::Away;
@@ -28,6 +29,7 @@ use crate::sim::state::operator::Operator;
 use crate::sim::state::secrets::SystemSecret;
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
+use crate::sim::state::transfers::TransferWorld;
 use crate::sim::valkey::{Cause, Node, Valkey};
 use crate::sim::{TICK_MS, ticks};
 
@@ -110,6 +112,12 @@ pub struct World {
     /// The number of shards for which the load has data.
     pub(crate) first_shards: u16,
     pub(crate) lineages: u64,
+    /// The bytes of data that a node had room for when the load began.
+    pub(crate) first_capacity: Option<u64>,
+    pub(crate) start: Start,
+    pub(crate) transfers: TransferWorld,
+    /// Set if a user follows the advice of the status.
+    pub(crate) advised: Option<Advised>,
 }
 
 fn template(strict: bool, strict_zones: bool) -> Template {
@@ -173,6 +181,10 @@ impl World {
             expects_evictions: false,
             first_shards: start.shards,
             lineages: 0,
+            first_capacity: None,
+            start: start.clone(),
+            transfers: TransferWorld::default(),
+            advised: None,
         }
     }
 
@@ -236,6 +248,7 @@ impl World {
             self.die(&id, cause);
         }
         self.valkey.transfers(self.now, &mut self.rng);
+        self.run_transfers();
         self.valkey.replication(self.now, &mut self.rng);
         self.valkey.bus(self.now, &mut self.rng);
         self.valkey.elections(self.now, &mut self.rng);

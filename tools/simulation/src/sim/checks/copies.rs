@@ -35,6 +35,7 @@ impl World {
             || self.resource.desired.paused
             || self.operator_faults.refuse > 0
             || !(valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.dark.is_empty())
+            || !valkey.one_way_cuts.is_empty()
             || valkey.nodes.values().any(Node::is_blocked);
         if is_hindered {
             self.watch.harmed_at = self.now;

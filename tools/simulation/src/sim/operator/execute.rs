@@ -123,9 +123,9 @@ impl World {
                     .has_anti_affinity_label = *counts;
             }
             ApiStep::PurgeKeys { on, shape } => self.purge(on, shape)?,
-            ApiStep::StartTransfer(_) | ApiStep::StopTransfer { .. } | ApiStep::CutOver { .. } => {
-                unreachable!("no simulated cluster has spec.backup or spec.restore: {step}")
-            }
+            ApiStep::StartTransfer(task) => self.start_transfer(task).map_err(stale)?,
+            ApiStep::StopTransfer { kind, uid, .. } => self.stop_transfer(*kind, uid),
+            ApiStep::CutOver { .. } => return Err(stale("no simulated spec imports a server".to_owned())),
             ApiStep::RotatePasswords => self.system_secret.renew(),
             ApiStep::DropPreviousPassword => {
                 self.all_seen(facts)?;

@@ -25,6 +25,7 @@ use crate::sim::run::tally;
 use crate::sim::state::checks::Acting;
 use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
+use crate::sim::transfers::move_beside_restore;
 use crate::sim::world::World;
 
 /// Maximum age of a stale read, in observations.
@@ -62,7 +63,11 @@ impl World {
         operator.history.record_observation(&snapshot);
         let plan = self.mutant.plan(&snapshot, &operator.history.failures);
         self.same_facts_same_plan(&snapshot, &operator.history.failures, &plan);
-        if let Some(why) = self.unrecorded_move(&snapshot, &plan) {
+        let unrecorded = match &snapshot.recorded.restore {
+            Some(record) => move_beside_restore(record, &snapshot, &plan),
+            None => self.unrecorded_move(&snapshot, &plan),
+        };
+        if let Some(why) = unrecorded {
             self.watch.broken(self.now, why);
         }
         let sees_now = fresh && self.operator_faults.slow == 0;

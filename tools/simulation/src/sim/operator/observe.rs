@@ -55,6 +55,7 @@ impl World {
                 outdated_objects: self.kube.drifted.clone(),
                 pods,
                 workers: self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect(),
+                transfers: self.transfers.pods.clone(),
                 ..KubernetesState::default()
             },
             secrets: SecretState {
@@ -72,7 +73,7 @@ impl World {
                 ..self.resource.status.as_ref().map(recorded_state).unwrap_or_default()
             },
             requests: UserRequests {
-                backup: None,
+                backup: self.transfers.request.clone(),
                 declared_dead: self.resource.declared_dead.clone(),
                 hand_over: self
                     .resource

@@ -2,6 +2,7 @@
 
 mod full_nodes;
 pub mod random;
+pub mod random_recoveries;
 pub mod random_rounds;
 pub mod script;
 pub mod search;
@@ -84,6 +85,9 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
             events.next();
             (calm_since, last_event) = (world.now, world.now);
         }
+        if world.follow_advice() {
+            (calm_since, last_event) = (world.now, world.now);
+        }
         world.tick();
         let passes = due_passes(&mut world);
         if passes.iter().any(busy) || world.has_waiting_eviction() {
@@ -106,14 +110,15 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
                 None
             } else {
                 let why = world.unfinished(&pass.plan, false).or_else(|| world.lasting_imbalance());
-                why.map(|why| format!("quiet, and yet: {why}"))
+                why.or_else(|| world.unfinished_restore()).map(|why| format!("quiet, and yet: {why}"))
             };
             return end(world, why);
         }
         if world.now - last_event > patience
             && !matches!(events.peek(), Some((When::At(t), _)) if *t > world.now)
         {
-            let why = format!("not quiet {} s after the last event", patience / 10);
+            let shown = world.resource.status.as_ref().map_or("", |status| &status.message);
+            let why = format!("not quiet {} s after the last event: {shown}", patience / 10);
             return end(world, Some(why));
         }
     }
@@ -142,6 +147,7 @@ fn held_back(world: &World, pass: &Pass) -> bool {
 }
 
 fn end(mut world: World, failure: Option<String>) -> End {
+    let failure = failure.map(|why| why + &world.failed_remedies());
     world.tally.one(tally::RUNS);
     world.tally.many(tally::LOADED, world.valkey.load.is_some().into());
     world.tally.many(tally::SECONDS, u64::try_from(world.now).unwrap_or(0) * TICK_MS.unsigned_abs() / 1000);

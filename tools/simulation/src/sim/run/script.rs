@@ -11,6 +11,9 @@
 //! quiet replicas 2                      # as soon as the operator has been quiet for a while
 //! quiet demand 50% on 0 1365            # the share of these slots in all work; or: even
 //! quiet balance cpu                     # or traffic, memory, off; report: starts no round
+//! quiet back up                         # sets spec.backup with refills, and requests a backup
+//! quiet restore into 2                  # creates the cluster again from it, with 2 shards
+//! at 0 follow advice 1                  # from now on, applies the second remedy of each problem
 //! round 0.4 restart the operator        # seconds since the last round of balancing began
 //! ```
 
@@ -81,6 +84,17 @@ fn balance(by: &str, is_automatic: bool) -> Result<Action, String> {
     let known = MEASURES.iter().find(|(word, _)| *word == by);
     let (_, by) = known.ok_or_else(|| format!("cpu, traffic, memory or off, not {by:?}"))?;
     Ok(Action::Balance(Some(short_window(*by, is_automatic))))
+}
+
+/// An event about backups and restores.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TransferAction {
+    /// Sets `spec.backup` with `onShardLoss: Refill`, and requests a backup.
+    BackUp,
+    /// Deletes the cluster, and creates it with this many shards from the newest backup.
+    Restore(u16),
+    /// Kills the Pods of transfers.
+    Kill,
 }
 
 /// The events of a run.
@@ -188,6 +202,16 @@ pub enum Action {
     /// Writes a certificate of the first of these CAs, and all of them, into the Secret of the
     /// spec.
     Certificate(String, Vec<String>),
+    /// Backs up or restores the cluster, or disturbs that.
+    Transfer(TransferAction),
+    /// Raises the memory limit of a load to this many MiB.
+    Memory(u64),
+    /// Adds a worker without a zone.
+    AddWorker,
+    /// From now on, applies the remedy with this number to each problem that the status shows.
+    FollowAdvice(usize),
+    /// Drops (true) or allows the connections that the first worker opens to the second.
+    OneWayCut(u16, u16, bool),
     /// Requests new passwords for the system users.
     Rotate,
     /// Sets a user in the spec and its permissions, or removes it.
@@ -227,6 +251,10 @@ impl Action {
                 | Action::Disrupted(_)
                 | Action::User(..)
                 | Action::Rotate
+                | Action::Transfer(TransferAction::BackUp)
+                | Action::Memory(_)
+                | Action::AddWorker
+                | Action::FollowAdvice(_)
                 | Action::HandOver(_)
                 | Action::Certificate(..)
                 | Action::Subscribers(..)
@@ -333,6 +361,14 @@ impl fmt::Display for Action {
             Action::Certificate(leaf, authorities) => {
                 write!(f, "certificate {leaf} {}", authorities.join(" "))
             }
+            Action::Transfer(TransferAction::BackUp) => write!(f, "back up"),
+            Action::Transfer(TransferAction::Restore(shards)) => write!(f, "restore into {shards}"),
+            Action::Transfer(TransferAction::Kill) => write!(f, "kill transfers"),
+            Action::Memory(mib) => write!(f, "memory {mib}"),
+            Action::AddWorker => write!(f, "add a worker"),
+            Action::FollowAdvice(choice) => write!(f, "follow advice {choice}"),
+            Action::OneWayCut(from, to, true) => write!(f, "cut w{from} to w{to}"),
+            Action::OneWayCut(from, to, false) => write!(f, "heal w{from} to w{to}"),
             Action::Rotate => write!(f, "rotate"),
             Action::User(name, Some(rule)) => write!(f, "user {name} {rule}"),
             Action::User(name, None) => write!(f, "user {name}"),
@@ -476,6 +512,13 @@ fn action(text: &str) -> Result<Action, String> {
         ["refuse-layouts", _] => Action::RefuseLayouts(n(1)?),
         ["kill", "shard", _] => Action::KillShard(short(2)?),
         ["kill", "primaries", _] => Action::KillPrimaries(short(2)?),
+        ["kill", "transfers"] => Action::Transfer(TransferAction::Kill),
+        ["back", "up"] => Action::Transfer(TransferAction::BackUp),
+        ["restore", "into", _] => Action::Transfer(TransferAction::Restore(short(2)?)),
+        ["memory", _] => Action::Memory(short(1)?.into()),
+        ["add", "a", "worker"] => Action::AddWorker,
+        ["follow", "advice", _] => Action::FollowAdvice(n(2)?),
+        [verb @ ("cut" | "heal"), _, "to", _] => Action::OneWayCut(short(1)?, short(3)?, *verb == "cut"),
         ["kill", "everything"] => Action::KillAll,
         ["kill", rest @ ..] => Action::Kill(who(rest)?),
         ["delete", rest @ ..] => Action::Delete(who(rest)?),

@@ -72,6 +72,7 @@ impl World {
             ("steps", counted.chain(named).collect()),
             ("refused", Vec::from_iter(part.refusals)),
             ("warnings", Vec::from_iter(part.warnings)),
+            ("remedies", part.remedies),
             ("status", self.status_words()),
             ("shards", self.shard_words()),
         ];

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::sim::run::script::{Action, Command, Who};
+use crate::sim::run::script::{Action, Command, TransferAction, Who};
 
 /// Counts by kind. A fault without a target, or one that a gentle run skipped, is not counted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -59,6 +59,12 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::RestartOperator => "operator restarted",
         Action::Purge(true) => "spec: keys are dropped",
         Action::Purge(false) => "spec: keys are kept",
+        Action::Transfer(TransferAction::BackUp) => "backup requested",
+        Action::Transfer(TransferAction::Restore(_)) => "cluster created from a backup",
+        Action::Transfer(TransferAction::Kill) => "Pods of transfers killed",
+        Action::Memory(_) => "spec: memory limit",
+        Action::AddWorker => "worker added",
+        Action::OneWayCut(.., true) => "one-way cut between two workers",
         Action::Rotate => "spec: new passwords",
         Action::Certificate(leaf, _) if leaf == "off" => "spec: plain text",
         Action::Certificate(leaf, _) if leaf == "spoilt" => "certificate that cannot be used",
@@ -106,6 +112,8 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         | Action::Show(_)
         | Action::Api(true)
         | Action::Boot(_)
+        | Action::OneWayCut(.., false)
+        | Action::FollowAdvice(_)
         | Action::Crash(_)
         | Action::Stale(..)
         | Action::StalePods(..)
@@ -125,6 +133,9 @@ pub(crate) const SLOW: &str = "pass with 100 ms between its steps";
 pub(crate) const LAYOUT_REFUSED: &str = "status with a layout refused";
 pub(crate) const IN_ROUND: &str = "~ events during a round";
 pub(crate) const ROUNDS: &str = "~ rounds of balancing";
+pub(crate) const BACKUPS: &str = "~ backups completed";
+pub(crate) const RESTORES: &str = "~ restores and refills loaded";
+pub(crate) const REMEDIES: &str = "~ remedies applied";
 pub(crate) const LOOKS: &str = "~ looks at the load";
 pub(crate) const PASSES: &str = "~ passes of the operator";
 pub(crate) const BRIEF: &str = "~ nodes looked at briefly";

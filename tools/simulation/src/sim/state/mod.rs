@@ -1,5 +1,6 @@
 //! The data of the world besides Kubernetes, Valkey and the clients. The other folders change it.
 
+pub(crate) mod advice;
 pub(crate) mod checks;
 pub mod demand;
 pub(crate) mod fork_guard;
@@ -9,3 +10,4 @@ pub(crate) mod operator;
 pub(crate) mod secrets;
 pub mod start;
 pub mod trace;
+pub(crate) mod transfers;

@@ -26,6 +26,8 @@ pub(crate) struct Part {
     pub refusals: BTreeSet<String>,
     /// The reasons of events that warn.
     pub warnings: BTreeSet<String>,
+    /// What a user has done on the advice of the status.
+    pub remedies: Vec<String>,
 }
 
 impl Trace {

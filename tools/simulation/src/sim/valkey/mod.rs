@@ -206,6 +206,8 @@ pub struct Valkey {
     /// All processes by node id.
     pub nodes: BTreeMap<NodeId, Node>,
     pub(crate) cut: BTreeSet<WorkerName>,
+    /// Pairs of workers: the first cannot open connections to the second, which can still reach it.
+    pub(crate) one_way_cuts: BTreeSet<(WorkerName, WorkerName)>,
     /// Workers that only the operator cannot reach.
     pub(crate) hidden: BTreeSet<WorkerName>,
     /// When the last partition ended.
@@ -272,7 +274,10 @@ impl Valkey {
     }
 
     pub(crate) fn reach(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
-        from == Some(to) || !(self.cut.contains(to) || from.is_some_and(|w| self.cut.contains(w)))
+        let is_dropped = |from: &WorkerName| {
+            self.cut.contains(from) || self.one_way_cuts.iter().any(|(a, b)| a == from && b == to)
+        };
+        from == Some(to) || !(self.cut.contains(to) || from.is_some_and(is_dropped))
     }
 
     /// Whether a node can reach the majority of the slot owners that it knows.

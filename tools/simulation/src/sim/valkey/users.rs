@@ -56,7 +56,9 @@ impl World {
             applied.insert(key, (rules_text(rules), encode_refusal("unknown command")));
             return Err("unknown command".to_owned());
         }
-        let line = expected_line(rules).expect("scripts use plain rules");
+        // No user has selectors here. Rules that revoke earlier ones are shown as they were given.
+        let plain: Vec<String> = rules.iter().filter(|rule| *rule != "clearselectors").cloned().collect();
+        let line = expected_line(&plain).unwrap_or_else(|| plain[1..].join(" "));
         applied.insert(key, (rules_text(rules), line.clone()));
         self.valkey.get_mut(on).users.insert(user.to_owned(), line);
         Ok(())

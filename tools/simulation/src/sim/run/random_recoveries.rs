@@ -1,0 +1,128 @@
+//! Generates random runs in which a cluster has to recover: from a backup, from a one-way cut, or
+//! from a problem for which the status advises a remedy.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use crate::sim::run::script::Script;
+
+/// The first seed of these runs.
+pub const FIRST_SEED: u64 = 2_000_000_000;
+
+/// Writes the lines of a script that follow `cluster`, beginning with the number of shards.
+type Story = fn(&mut StdRng) -> (u16, String);
+
+/// The seeds take these in turn.
+const STORIES: [Story; 9] = [
+    scaled_cluster_loses_two_shards,
+    balanced_cluster_is_restored,
+    backup_is_too_large,
+    refill_is_disturbed,
+    restore_is_disturbed,
+    scale_in_does_not_fit,
+    memory_is_full,
+    replacement_cannot_start,
+    one_way_cut,
+];
+
+/// Returns the script of a seed.
+pub fn script_with_recovery(seed: u64) -> Script {
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let turn = usize::try_from(seed.saturating_sub(FIRST_SEED)).unwrap_or(0) % STORIES.len();
+    let (replicas, version) = (pick(rng, &[0, 0, 1]), pick(rng, &["8.1.1", "9.1.2", "9.1.2"]));
+    let (shards, lines) = STORIES[turn](rng);
+    let text = format!("cluster {shards}x{replicas} workers 3 seed {seed} version {version}\n{lines}");
+    let mut script: Script = text.parse().expect("each story is a script");
+    // A story is short, and makes no sense without one of its events.
+    script.peace = script.events.len();
+    script
+}
+
+fn pick<T: Copy>(rng: &mut StdRng, all: &[T]) -> T {
+    *all.choose(rng).expect("not empty")
+}
+
+fn follow_advice(rng: &mut StdRng) -> String {
+    format!("at 0 follow advice {}", rng.random_range(0..6))
+}
+
+/// Returns an event that follows the one before it at once, and upsets the operator.
+fn upset(rng: &mut StdRng) -> String {
+    let (kind, count) = (pick(rng, &["crash after", "refuse", "lose", "slow"]), rng.random_range(1..4));
+    format!("at 0 {kind} {count}")
+}
+
+/// The data has fitted before the loss, so the refill needs no remedy.
+fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
+    let (first, second) = pick(rng, &[(0, 2), (1, 3), (0, 3), (1, 2), (2, 3)]);
+    let fill = rng.random_range(110..=140);
+    let lines = format!(
+        "load limit 128 filled 50\nquiet shards 4\nquiet fill {fill}\nquiet back up\n\
+         quiet kill shard {first}\nat 0 kill shard {second}"
+    );
+    (2, lines)
+}
+
+/// The data fits only into an uneven layout, which the restore has to find without a remedy.
+fn balanced_cluster_is_restored(rng: &mut StdRng) -> (u16, String) {
+    let fill = rng.random_range(68..=72);
+    let lines = format!(
+        "load limit 128 filled 45 skew 60\nquiet balance memory\nquiet fill {fill}\nquiet back up\n\
+         quiet restore into 2"
+    );
+    (2, lines)
+}
+
+fn backup_is_too_large(rng: &mut StdRng) -> (u16, String) {
+    let (filled, advice) = (rng.random_range(60..=90), follow_advice(rng));
+    (2, format!("load limit 128 filled {filled}\n{advice}\nquiet back up\nquiet restore into 1"))
+}
+
+/// A second fault comes at any moment of the refill.
+fn refill_is_disturbed(rng: &mut StdRng) -> (u16, String) {
+    let (lost, at, upset) = (rng.random_range(0..3), rng.random_range(300..420), upset(rng));
+    let fault = match rng.random_range(0..4) {
+        0 => "kill transfers".to_owned(),
+        1 => "restart the operator".to_owned(),
+        2 => format!("kill primary {lost}"),
+        _ => format!("kill shard {}", rng.random_range(0..3)),
+    };
+    (3, format!("at 15 back up\nat 30 kill shard {lost}\n{upset}\nat {}.{} {fault}", at / 10, at % 10))
+}
+
+/// A fault comes at any moment of the restore, which has any number of shards.
+fn restore_is_disturbed(rng: &mut StdRng) -> (u16, String) {
+    let (shards, at, upset) = (rng.random_range(1..=4), rng.random_range(250..340), upset(rng));
+    let fault = pick(rng, &["kill transfers", "restart the operator", "delete primary 0", "shards 2"]);
+    (3, format!("at 15 back up\nat 25 restore into {shards}\n{upset}\nat {}.{} {fault}", at / 10, at % 10))
+}
+
+fn scale_in_does_not_fit(rng: &mut StdRng) -> (u16, String) {
+    let (filled, advice) = (rng.random_range(70..=90), follow_advice(rng));
+    (3, format!("load limit 128 filled {filled}\n{advice}\nquiet shards {}", rng.random_range(1..=2)))
+}
+
+fn memory_is_full(rng: &mut StdRng) -> (u16, String) {
+    let (fill, advice) = (rng.random_range(100..=130), follow_advice(rng));
+    (rng.random_range(1..=2), format!("load limit 128 filled 50 writes 1000\n{advice}\nquiet fill {fill}"))
+}
+
+fn replacement_cannot_start(rng: &mut StdRng) -> (u16, String) {
+    let obstacle = pick(
+        rng,
+        &[
+            "quiet cordon 1\nat 0 cordon 2\nat 0 cordon 3\nat 0 image valkey:10",
+            "quiet capacity 1 0\nat 0 capacity 2 0\nat 0 capacity 3 0\nat 0 image valkey:10",
+            "quiet image missing",
+        ],
+    );
+    (rng.random_range(1..=3), format!("{}\n{obstacle}", follow_advice(rng)))
+}
+
+/// The cut lasts for less or for more than the node timeout, and may meet an upgrade.
+fn one_way_cut(rng: &mut StdRng) -> (u16, String) {
+    let (from, to) = pick(rng, &[(1, 2), (2, 1), (1, 3), (3, 2)]);
+    let (work, end) = (pick(rng, &["", "at 20 image valkey:10\n"]), rng.random_range(22..45));
+    (3, format!("at 20 cut w{from} to w{to}\n{work}at {end} heal w{from} to w{to}"))
+}

@@ -1,0 +1,141 @@
+//! What the Pod of a transfer does to the data: it reads all primaries, or empties and loads the
+//! closed ones. An error is the sentence of its failure.
+
+use valkey_cluster_operator::model::acl::is_on;
+use valkey_cluster_operator::model::balance::part_of;
+use valkey_cluster_operator::model::transfer::{
+    BackupChoice, BackupEntry, Loaded, Task, TransferResult, fingerprint_of_owners,
+};
+use valkey_cluster_operator::model::valkey_config::MAXMEMORY;
+use valkey_cluster_operator::model::{NodeId, Slots};
+use valkey_cluster_operator::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
+use valkey_cluster_operator::resources::system_users::RESTORE_USER;
+
+use crate::sim::run::tally;
+use crate::sim::state::transfers::Backup;
+use crate::sim::valkey::Node;
+use crate::sim::world::World;
+
+impl Node {
+    /// Whether its clients get `NOPERM` for every key, because the operator has closed its shard.
+    pub(crate) fn is_closed(&self) -> bool {
+        let has_keys = |line: &String| line.split(' ').any(|rule| rule == "~*");
+        self.users.contains_key(RESTORE_USER) && !self.users.get("default").is_some_and(has_keys)
+    }
+}
+
+impl World {
+    /// Returns the primaries of the slots of a task, in the order of their slots.
+    fn primaries_for(&self, task: &Task) -> Result<Vec<&Node>, String> {
+        let serves = |node: &&Node| node.cluster == 0 && node.leads() && !self.valkey.is_absent(node);
+        let mut all: Vec<&Node> = self
+            .valkey
+            .nodes
+            .values()
+            .filter(serves)
+            .filter(|node| node.slots.overlaps(&task.slots))
+            .collect();
+        all.sort_by_key(|node| node.slots.iter().next());
+        let owned = all.iter().fold(Slots::none(), |owned, node| owned.or(&node.slots));
+        let claims: usize = all.iter().map(|node| usize::from(node.slots.len())).sum();
+        if owned != task.slots || claims != usize::from(owned.len()) {
+            return Err("the primaries that respond have other slots than the task".to_owned());
+        }
+        Ok(all)
+    }
+
+    pub(super) fn back_up(&mut self, task: &Task) -> Result<TransferResult, String> {
+        let (primaries, load) = (self.primaries_for(task)?, self.valkey.load.unwrap_or_default());
+        if primaries.iter().any(|node| !node.open.is_empty()) {
+            return Err("slots are moving".to_owned());
+        }
+        let sizes = primaries.iter().flat_map(|node| {
+            let all = load.data_share(&node.slots);
+            node.slots
+                .iter()
+                .map(move |slot| (slot, part_of(node.memory.data, load.data_share_of_slot(slot), all)))
+        });
+        let backup = Backup {
+            name: format!("backup-{}", self.now),
+            is_own: true,
+            counters: primaries.iter().flat_map(|node| node.data.clone()).collect(),
+            bytes: sizes.collect(),
+            shards: primaries.iter().map(|node| node.slots.clone()).collect(),
+        };
+        let entry = BackupEntry {
+            name: backup.name.clone(),
+            finished_at: self.moment(),
+            keys: backup.counters.len() as u64,
+            bytes: backup.bytes.sum(&task.slots),
+        };
+        self.transfers.latest = Some(backup);
+        self.tally.one(tally::BACKUPS);
+        Ok(TransferResult::BackedUp { recent: vec![entry], warning: None })
+    }
+
+    pub(super) fn restore(
+        &mut self,
+        task: &Task,
+        choice: &BackupChoice,
+        may_be_missing: bool,
+    ) -> Result<TransferResult, String> {
+        let primaries = self.primaries_for(task)?;
+        if !primaries.iter().all(|node| node.users.get(RESTORE_USER).is_some_and(|line| is_on(line))) {
+            return Err(format!("a primary refuses the user {RESTORE_USER}"));
+        }
+        let backup = self.transfers.latest.clone().filter(|b| b.is_own || *choice != BackupChoice::LatestOwn);
+        if backup.is_none() && !may_be_missing {
+            return Err("the storage has no backup".to_owned());
+        }
+        let ids: Vec<NodeId> = primaries.iter().map(|node| node.id.clone()).collect();
+        let owners = fingerprint_of_owners(primaries.iter().map(|node| (&node.id, &node.slots)));
+        let Some(backup) = backup else {
+            self.empty(&ids);
+            let warning = Some("the storage has no backup".to_owned());
+            return Ok(TransferResult::Loaded(Loaded { owners, warning, ..Loaded::default() }));
+        };
+        let present: Vec<Slots> = primaries.iter().map(|node| node.slots.clone()).collect();
+        let maxmemory = primaries.iter().map(|node| node.size(MAXMEMORY)).filter(|bytes| *bytes > 0).min();
+        let data =
+            SourceData { bytes: backup.bytes.clone(), shards: backup.shards.clone(), largest_value: 0 };
+        match choose_layout(task, &present, maxmemory.unwrap_or(0), &data) {
+            LayoutChoice::Keep => self.empty(&ids),
+            LayoutChoice::Change(division) => {
+                self.empty(&ids);
+                return Ok(TransferResult::NeedsLayout(division));
+            }
+            LayoutChoice::TooLarge(why) => return Err(why.to_string()),
+        }
+        let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
+        self.transfers.is_restore_owed = false;
+        self.tally.one(tally::RESTORES);
+        Ok(TransferResult::Loaded(Loaded { source: backup.name, keys, owners, warning: None }))
+    }
+
+    /// `FLUSHALL` on these primaries. It is a violation if a client has written to one of them.
+    fn empty(&mut self, primaries: &[NodeId]) {
+        for id in primaries {
+            for slot in self.valkey.drop_keys(id, self.now).iter() {
+                let written = self.clients.acknowledged.remove(&slot).unwrap_or(0);
+                if written > self.transfers.loaded.remove(&slot).unwrap_or(0) {
+                    self.watch.broken(
+                        self.now,
+                        format!("a restore empties slot {slot}, which clients have written to"),
+                    );
+                }
+            }
+            self.valkey.get_mut(id).memory.data = 0;
+        }
+    }
+
+    /// Loads the slots of a primary, and returns the number of its keys. From now on the loaded
+    /// values must be kept like acknowledged writes.
+    fn load_into(&mut self, id: &NodeId, backup: &Backup) -> u64 {
+        let node = self.valkey.get_mut(id);
+        node.data.extend(backup.counters.iter().filter(|(slot, _)| node.slots.contains(**slot)));
+        node.memory.data = backup.bytes.sum(&node.slots);
+        self.clients.acknowledged.extend(&node.data);
+        self.transfers.loaded.extend(&node.data);
+        node.data.len() as u64
+    }
+}

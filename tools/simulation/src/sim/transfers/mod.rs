@@ -1,0 +1,120 @@
+//! Simulates backups, restores and refills. Each is a Pod that gets a task from the operator, runs
+//! for a while, and ends with a result.
+
+mod data;
+mod requests;
+
+use valkey_cluster_operator::model::transfer::{
+    RestoreRecord, Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Work,
+};
+use valkey_cluster_operator::model::{NodeStep, Observed, Plan, PodUid, Slots, Snapshot, Step};
+
+use crate::sim::world::World;
+
+/// Ticks from the creation of a Pod to its start.
+const STARTING: i64 = 5;
+
+/// Ticks for which a Pod runs. It reads or writes all data in the last one.
+const RUNNING: i64 = 15;
+
+/// Returns an error if a plan begins to move slots while shards are closed, other than towards the
+/// layout that the restore has asked for.
+pub(crate) fn move_beside_restore(record: &RestoreRecord, facts: &Snapshot, plan: &Plan) -> Option<String> {
+    let nodes = facts.valkey.nodes.values().filter_map(Observed::reported);
+    let begun = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
+    plan.steps.iter().find_map(|p| {
+        let Step::Node(
+            NodeStep::MigrateSlots { on, to, slots } | NodeStep::MigrateSlotsByKey { on, to, slots },
+        ) = &p.step
+        else {
+            return None;
+        };
+        let allowed = record.layout.get(&to.shard).map_or(begun.clone(), |wanted| wanted.or(&begun));
+        (on.shard != to.shard && !slots.is_subset(&allowed))
+            .then(|| format!("{} does not follow the layout of the restore", p.step))
+    })
+}
+
+impl World {
+    /// Creates the Pod for a task, or returns why the step is stale.
+    pub(crate) fn start_transfer(&mut self, task: &Task) -> Result<(), String> {
+        let kind = task.work.kind();
+        let has_closed_shards = self.resource.status.as_ref().is_some_and(|status| status.restore.is_some());
+        if kind == TransferKind::Restore && !has_closed_shards {
+            return Err("the shards are open".to_owned());
+        }
+        if self.transfers.pods.of(kind).is_some() {
+            return Err(format!("the {kind} Pod exists already"));
+        }
+        self.transfers.created += 1;
+        *self.transfers.pod_mut(kind) = Some(TransferPod {
+            uid: PodUid::new(format!("t{}", self.transfers.created)),
+            task: Some(task.clone()),
+            follows: false,
+            worker: None,
+            ip: None,
+            terminating: false,
+            state: TransferState::Pending(None),
+        });
+        self.transfers.due.insert(kind, self.now + STARTING);
+        Ok(())
+    }
+
+    /// Deletes the Pod with this UID, if it exists.
+    pub(crate) fn stop_transfer(&mut self, kind: TransferKind, uid: &PodUid) {
+        if self.transfers.pod_mut(kind).take_if(|pod| pod.uid == *uid).is_some() {
+            self.transfers.due.remove(&kind);
+        }
+    }
+
+    /// Advances the Pods by one tick.
+    pub(crate) fn run_transfers(&mut self) {
+        for kind in [TransferKind::Backup, TransferKind::Restore] {
+            let Some(pod) = self.transfers.pods.of(kind) else { continue };
+            // A quiet plan ignores a backup, which changes the status all the same.
+            self.watch.rounds.busy_at = self.now;
+            if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
+                continue;
+            }
+            if let (TransferState::Running(_), Some(task)) = (&pod.state, pod.task.clone()) {
+                let result = match &task.work {
+                    Work::Backup { .. } => self.back_up(&task),
+                    Work::Restore { choice, may_be_missing, .. } => {
+                        self.restore(&task, choice, *may_be_missing)
+                    }
+                    Work::Import(_) => Err("this world has no other server".to_owned()),
+                };
+                self.end_transfer(kind, result.unwrap_or_else(TransferResult::Failed));
+            } else if let Some(pod) = self.transfers.pod_mut(kind) {
+                pod.state = TransferState::Running(TransferProgress::default());
+                self.transfers.due.insert(kind, self.now + RUNNING);
+            }
+        }
+    }
+
+    /// Ends the Pod of this kind, unless there is none or it has ended.
+    fn end_transfer(&mut self, kind: TransferKind, result: TransferResult) {
+        if self.transfers.due.remove(&kind).is_none() {
+            return;
+        }
+        self.note(&format!("the {kind} Pod ends: {result:?}"));
+        if let Some(pod) = self.transfers.pod_mut(kind) {
+            pod.state = TransferState::Ended(result);
+        }
+        self.wake();
+    }
+
+    /// Returns an error if a cluster at rest has a Pod of a restore, or lacks its backup.
+    pub(crate) fn unfinished_restore(&self) -> Option<String> {
+        let why = if self.transfers.is_restore_owed {
+            "the backup was never loaded"
+        } else if self.transfers.pods.restore.is_some() {
+            "the Pod of the restore is left"
+        } else if self.valkey.nodes.values().any(|node| node.leads() && node.is_closed()) {
+            "a shard is closed to users"
+        } else {
+            return None;
+        };
+        Some(why.to_owned())
+    }
+}

@@ -1,0 +1,61 @@
+//! What a user or the environment does about backups and restores.
+
+use valkey_cluster_operator::model::transfer::{
+    BackupChoice, BackupSettings, Consistency, Place, PodSettings, RestoreSettings, Retention, Storage,
+    TransferKind, TransferResult, Work,
+};
+
+use crate::sim::run::script::TransferAction;
+use crate::sim::state::transfers::TransferWorld;
+use crate::sim::world::World;
+
+fn storage() -> Storage {
+    Storage { place: Place::Volume("backups".to_owned()), path: "default/c".to_owned(), key_secret: None }
+}
+
+impl World {
+    pub(crate) fn apply_transfer_action(&mut self, action: TransferAction) {
+        match action {
+            TransferAction::BackUp => {
+                let desired = &mut self.resource.desired;
+                desired.generation += i64::from(desired.backup.is_none());
+                desired.backup = Some(BackupSettings {
+                    storage: storage(),
+                    schedule: None,
+                    keep: Retention { last: 1, days: 0 },
+                    consistency: Consistency::Shard,
+                    refills: true,
+                    pod: PodSettings::default(),
+                });
+                self.transfers.request = Some(self.now.to_string());
+            }
+            TransferAction::Restore(shards) => self.create_from_backup(shards),
+            TransferAction::Kill => {
+                for kind in [TransferKind::Backup, TransferKind::Restore] {
+                    self.end_transfer(kind, TransferResult::Failed("its Pod was killed".to_owned()));
+                }
+            }
+        }
+    }
+
+    /// Deletes the cluster, and creates it again with `spec.restore` and this number of shards. The
+    /// new one gets healthy workers.
+    fn create_from_backup(&mut self, shards: u16) {
+        let fresh = World::new(&self.start, std::mem::take(&mut self.trace));
+        let old = std::mem::replace(self, fresh);
+        (self.now, self.rng, self.tally, self.mutant) = (old.now, old.rng, old.tally, old.mutant);
+        (self.happened, self.advised, self.first_capacity) = (old.happened, old.advised, old.first_capacity);
+        (self.valkey.load, self.valkey.demand) = (old.valkey.load, old.valkey.demand);
+        self.valkey.clock_ms = old.valkey.clock_ms;
+        self.resource.desired = old.resource.desired;
+        self.resource.desired.shards = shards;
+        let work = Work::Restore { storage: storage(), choice: BackupChoice::Latest, may_be_missing: false };
+        self.resource.desired.restore =
+            Some(RestoreSettings { work, follows: false, pod: PodSettings::default() });
+        let mut latest = old.transfers.latest;
+        if let Some(backup) = &mut latest {
+            backup.is_own = false;
+        }
+        self.transfers = TransferWorld { latest, is_restore_owed: true, ..TransferWorld::default() };
+    }
+}
