@@ -1344,9 +1344,9 @@ spec:
                 default:
                   mode: Cluster
                 description: >-
-                  The PodDisruptionBudget that the operator maintains for the cluster. You can
-                  write the mode alone instead of an object; `Managed` then means `Cluster`. A change
-                  is applied live.
+                  The PodDisruptionBudgets that the operator keeps, one per shard. You can write
+                  the mode alone instead of an object; `Managed` then means `Cluster`. A change is
+                  applied live.
                 maxProperties: 1
                 not:
                   maxLength: 0
@@ -1356,8 +1356,8 @@ spec:
                   mode:
                     default: Cluster
                     description: >-
-                      With `Cluster`, the default, evictions remove one Pod at a time, and none while
-                      a shard lacks a copy. With `Disabled`, the cluster has no PodDisruptionBudget.
+                      With `Cluster`, the default, evictions remove one Pod of a shard at a time, and
+                      never its last copy. With `Disabled`, the cluster has no PodDisruptionBudgets.
                     enum:
                     - Cluster
                     - Disabled

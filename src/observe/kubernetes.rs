@@ -224,7 +224,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::pod::count_serving;
     use crate::model::{Scheduling, Template, Worker};
     use crate::resources::worker::OUT_OF_SERVICE;
 
@@ -349,12 +348,11 @@ mod tests {
         };
         let state = |status: &str| {
             let p = with(status);
-            let serves = count_serving(&BTreeMap::from([(p.name.clone(), p.clone())]));
-            (p.terminating, p.disrupted, serves)
+            (p.terminating, p.disrupted)
         };
-        assert_eq!(state("True"), (false, true, 0));
-        assert_eq!(state("False"), (false, false, 1), "an eviction that did not come to pass");
-        assert_eq!(state("Unknown"), (false, false, 1));
+        assert_eq!(state("True"), (false, true));
+        assert_eq!(state("False"), (false, false), "an eviction that did not come to pass");
+        assert_eq!(state("Unknown"), (false, false));
     }
 
     #[allow(clippy::needless_pass_by_value)] // `json!` returns values

@@ -22,6 +22,7 @@ mod services;
 mod transfers;
 pub mod valkey;
 
+pub(crate) use self::objects::surplus_budgets;
 use crate::api::ValkeyCluster;
 use crate::error::Result;
 use crate::model::{Desired, KubernetesState, ObservationHistory, SecretState, Snapshot, ValkeyState};

@@ -10,11 +10,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::Result;
-use crate::model::{Desired, Object, Snapshot};
-use crate::plan::analysis::evictions;
-use crate::resources::{self, labels, ownership};
+use crate::model::{Desired, Object, Shard, Snapshot};
+use crate::resources::{self, disruption_budgets, labels, ownership};
 use crate::state::context::Ctx;
-use crate::view::ClusterView;
 
 /// A kind of object that the operator keeps for a cluster.
 trait Owned:
@@ -58,7 +56,7 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) -> Result<
         (Object::ConfigMap, file),
         (Object::Policy, compare_policies(ctx, desired).await?),
         (Object::Secret, compare_system_secret(ctx, s)),
-        (Object::Budget, compare_disruption_budget(ctx, s).await?),
+        (Object::Budget, compare_disruption_budgets(ctx, s).await?),
     ];
     let certificates = || foreign_secret(ctx, desired, &labels::certificates_name(&desired.key.name));
     let (mut outdated, mut foreign) =
@@ -124,12 +122,33 @@ async fn compare_policies(ctx: &Ctx, desired: &Desired) -> Result<Comparison> {
     Ok(of_members.max(of_transfers))
 }
 
-async fn compare_disruption_budget(ctx: &Ctx, s: &Snapshot) -> Result<Comparison> {
-    let desired = &s.desired;
-    let cached = ctx.budget(&desired.key.namespace, &labels::common_name(&desired.key.name));
-    let build =
-        || resources::build_disruption_budget(desired, evictions::allowed_evictions(&ClusterView::new(s)));
-    compare_optional(ctx, desired, desired.budget.then(build), cached).await
+async fn compare_disruption_budgets(ctx: &Ctx, s: &Snapshot) -> Result<Comparison> {
+    let has_surplus = !surplus_budgets(ctx, s).is_empty();
+    let mut worst = if has_surplus { Comparison::Outdated } else { Comparison::Same };
+    for shard in disruption_budgets::protected_shards(s) {
+        let wanted = disruption_budgets::build(&s.desired, shard);
+        let cached = ctx.budget(&s.desired.key.namespace, &wanted.name_any());
+        worst = worst.max(compare_object(ctx, &s.desired, &wanted, cached).await?);
+    }
+    Ok(worst)
+}
+
+/// Returns the names of the `PodDisruptionBudgets` that are not wanted, the highest shard first.
+/// Deleting them in this order leaves no gap, so the search can end at the first missing one.
+pub(crate) fn surplus_budgets(ctx: &Ctx, s: &Snapshot) -> Vec<String> {
+    let (key, shards) = (&s.desired.key, disruption_budgets::shard_count(s));
+    let first = if s.desired.budget { shards } else { 0 };
+    let mut surplus = Vec::new();
+    for index in first..u16::MAX {
+        let name = labels::budget_name(&key.name, Shard(index));
+        match ctx.budget(&key.namespace, &name) {
+            Some(live) if live.meta().deletion_timestamp.is_none() => surplus.push(name),
+            None if index >= shards => break,
+            _ => {}
+        }
+    }
+    surplus.reverse();
+    surplus
 }
 
 fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {

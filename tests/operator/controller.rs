@@ -22,8 +22,10 @@ use valkey_cluster_operator::api::{self, ValkeyCluster};
 use valkey_cluster_operator::controller::reconcile::reconcile;
 use valkey_cluster_operator::error::{Error, Result};
 use valkey_cluster_operator::kubernetes::watch::Namespaces;
+use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::model::{Moment, PodName, PodProblem, Template};
 use valkey_cluster_operator::observe;
+use valkey_cluster_operator::resources::disruption_budgets;
 use valkey_cluster_operator::state::context::Ctx;
 use valkey_cluster_operator::telemetry::ClusterGauges;
 
@@ -315,24 +317,34 @@ async fn secrets_are_watched_without_contents_and_read_by_the_names_that_a_spec_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disruption_budget_is_kept_until_it_is_not_wanted_any_more() {
+async fn each_shard_has_a_disruption_budget_until_it_is_not_wanted_any_more() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
-    let mut a = server.put(&cluster("ns", "a"));
+    let mut a = cluster("ns", "a");
+    (a.spec.shards, a.spec.replicas) = (2, 0);
+    let mut a = server.put(&a);
+    // Left by shards that were removed.
+    let desired = valkey_cluster_operator::api::desired(&a).unwrap();
+    for shard in [Shard(2), Shard(3)] {
+        server.put(&disruption_budgets::build(&desired, shard));
+    }
     let ctx = start_watches(&server, &Namespaces::All).await;
     let _controlled = run_controller(&ctx, reconcile);
-    let budget = || server.find::<PodDisruptionBudget>("ns", "valkey-a");
+    let minimums = || {
+        ["valkey-a", "internal-a-shard-1", "internal-a-shard-2", "internal-a-shard-3"]
+            .map(|name| server.find::<PodDisruptionBudget>("ns", name)?.spec?.min_available)
+    };
+    let protected = [Some(IntOrString::Int(1)), Some(IntOrString::Int(1)), None, None];
     sleep(Duration::from_secs(3)).await;
-    let least = |budget: PodDisruptionBudget| budget.spec.unwrap().min_available;
-    assert_eq!(budget().map(least), Some(Some(IntOrString::Int(0))), "no node serves yet");
+    assert_eq!(minimums(), protected);
     a.spec.pod_disruption_budget.mode = DisruptionBudgetMode::Disabled;
     server.put(&a);
     sleep(Duration::from_secs(3)).await;
-    assert!(budget().is_none());
+    assert_eq!(minimums(), [None, None, None, None]);
     a.spec.pod_disruption_budget.mode = DisruptionBudgetMode::Cluster;
     server.put(&a);
     sleep(Duration::from_secs(3)).await;
-    assert!(budget().is_some());
+    assert_eq!(minimums(), protected);
 }
 
 /// Returns a Pod of `owner` that was created `age` ago and has not started a container.

@@ -78,10 +78,27 @@ fn a_stale_copy_that_is_not_replaced_leads_unreported() {
 }
 
 #[test]
-fn a_budget_that_sinks_lets_evictions_take_a_shard() {
+fn without_budgets_evictions_take_a_shard() {
     assert_found(Protection(EVICTIONS), "was acknowledged", |load, script| {
         load.grace_seconds < 30 && load.is_cache && has(script, |a| matches!(a, Action::Evict(_)))
     });
+}
+
+#[test]
+fn without_budgets_a_drain_takes_an_only_copy_that_cannot_be_replaced() {
+    let hindered = |script: &Script| has(script, |a| *a == Action::Quota(Some(0)));
+    let is_suited = |script: &Script| {
+        script.start.replicas == 0
+            && script.start.load.is_some_and(|load| load.grace_seconds < 30)
+            && hindered(script)
+            && has(script, |a| matches!(a, Action::Drain(_)))
+    };
+    let loses_keys = |script: &Script| {
+        let failure = run_script_with(script, Trace::default(), Protection(EVICTIONS)).failure;
+        failure.is_some_and(|why| why.contains("was acknowledged"))
+    };
+    let script = (0..10_000).map(random_script).filter(is_suited).take(RUNS).find(loses_keys).unwrap();
+    assert_eq!(run_script_with(&script, Trace::default(), Mutant::None).failure, None);
 }
 
 #[test]

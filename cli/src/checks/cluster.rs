@@ -53,7 +53,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     all.extend(check_writes(found));
     all.extend(found.pods.iter().flat_map(|pods| check_members(&found.cluster, status, pods)));
     all.push(check_new_pod(&name, &found.new_pod));
-    all.extend(found.eviction.as_ref().map(|trial| check_eviction(&name, trial)));
+    all.extend(found.eviction.as_ref().map(|trial| check_eviction(&found.cluster, trial)));
     match workers {
         Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),
         Err(why) => all.push(Finding::new(&name, Level::Unchecked, format!("workers: {why}"))),
@@ -229,8 +229,12 @@ fn check_new_pod(name: &str, trial: &Trial) -> Finding {
     }
 }
 
-fn check_eviction(name: &str, trial: &EvictionTrial) -> Finding {
+fn check_eviction(cluster: &ValkeyCluster, trial: &EvictionTrial) -> Finding {
+    let name = &cluster.name_any();
     match trial {
+        EvictionTrial::WaitsForOwnBudget(_) if cluster.spec.replicas == 0 => {
+            Finding::new(name, Level::Ok, "the only copy of a shard cannot be evicted: a drain waits for its replacement")
+        }
         EvictionTrial::Allowed => Finding::new(name, Level::Ok, "a member can be evicted, as a drain needs it"),
         // Kubernetes counts a member as Ready some seconds after the operator.
         EvictionTrial::WaitsForOwnBudget(why) => {

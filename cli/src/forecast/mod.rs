@@ -204,6 +204,9 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     if after.replicas == 0 && before.replicas > 0 {
         notes.push(ONE_COPY.to_owned());
     }
+    if before.budget && !after.budget {
+        notes.push("without PodDisruptionBudgets, a drain can evict the last copy of a shard".to_owned());
+    }
     if after.paused {
         notes.push("the cluster is paused: nothing changes until spec.paused is false".to_owned());
     }

@@ -226,6 +226,14 @@ fn each_fault_of_a_cluster_is_named() {
 }
 
 #[test]
+fn a_budget_that_holds_an_only_copy_is_no_fault() {
+    let mut found = ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
+    assert!(judged(&found).contains("a drain would wait"));
+    found.cluster.spec.replicas = 0;
+    assert!(!judged(&found).contains("a drain would wait"));
+}
+
+#[test]
 fn a_healthy_status_is_not_believed() {
     type Change = fn(&mut ClusterFacts);
     let cases: [(Change, &str); 16] = [

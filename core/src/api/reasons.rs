@@ -163,6 +163,8 @@ reasons! {
             "lower the settings of the message, or raise the memory limit";
         GracePeriodTooShort: "A full sync takes longer than a terminating Pod serves.",
             "raise `spec.terminationGracePeriodSeconds`";
+        DrainBlocked: "A member on a cordoned worker cannot be evicted, because its shard has no copy to spare and no replacement can start.",
+            "add a worker, raise the quota or resume the cluster, as the message says";
         WritesSlowed: "The operator delays the writers of a full or very busy node.",
             "wait for the copy; if this lasts, add memory or shards";
         ModulesNotLoaded: "The image is `valkey-bundle`, and the spec loads none of its modules.",

@@ -192,7 +192,7 @@ pub struct ValkeyClusterSpec {
     #[schemars(length(max = 64))]
     pub restarted_at: Option<String>,
 
-    /// The PodDisruptionBudget that the operator maintains for the cluster. You can write the mode
+    /// The PodDisruptionBudgets that the operator keeps, one per shard. You can write the mode
     /// alone instead of an object; `Managed` then means `Cluster`. A change is applied live.
     #[serde(default, deserialize_with = "valkey_io::deserialize_budget")]
     #[schemars(schema_with = "valkey_io::budget_schema")]

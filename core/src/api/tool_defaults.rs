@@ -30,8 +30,8 @@ const ANNOTATIONS: [(&str, &str); 2] = [
     ("linkerd.io/inject", "disabled"),
 ];
 
-/// The Cluster Autoscaler's permission. A shard without replicas does not get it: its only copy is
-/// lost if the next one is not in sync within the grace period.
+/// The Cluster Autoscaler's permission. A shard without replicas does not get it: with its disruption
+/// budget disabled, its only copy is lost if the next one is not in sync within the grace period.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// Istio's label for the injection of its sidecar, and its older annotation.

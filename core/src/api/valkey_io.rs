@@ -353,7 +353,7 @@ pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
         &json!({
             "mode": {
                 "type": "string", "enum": ["Cluster", "Disabled"], "default": "Cluster",
-                "description": "With `Cluster`, the default, evictions remove one Pod at a time, and none while a shard lacks a copy. With `Disabled`, the cluster has no PodDisruptionBudget."
+                "description": "With `Cluster`, the default, evictions remove one Pod of a shard at a time, and never its last copy. With `Disabled`, the cluster has no PodDisruptionBudgets."
             }
         }),
     )

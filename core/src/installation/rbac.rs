@@ -59,7 +59,7 @@ pub const NAMESPACED: &[Right] = &[
         "policy",
         &["poddisruptionbudgets"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "Limit for evictions; deleted if spec.podDisruptionBudget disables it.",
+        "One for each shard; deleted with the shard, or if spec.podDisruptionBudget disables them.",
     ),
     Right::new(
         "networking.k8s.io",

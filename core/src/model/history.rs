@@ -12,7 +12,7 @@ use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::plan::Outcome;
 use super::progress::Progress;
-use super::step::{NodeStep, Step};
+use super::step::{NodeStep, Step, StepKind};
 
 /// How long a forced failover may run without being visible, in milliseconds. A second attempt
 /// restarts the election. On 8.0 the replica replies OK and continues the first one.
@@ -68,6 +68,8 @@ pub struct ObservationHistory {
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
     /// When a prestarted Pod was last refused, unschedulable, or ending before it was in service.
     pub prestart_given_up: Option<Moment>,
+    /// The latest series of refusals of a member's Pod by a quota.
+    pub quota_refusals: Option<QuotaRefusals>,
     /// Pod name → when a Pod last had it. Clients may still have its address in a DNS cache.
     pub pod_names: BTreeMap<PodName, Moment>,
     /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
@@ -144,7 +146,35 @@ pub struct SyncRecord {
     pub offset: u64,
 }
 
+/// A series of refusals of new Pods by a `ResourceQuota`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QuotaRefusals {
+    /// The first refusal.
+    pub first: Moment,
+    /// The latest refusal.
+    pub last: Moment,
+}
+
+impl QuotaRefusals {
+    /// A refusal after a gap of this many milliseconds begins a new series. A refused Pod is
+    /// requested again at least every 30 s.
+    const GAP_MS: i64 = 120_000;
+}
+
 impl ObservationHistory {
+    /// Records whether a quota has refused the Pod of a member.
+    fn record_creation(&mut self, outcome: &Outcome, now: Moment) {
+        match outcome {
+            Outcome::Done => self.quota_refusals = None,
+            Outcome::Failed(error) if error.contains("exceeded quota") => {
+                let series = self.quota_refusals.filter(|s| now.since(s.last) < QuotaRefusals::GAP_MS);
+                self.quota_refusals =
+                    Some(QuotaRefusals { first: series.map_or(now, |s| s.first), last: now });
+            }
+            Outcome::Failed(_) | Outcome::Stale(_) => {}
+        }
+    }
+
     /// Records the outcome of a step.
     ///
     /// A failed hand-over counts as started, because it may run although its reply was lost. A
@@ -152,6 +182,9 @@ impl ObservationHistory {
     pub fn record_outcome(&mut self, step: &Step, outcome: &Outcome, now: Moment) {
         if step.is_prestart() && matches!(outcome, Outcome::Failed(_)) {
             self.prestart_given_up = Some(now);
+        }
+        if step.kind() == StepKind::CreatePod && !step.is_prestart() {
+            self.record_creation(outcome, now);
         }
         let begun = match outcome {
             Outcome::Done => true,

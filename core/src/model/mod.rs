@@ -61,7 +61,7 @@ pub use plan::{
     BlockReason, Blocked, FailureBackoff, Outcome, Plan, Proposal, Reason, Stage, StepFailure, StepResult,
     Waiting,
 };
-pub use pod::{Evictions, Phase, Pod, PodPlacement, PodProblem};
+pub use pod::{Phase, Pod, PodPlacement, PodProblem};
 pub use slot_migration::{Memory, MigrationState, OpenSlots, SlotMigration};
 pub use slots::{SLOTS, SlotRange, Slots};
 pub use snapshot::{KubernetesState, RecordedState, SecretState, Snapshot, UserRequests, ValkeyState};

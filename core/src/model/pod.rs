@@ -140,14 +140,6 @@ impl Pod {
     }
 }
 
-/// Returns the number of Pods that serve clients: running, with an open readiness gate, and not
-/// stopping.
-pub fn count_serving(pods: &BTreeMap<PodName, Pod>) -> usize {
-    let serves =
-        |p: &&Pod| p.gate == Some(true) && p.phase == Phase::Running && !p.terminating && !p.disrupted;
-    pods.values().filter(serves).count()
-}
-
 /// Placement of a Pod, as its labels and annotations record it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PodPlacement {
@@ -186,15 +178,6 @@ pub struct PodProblem {
     pub reason: String,
     /// Message that belongs to the reason.
     pub message: String,
-}
-
-/// The evictions that the `PodDisruptionBudget` allows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Evictions {
-    /// One of this many serving members, and any Pod that is not ready.
-    OneOf(usize),
-    /// None of this many Pods, whether they are ready or not.
-    NoneOf(usize),
 }
 
 /// Returns the running Pods by address. Of two Pods with the same address, the younger one has it.

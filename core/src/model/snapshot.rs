@@ -17,7 +17,7 @@ use super::leadership::LeadershipState;
 use super::step::Object;
 use super::transfer::{BackupRecord, RestoreRecord, Transfers};
 use crate::model::node::{NodeReport, Observed};
-use crate::model::pod::{Phase, Pod, count_serving};
+use crate::model::pod::{Phase, Pod};
 use crate::model::worker::Worker;
 
 /// All input of the planner, grouped by its source.
@@ -184,9 +184,9 @@ impl Snapshot {
         self.kubernetes.workers.get(pod.worker.as_ref()?)
     }
 
-    /// Returns the number of members that serve clients and are not stopping.
-    pub fn serving(&self) -> usize {
-        count_serving(&self.kubernetes.pods)
+    /// Whether there is a worker that a member may be assigned to.
+    pub fn has_schedulable_worker(&self) -> bool {
+        self.kubernetes.workers.values().any(|w| w.schedulable)
     }
 
     /// See [`KubernetesState::is_deserted`].

@@ -253,7 +253,7 @@ fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
 
 fn apply_reason(object: Object, new: bool) -> Option<&'static str> {
     Some(match (object, new) {
-        // The budget changes whenever the number of serving members does.
+        // The budgets only follow the shards, whose changes have their own events.
         (Object::Budget, _) => return None,
         (Object::Secret, true) => "SecretCreated",
         (Object::Secret, false) => "SecretUpdated",

@@ -6,6 +6,7 @@
 
 mod backup;
 mod balance;
+mod blocked_drain;
 mod busy_primary;
 mod by_hand;
 mod conditions;

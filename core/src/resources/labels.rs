@@ -30,7 +30,7 @@ pub const PRIMARY: &str = RoleLabel::Primary.as_str();
 /// if the spec requires that.
 pub const APART: &str = "valkey.io/apart";
 /// Label of the Pod of a backup or restore: UID of the cluster. It has neither [`CLUSTER`] nor
-/// [`CLUSTER_UID`], by which Services and the disruption budget select members.
+/// [`CLUSTER_UID`], by which Services and the disruption budgets select members.
 pub const TRANSFER_OF: &str = "valkey.io/transfer-of";
 /// Annotation of that Pod: its task as JSON.
 pub const TASK: &str = "valkey.io/task";
@@ -121,6 +121,11 @@ pub fn primary_selector(key: &ClusterKey) -> String {
 /// Name of the Service and of the `ConfigMap`.
 pub fn common_name(cluster: &str) -> String {
     format!("valkey-{cluster}")
+}
+
+/// Name of the `PodDisruptionBudget` of a shard. No budget of another cluster can have this name.
+pub fn budget_name(cluster: &str, shard: Shard) -> String {
+    if shard == Shard(0) { common_name(cluster) } else { format!("internal-{cluster}-shard-{shard}") }
 }
 
 /// Name of the Service that lists all nodes, ready or not. No Service of another cluster can have

@@ -2,6 +2,7 @@
 //! the same bytes.
 
 pub mod diff;
+pub mod disruption_budgets;
 pub mod exposure;
 pub mod labels;
 pub mod metadata;
@@ -20,9 +21,7 @@ pub mod worker;
 
 pub use diff::has_drifted;
 pub use network_policy::{build_network_policy, build_transfer_policy};
-pub use objects::{
-    build_client_service, build_config_map, build_disruption_budget, build_password_secret, build_services,
-};
+pub use objects::{build_client_service, build_config_map, build_password_secret, build_services};
 pub use pod::build_pod;
 pub use pod::ids::PodIds;
 pub use pod::plan::PodPlan;

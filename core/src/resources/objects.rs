@@ -1,11 +1,9 @@
-//! Objects of a cluster besides its Pods: headless Services, `ConfigMap`, Secret and
-//! `PodDisruptionBudget`. Pure.
+//! Objects of a cluster besides its Pods: headless Services, `ConfigMap` and Secret. Pure.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServicePort, ServiceSpec};
-use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::labels::{
@@ -14,7 +12,7 @@ use super::labels::{
 use super::metadata;
 use super::system_users::Credentials;
 use super::valkey_conf::{self, BUS_PORT, CLIENT_PORT, CONFIG_FILE};
-use crate::model::{Desired, Evictions};
+use crate::model::Desired;
 
 /// Returns both Services: the one for clients, and the one that lists all nodes whatever their
 /// state.
@@ -67,31 +65,6 @@ fn headless_spec(desired: &Desired, all: bool) -> ServiceSpec {
         ])),
         ports: Some(vec![port("client", CLIENT_PORT), port("cluster-bus", BUS_PORT)]),
         ..Default::default()
-    }
-}
-
-/// Returns the budget that allows these evictions.
-///
-/// The minimum is a number, never a percentage: Kubernetes would compute a percentage from the
-/// scale subresource, which counts shards.
-pub fn build_disruption_budget(desired: &Desired, evictions: Evictions) -> PodDisruptionBudget {
-    let (least, unready) = match evictions {
-        Evictions::OneOf(serving) => (serving.saturating_sub(1), "AlwaysAllow"),
-        // More than can be ready, so that a Pod that becomes ready allows no eviction by itself.
-        Evictions::NoneOf(pods) => (pods.max(desired.members()) + 1, "IfHealthyBudget"),
-    };
-    PodDisruptionBudget {
-        metadata: owned_metadata(desired),
-        spec: Some(PodDisruptionBudgetSpec {
-            min_available: Some(IntOrString::Int(i32::try_from(least).unwrap_or(i32::MAX))),
-            selector: Some(LabelSelector {
-                match_labels: Some(BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())])),
-                match_expressions: None,
-            }),
-            unhealthy_pod_eviction_policy: Some(unready.to_owned()),
-            ..Default::default()
-        }),
-        status: None,
     }
 }
 

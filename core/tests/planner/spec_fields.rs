@@ -13,7 +13,7 @@ use testkit::{large_cluster, plan_world};
 use valkey_cluster_core::api::{self, ValkeyCluster};
 use valkey_cluster_core::model::transfer::Transfers;
 use valkey_cluster_core::model::{
-    DataLayout, Desired, Evictions, FailureBackoff, PlacementConstraints, PodName, Shard, Snapshot,
+    DataLayout, Desired, FailureBackoff, PlacementConstraints, PodName, Shard, Snapshot,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources::pod::transfer::build_transfer_pod;
@@ -226,7 +226,7 @@ fn effects(spec: &Value) -> Result<String, String> {
         serde_json::to_value(resources::build_client_service(&d)),
         serde_json::to_value(resources::build_config_map(&d)),
         serde_json::to_value(resources::build_password_secret(&d, &Credentials::new("a", "b", "c"))),
-        serde_json::to_value(d.budget.then(|| resources::build_disruption_budget(&d, Evictions::OneOf(6)))),
+        serde_json::to_value(d.budget.then(|| resources::disruption_budgets::build(&d, Shard(0)))),
         serde_json::to_value(resources::build_network_policy(&d)),
         serde_json::to_value(resources::build_transfer_policy(&d)),
         serde_json::to_value(resources::build_pod(&d, &revision, &pod)),

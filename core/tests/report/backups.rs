@@ -1,5 +1,7 @@
 //! Tests backups over several passes: when they are made, and what the status says.
 
+use valkey_cluster_core::model::history::QuotaRefusals;
+
 use super::passes::Passes;
 
 const START: &str = "start backup of 0-16383";
@@ -140,4 +142,15 @@ fn nothing_of_the_backups_stays_in_the_status_without_the_field() {
     let mut c = running();
     assert_eq!(c.after(&["backup off"]), [STOP]);
     assert_eq!((c.is_ready(), c.condition("BackupReady"), c.status.backup), (true, String::new(), None));
+}
+
+#[test]
+fn a_backup_gives_way_for_a_minute_to_a_member_that_a_quota_refuses() {
+    let mut c = running();
+    let now = c.snapshot.now;
+    c.snapshot.history.quota_refusals = Some(QuotaRefusals { first: now, last: now });
+    assert_eq!(c.after(&[]), [STOP]);
+    assert_eq!(c.after(&[]), NOTHING);
+    c.wait(60);
+    assert_eq!(c.after(&[]), [START], "its room did not help");
 }

@@ -18,6 +18,7 @@ mod backups;
 mod balance;
 mod clusters;
 mod copies;
+mod drains;
 mod gauges;
 mod losses;
 mod modules;

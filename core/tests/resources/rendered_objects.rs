@@ -11,8 +11,8 @@ use serde_json::Value;
 use testkit::golden;
 use valkey_cluster_core::model::external::{External, ExternalMode, ServiceKind, ServiceTarget};
 use valkey_cluster_core::model::{
-    ClientAuth, ClusterKey, Desired, Evictions, Exporter, Metadata, PlacementConstraints, Scheduling, Shard,
-    Spread, SpreadMode, Template, TlsSettings,
+    ClientAuth, ClusterKey, Desired, Exporter, Metadata, PlacementConstraints, Scheduling, Shard, Spread,
+    SpreadMode, Template, TlsSettings,
 };
 use valkey_cluster_core::resources::node_services::build_node_service;
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan, labels};
@@ -125,13 +125,14 @@ fn services_for_outside_clients() {
     assert_eq!(resources::pod_revision(&desired), resources::pod_revision(&minimal()));
 }
 
-/// The budget is a number that follows the serving members and selects Pods by the UID of their
-/// cluster. A Pod that is not ready may always be evicted.
+/// Each shard has a budget that selects only its Pods, and that of shard 0 has the released name.
 #[test]
 fn disruption_budget() {
     golden::check(
         "core/tests/golden/disruption-budget.yaml",
-        &yaml(&resources::build_disruption_budget(&minimal(), Evictions::OneOf(6))),
+        &[0, 1]
+            .map(|shard| yaml(&resources::disruption_budgets::build(&minimal(), Shard(shard))))
+            .join("---\n"),
     );
 }
 

@@ -51,7 +51,7 @@ impl Executor<'_> {
             }
             ApiStep::Apply(Object::Service) => self.apply_services().await,
             ApiStep::Apply(Object::Policy) => self.apply_policies().await,
-            ApiStep::Apply(Object::Budget) => self.apply_disruption_budget().await,
+            ApiStep::Apply(Object::Budget) => self.apply_disruption_budgets().await,
             ApiStep::ApplyService { target, kind, node_port, .. } => {
                 self.apply_node_service(*target, *kind, *node_port).await
             }

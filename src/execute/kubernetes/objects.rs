@@ -1,4 +1,4 @@
-//! Writes the Services, the `ConfigMap`, the `NetworkPolicies` and the `PodDisruptionBudget`.
+//! Writes the Services, the `ConfigMap`, the `NetworkPolicies` and the `PodDisruptionBudgets`.
 //! Their owner was checked when they were read.
 
 use std::fmt::Debug;
@@ -16,9 +16,8 @@ use serde_json::{Value, json};
 use crate::execute::Executor;
 use crate::model::Outcome;
 use crate::model::external::{ServiceKind, ServiceTarget};
-use crate::plan::analysis::evictions;
-use crate::resources::{self, labels, node_services};
-use crate::view::ClusterView;
+use crate::observe::surplus_budgets;
+use crate::resources::{self, disruption_budgets, labels, node_services};
 
 impl Executor<'_> {
     /// Writes an object by server-side apply.
@@ -107,15 +106,22 @@ impl Executor<'_> {
         }
     }
 
-    /// Applies the `PodDisruptionBudget`, or deletes it if none is wanted.
-    pub(super) async fn apply_disruption_budget(&self) -> kube::Result<Outcome> {
-        if self.snapshot.desired.budget {
-            let evictions = evictions::allowed_evictions(&ClusterView::new(self.snapshot));
-            // A budget can have only one of the two fields.
-            let budget = resources::build_disruption_budget(&self.snapshot.desired, evictions);
-            return self.apply(&budget, &["minAvailable", "maxUnavailable"]).await;
+    /// Applies the `PodDisruptionBudgets` that differ from the spec, and deletes those that are not
+    /// wanted. The first error ends the step.
+    pub(super) async fn apply_disruption_budgets(&self) -> kube::Result<Outcome> {
+        let desired = &self.snapshot.desired;
+        for shard in disruption_budgets::protected_shards(self.snapshot) {
+            let wanted = disruption_budgets::build(desired, shard);
+            let cached = self.ctx.budget(&desired.key.namespace, &wanted.name_any());
+            if cached.is_none_or(|live| resources::has_drifted(&wanted, live.as_ref())) {
+                // A budget can have only one of the two fields.
+                self.apply(&wanted, &["minAvailable", "maxUnavailable"]).await?;
+            }
         }
-        self.delete::<PodDisruptionBudget>(&labels::common_name(&self.snapshot.desired.key.name)).await
+        for name in surplus_budgets(self.ctx, self.snapshot) {
+            self.delete::<PodDisruptionBudget>(&name).await?;
+        }
+        Ok(Outcome::Done)
     }
 
     async fn delete<K>(&self, name: &str) -> kube::Result<Outcome>

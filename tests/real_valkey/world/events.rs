@@ -60,6 +60,7 @@ impl World {
             | Action::Paused(_)
             | Action::Purge(_)
             | Action::Disrupted(_)
+            | Action::Quota(None)
             | Action::User(..) => {}
             Action::Hide(w) => self.hide(*w, true),
             Action::Show(w) => self.hide(*w, false),
@@ -73,6 +74,7 @@ impl World {
             | Action::HandOver(_)
             | Action::Evict(_)
             | Action::Drain(_)
+            | Action::Quota(Some(_))
             | Action::Script(..)
             | Action::Subscribers(..)
             | Action::ByHand(..)

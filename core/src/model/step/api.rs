@@ -173,7 +173,7 @@ impl ApiStep {
             Self::Apply(Object::Service) | Self::ApplyService { .. } => "Writing the Services",
             Self::DeleteService { .. } => "Deleting a Service",
             Self::Apply(Object::Policy) => "Writing the NetworkPolicy",
-            Self::Apply(Object::Budget) => "Writing the PodDisruptionBudget",
+            Self::Apply(Object::Budget) => "Writing the PodDisruptionBudgets",
             Self::PublishCertificates(_) => "Writing the Secret with the certificates of the nodes",
             Self::CreatePod { .. } => "Creating Pod",
             Self::DeletePod { .. } => "Deleting Pod",

@@ -31,6 +31,6 @@ pub enum Object {
     Service,
     /// The `NetworkPolicy`: which clients may connect to members.
     Policy,
-    /// The `PodDisruptionBudget`: how many members may be evicted at the same time.
+    /// The `PodDisruptionBudgets`: how many members of each shard an eviction must leave.
     Budget,
 }

@@ -1,9 +1,11 @@
 //! State of the members: which stay, which leave, and which hold obsolete data.
 
 use crate::model::history::UNREACHABLE_MS;
-use crate::model::{NodeId, NodeReport, Observed, Peer, Phase, ProbeFailure, Role, Shard, WorkerName};
+use crate::model::{
+    Moment, NodeId, NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName,
+};
 use crate::plan::analysis::missing_primaries::{election_quorum, is_unacknowledged};
-use crate::plan::analysis::shards::{self, has_slots};
+use crate::plan::analysis::shards::has_slots;
 use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
 use crate::view::peer_lists::PeerList;
@@ -15,6 +17,9 @@ const SMALL_SHARD_BYTES: u64 = 256 << 20;
 
 /// How long such a member has to be unreachable, in milliseconds.
 const SMALL_SHARD_PATIENCE_MS: i64 = 1000;
+
+/// How long backups give way to a member that finds no room, in milliseconds.
+const ROOM_PATIENCE_MS: i64 = 60_000;
 
 /// Returns the copies that a shard has or will have: members that stay, and are neither missing nor
 /// stale.
@@ -61,6 +66,16 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && without_it.map(PeerList::witnesses).sum::<usize>() >= election_quorum(v)
 }
 
+/// Whether a quota or the scheduler has refused a new member a short while ago. A backup then gives
+/// up its Pod. If that does not help in time, the room was not in its way, and backups go on.
+pub(crate) fn has_just_found_no_room(v: &ClusterView<'_>) -> bool {
+    let is_recent = |since: Moment| v.snapshot.now.since(since) < ROOM_PATIENCE_MS;
+    let is_needed = |m: &&Member<'_>| !m.is_prestarted() && m.pod.placement.replaces.is_none();
+    let mut needed = v.all_members().filter(is_needed);
+    v.snapshot.history.quota_refusals.is_some_and(|refusals| is_recent(refusals.first))
+        || needed.any(|m| m.pod.is_unschedulable() && is_recent(m.pod.created))
+}
+
 /// Whether the node has not replied to this operator for long.
 pub(crate) fn is_silent(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
@@ -103,17 +118,23 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.snapshot.recorded.formation_complete && alone && idle && v.owned_slots().is_all()
 }
 
-/// Whether the member must be recreated before its shard gets slots: it is outdated, holds no keys,
-/// and is too old to read the keys of some slot owners. A member without data needs no replacement
-/// first.
-pub(crate) fn must_be_recreated(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    let cannot_read = |n: &NodeReport| n.keys == 0 && slot_ownership::is_too_old(v, n);
-    v.snapshot.recorded.formation_complete
-        && v.snapshot.is_outdated(m.pod)
-        && v.snapshot.desired.wants(m.pod.shard)
-        && !shards::has_slots(v, m.pod.shard)
-        && m.node().is_some_and(cannot_read)
-        && !v.staying(m.pod.shard).filter_map(Member::node).any(NodeReport::is_moving_slots)
+/// Returns why the member must be recreated before its shard gets slots. It holds no data, so it
+/// needs no replacement first.
+pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
+    let (s, shard) = (v.snapshot, m.pod.shard);
+    let node = m.node().filter(|node| node.keys == 0 && s.desired.wants(shard))?;
+    let is_too_old =
+        s.recorded.formation_complete && s.is_outdated(m.pod) && slot_ownership::is_too_old(v, node);
+    let reason = if is_too_old {
+        "it has an outdated spec and cannot read the keys that its shard will get"
+    } else if v.replacement_reason(m) == Some(Reason::Evacuate) && s.has_schedulable_worker() {
+        // A shard without slots has no Ready Pod, so its disruption budget allows no eviction.
+        "it is empty, and its worker is draining"
+    } else {
+        return None;
+    };
+    let is_moving = v.staying(shard).filter_map(Member::node).any(NodeReport::is_moving_slots);
+    (!has_slots(v, shard) && !is_moving).then_some(reason)
 }
 
 /// Returns whether the member serves as it should, or else what is wrong.

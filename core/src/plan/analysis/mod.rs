@@ -5,7 +5,6 @@ pub(crate) mod closed_layout;
 pub mod closed_shards;
 pub mod declared_dead;
 pub(crate) mod endpoints;
-pub mod evictions;
 pub(crate) mod failover_candidates;
 pub mod faults;
 pub mod forks;

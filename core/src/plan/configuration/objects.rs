@@ -28,7 +28,7 @@ pub(crate) fn apply_objects(v: &ClusterView<'_>) -> Plan {
             Object::ConfigMap => "the configuration differs from the spec",
             Object::Service => "the Service differs from the spec",
             Object::Policy => "the allowed clients differ from the spec",
-            Object::Budget => "the disruption budget is outdated",
+            Object::Budget => "the disruption budgets differ from the spec",
         };
         plan.steps.push(Proposal::new(ApiStep::Apply(*object), Reason::Settings, note));
     }

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use crate::model::history::RoleChange;
 use crate::model::plan::FailureBackoff;
 use crate::model::{
-    ApiStep, BlockReason, Blocked, Certificates, ExecutionLane, NodeStep, Observed, Plan, PodUid, Proposal,
-    Reason, Shard, Stage, Step, StepFailure, StepKind, Waiting,
+    ApiStep, BlockReason, Blocked, Certificates, ExecutionLane, NodeStep, Object, Observed, Plan, PodUid,
+    Proposal, Reason, Shard, Stage, Step, StepFailure, StepKind, Waiting,
 };
 use crate::plan::analysis::purge;
 use crate::view::ClusterView;
@@ -281,13 +281,7 @@ fn refusal_of_step(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff)
     if v.snapshot.desired.deleting && !matches!(p.step, Step::Node(NodeStep::AllowTermination { .. })) {
         return blocked(BlockReason::Deleting, "Cluster is being deleted; no further changes".to_owned());
     }
-    // Without a guard no replica of a paused cluster could sync again, as Valkey would do by
-    // itself.
-    let goes_on = matches!(
-        (&p.step, p.why),
-        (Step::Api(ApiStep::SetGate { .. }), _) | (Step::Node(NodeStep::GuardFork { .. }), Reason::Repair)
-    );
-    if v.snapshot.desired.paused && !goes_on {
+    if v.snapshot.desired.paused && !goes_on_in_a_pause(v, p) {
         return blocked(BlockReason::Paused, v.snapshot.desired.pause_message().to_owned());
     }
     if let (
@@ -303,6 +297,17 @@ fn refusal_of_step(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff)
     let seconds = (until.since(v.snapshot.now) + 999) / 1000;
     let message = format!("{failure} (tried again in {seconds} s)");
     Some(Blocked { code: BlockReason::BackingOff, shard: None, message, failure: Some(failure) })
+}
+
+/// Whether the step protects the data or the clients, and changes no member.
+fn goes_on_in_a_pause(v: &ClusterView<'_>, p: &Proposal) -> bool {
+    match &p.step {
+        Step::Api(ApiStep::SetGate { .. }) => true,
+        Step::Api(ApiStep::Apply(Object::Budget)) => v.snapshot.recorded.formation_complete,
+        // Without a guard no replica could sync again, as Valkey would do by itself.
+        Step::Node(NodeStep::GuardFork { .. }) => p.why == Reason::Repair,
+        _ => false,
+    }
 }
 
 /// The disruptions that the accepted steps still allow.

@@ -1,4 +1,5 @@
-//! Deletes Pods that hold nothing: ended ones, and outdated ones that never became members.
+//! Deletes Pods that hold nothing: ended ones, and empty ones that are outdated or in the way
+//! of a drain.
 //!
 //! A failed Pod is kept as long as it explains why the next ones wait.
 
@@ -6,7 +7,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{
     ApiStep, BlockReason, NodeId, NodeReport, Observed, Phase, Plan, Proposal, Reason, Shard, Stage,
 };
-use crate::plan::analysis::members::{expected_members, must_be_recreated};
+use crate::plan::analysis::members::{expected_members, reason_to_recreate};
 use crate::plan::analysis::missing_primaries;
 use crate::plan::analysis::modules::missing_module_problem;
 use crate::plan::limits::replacement_backoff;
@@ -17,6 +18,7 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
     let proofs = missing_primaries::pods_needed_as_evidence(v);
     for m in v.all_members().filter(|m| !m.pod.terminating) {
         let earlier = v.snapshot.is_outdated(m.pod);
+        let recreation = reason_to_recreate(v, m);
         match m.pod.phase {
             Phase::Finished { .. } => handle_ended_pod(v, m, proofs.contains(&m.pod.uid), &mut plan),
             Phase::Pending if earlier => {
@@ -33,12 +35,8 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
                     "it has an outdated spec and never joined",
                 ));
             }
-            Phase::Running if must_be_recreated(v, m) => {
-                plan.steps.push(delete_step(
-                    m,
-                    DeletionPrecondition::Empty,
-                    "it has an outdated spec and cannot read the keys that its shard will get",
-                ));
+            Phase::Running if recreation.is_some() => {
+                plan.steps.extend(recreation.map(|why| delete_step(m, DeletionPrecondition::Empty, why)));
             }
             Phase::Running
                 if !v.snapshot.recorded.formation_complete

@@ -42,11 +42,9 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
     let closed = closed_shards(v);
     let mut todo: Vec<(Reason, Shard)> = v
         .shards()
-        .filter(|(shard, _)| {
-            v.snapshot.desired.wants(*shard) || closed.contains(shard) || has_unreadable_keys(v, *shard)
-        })
         .filter(|(shard, _)| shards::has_slots(v, *shard))
         .filter_map(|(shard, _)| Some((most_urgent_reason(v, shard)?, shard)))
+        .filter(|(why, shard)| closed.contains(shard) || is_worth_replacing(v, *shard, *why))
         // Draining and better placement do not depend on the change that waits for a purge.
         .filter(|(why, _)| *why != Reason::Upgrade || !purge::is_purge_pending(v))
         .collect();
@@ -85,6 +83,12 @@ fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
     Some(if reasons.chain([first]).any(|w| w == Reason::Evacuate) { Reason::Evacuate } else { first })
 }
 
+/// Whether members of the shard are replaced for this reason. A shard that is being removed gets a
+/// new member only if its slots cannot move without one, or if a drain waits for its last copy.
+fn is_worth_replacing(v: &ClusterView<'_>, shard: Shard, why: Reason) -> bool {
+    v.snapshot.desired.wants(shard) || why == Reason::Evacuate || has_unreadable_keys(v, shard)
+}
+
 /// Hands over if that is due, and returns whether the shard is ready for its next replacement.
 fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) -> bool {
     let Some((primary, _)) = v.primary(shard) else { return false };
@@ -120,7 +124,7 @@ fn remaining_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Itera
 }
 
 fn add_replacement(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) {
-    if !unschedulable::has_schedulable_worker(v) {
+    if !v.snapshot.has_schedulable_worker() {
         plan.blocked.push(unschedulable::no_worker_problem(v, shard, &PlacementConstraints::default()));
         return;
     }

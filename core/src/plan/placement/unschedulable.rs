@@ -14,11 +14,6 @@ use crate::model::{
 };
 use crate::view::{ClusterView, Member};
 
-/// Whether there is a worker that a member may be assigned to.
-pub(crate) fn has_schedulable_worker(v: &ClusterView<'_>) -> bool {
-    v.snapshot.kubernetes.workers.values().any(|w| w.schedulable)
-}
-
 /// Returns the fields of the spec that keep members off workers, and off how many.
 fn excluding_fields(v: &ClusterView<'_>) -> Vec<String> {
     let mut all: BTreeMap<&str, usize> = BTreeMap::new();
@@ -38,7 +33,7 @@ pub(crate) fn no_worker_problem(
     constraints: &PlacementConstraints,
 ) -> Blocked {
     let barriers = excluding_fields(v).join("; ");
-    let message = match (has_schedulable_worker(v), barriers.is_empty()) {
+    let message = match (v.snapshot.has_schedulable_worker(), barriers.is_empty()) {
         (true, _) => no_match_message(v, shard, constraints, &barriers),
         (false, true) => format!(
             "Shard {shard} waits for a worker: all are cordoned, tainted or not Ready; uncordon or add a worker (a member leaves only after \

@@ -172,8 +172,10 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     let Some((member, node)) = primary_or_designated(v, shard) else {
         return Some("its primary is not responding".to_owned());
     };
-    if let Some(m) = v.staying(shard).find(|m| members::must_be_recreated(v, m)) {
-        return Some(format!("{} is recreated first, to read the keys of newer versions", m.pod.name));
+    for m in v.staying(shard) {
+        if let Some(why) = members::reason_to_recreate(v, m) {
+            return Some(format!("{} is recreated first: {why}", m.pod.name));
+        }
     }
     if !member.is_staying() || !node.replication_enabled || node.loading {
         return Some(format!("{} is not ready", member.pod.name));

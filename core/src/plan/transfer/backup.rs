@@ -6,6 +6,7 @@
 use crate::model::transfer::{BackupSettings, TransferKind, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Slots};
 use crate::plan::analysis::backups::next_backup;
+use crate::plan::analysis::members;
 use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
 use crate::view::ClusterView;
 
@@ -45,6 +46,9 @@ fn essentials_of(settings: &BackupSettings) -> Fingerprint {
 fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if v.snapshot.recorded.restore.is_some() {
         return Some("shards are being loaded");
+    }
+    if members::has_just_found_no_room(v) {
+        return Some("a member may need its room");
     }
     v.responding().any(|(_, node)| node.is_moving_slots()).then_some("slots are moving")
 }

@@ -8,11 +8,13 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use ledger::resp::Connection;
 use sandbox::Sandbox;
 use serde_json::json;
+use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
@@ -166,11 +168,19 @@ async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant)
 }
 
 /// Changes a cluster to what earlier versions left. It has another text in the ConfigMap, no
-/// network policy, no `shape` and `selector` in the status, no role labels, and nodes on which the
+/// network policy, one disruption budget for all shards, no `shape` and `selector` in the status, no role labels, and nodes on which the
 /// operator's own user has fewer rights.
 async fn leave_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Result<()> {
     write_as_an_earlier_one(context, cluster).await?;
     policies(context, cluster).delete(&labels::common_name(&cluster.name), &DeleteParams::default()).await?;
+    let budgets = budgets(context, cluster);
+    let for_all = json!({ "spec": { "minAvailable": 5, "selector": { "matchLabels": { labels::SHARD_INDEX: null } } } });
+    budgets
+        .patch(&labels::common_name(&cluster.name), &PatchParams::default(), &Patch::Merge(for_all))
+        .await?;
+    for shard in [Shard(1), Shard(2)] {
+        budgets.delete(&labels::budget_name(&cluster.name, shard), &DeleteParams::default()).await?;
+    }
     let less = Patch::Merge(json!({ "status": { "shape": null, "selector": null } }));
     cluster.api().patch_status(&cluster.name, &PatchParams::default(), &less).await?;
     for pod in cluster.primaries().await? {
@@ -200,7 +210,7 @@ async fn write_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Re
     Ok(())
 }
 
-/// Checks that the ConfigMap, the network policy, the status and the rights of the operator's user
+/// Checks that the ConfigMap, the policy, the budgets, the status and the rights of the operator's user
 /// are those of this version.
 async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
@@ -208,6 +218,11 @@ async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let text = serde_json::to_string(&maps.get(&name).await?.data)?;
     ensure!(!text.contains("An earlier operator"), "{text}");
     policies(context, cluster).get(&name).await.context("there is no network policy")?;
+    for shard in (0..3).map(Shard) {
+        let budget = budgets(context, cluster).get(&labels::budget_name(&cluster.name, shard)).await?;
+        let counted = budget.status.map(|status| (status.expected_pods, status.desired_healthy));
+        ensure!(counted == Some((2, 1)), "the budget of shard {shard} selects and keeps {counted:?} Pods");
+    }
     let status = cluster.get().await?.status.unwrap_or_default();
     ensure!(status.shape.is_some() && status.selector.is_some(), "the status lacks fields: {status:?}");
     for pod in cluster.addresses().await?.into_keys() {
@@ -216,6 +231,10 @@ async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
         ensure!(own.is_some_and(|l| l.contains(NEW_RIGHT)), "{pod} says of the operator's user {own:?}");
     }
     Ok(())
+}
+
+fn budgets(context: &TestContext, cluster: &Cluster) -> Api<PodDisruptionBudget> {
+    Api::namespaced(context.client.clone(), &cluster.namespace)
 }
 
 fn policies(context: &TestContext, cluster: &Cluster) -> Api<NetworkPolicy> {

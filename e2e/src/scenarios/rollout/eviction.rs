@@ -18,7 +18,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a primary that is deleted or evicted, and the only member of a cluster, serve until they are replaced",
+    about: "a primary that is deleted or evicted, and a deleted only member, serve until they are replaced",
     run: |context| run(context).boxed_local(),
 };
 
@@ -37,7 +37,7 @@ async fn run(context: &TestContext) -> Result<()> {
         context.cluster(json!({ "shards": 1, "replicas": 0, "terminationGracePeriodSeconds": 10 })).await?;
     alone.ready(alone.applied, LIMIT).await?;
     fill_one_shard(&alone, 0).await?;
-    lose_primary(context, &alone, 1, 0, true).await
+    lose_primary(context, &alone, 1, 0, false).await
 }
 
 async fn lose_primary(

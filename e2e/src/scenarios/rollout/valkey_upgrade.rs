@@ -3,14 +3,14 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Api;
 use ledger::resp::Connection;
 use sandbox::images;
 use serde_json::{Value, json};
+use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::TestContext;
@@ -97,10 +97,9 @@ async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &
         load.mark(&what);
         let began = Instant::now();
         cluster.change(spec(size, at_once, path.to)).await?;
-        let members = size.0 * (size.1 + 1);
         let took = cluster.ready(began, LIMIT).await?;
         cluster.whole(shards, replicas, LIMIT).await?;
-        one_at_a_time(context, &cluster, members).await?;
+        one_at_a_time(context, &cluster, size).await?;
         for (name, pod) in
             cluster.pods().await?.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none())
         {
@@ -113,25 +112,19 @@ async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &
     Ok(load.kept(context, &what, replicas + 1).await?.longest_gap())
 }
 
-/// Returns how many members evictions have to leave, and how many they may take now.
-async fn budget(context: &TestContext, cluster: &Cluster) -> Result<(i32, i32)> {
+/// Checks that evictions may take one member of each shard after the upgrade, unless it is the last.
+async fn one_at_a_time(
+    context: &TestContext,
+    cluster: &Cluster,
+    (shards, replicas): (u16, u16),
+) -> Result<()> {
     let budgets: Api<PodDisruptionBudget> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let live = budgets.get(&labels::common_name(&cluster.name)).await?;
-    let least = match live.spec.and_then(|spec| spec.min_available) {
-        Some(IntOrString::Int(least)) => least,
-        other => bail!("the budget leaves {other:?}"),
-    };
-    Ok((least, live.status.map_or(0, |status| status.disruptions_allowed)))
-}
-
-/// Checks that evictions may take exactly one member after the upgrade.
-async fn one_at_a_time(context: &TestContext, cluster: &Cluster, members: u16) -> Result<()> {
-    eventually("evictions to be allowed one member", LIMIT, async || {
-        let (least, allowed) = budget(context, cluster).await?;
-        ensure!(
-            (least, allowed) == (i32::from(members) - 1, 1),
-            "they have to leave {least} of {members}, and may take {allowed}"
-        );
+    eventually("evictions to be allowed one member of each shard", LIMIT, async || {
+        for shard in (0..shards).map(Shard) {
+            let budget = budgets.get(&labels::budget_name(&cluster.name, shard)).await?;
+            let allowed = budget.status.map_or(0, |status| status.disruptions_allowed);
+            ensure!(allowed == i32::from(replicas > 0), "they may take {allowed} of shard {shard}");
+        }
         Ok(())
     })
     .await

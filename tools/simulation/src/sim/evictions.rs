@@ -1,11 +1,12 @@
-//! Simulates evictions: the API server accepts one only within the `PodDisruptionBudget`, and
+//! Simulates evictions: the API server accepts one only within the budget of the shard, and
 //! `kubectl drain` asks again until it does.
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::policy::v1::PodDisruptionBudgetSpec;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use valkey_cluster_operator::model::{Evictions, Phase, PodName, Snapshot};
-use valkey_cluster_operator::plan::analysis::evictions;
-use valkey_cluster_operator::resources;
-use valkey_cluster_operator::view::ClusterView;
+use valkey_cluster_operator::model::{Phase, PodName, Shard, Snapshot};
+use valkey_cluster_operator::resources::disruption_budgets;
 
 use crate::sim::kubernetes::PodObject;
 use crate::sim::operator::mutant::{EVICTIONS, Mutant};
@@ -15,17 +16,16 @@ use crate::sim::world::World;
 /// Milliseconds between two requests for the same eviction.
 const RETRY_MS: i64 = 1000;
 
-impl World {
-    /// Writes the budget that follows from these facts.
-    pub(crate) fn write_budget(&mut self, facts: &Snapshot) {
-        let allowed = match self.mutant {
-            Mutant::Protection(EVICTIONS) => Evictions::OneOf(facts.serving()),
-            _ => evictions::allowed_evictions(&ClusterView::new(facts)),
-        };
-        self.kube.budget =
-            resources::build_disruption_budget(&facts.desired, allowed).spec.unwrap_or_default();
-    }
+/// Milliseconds after which the eviction of a Pod is given up, unless its worker is being drained.
+const GIVE_UP_MS: i64 = 60_000;
 
+/// Returns the `PodDisruptionBudgets` that the operator wants with these facts.
+pub(crate) fn wanted_budgets(facts: &Snapshot) -> BTreeMap<Shard, PodDisruptionBudgetSpec> {
+    let shards = disruption_budgets::protected_shards(facts).into_iter();
+    shards.map(|shard| (shard, disruption_budgets::build_spec(&facts.desired, shard))).collect()
+}
+
+impl World {
     /// Asks for the eviction of a Pod, from now on.
     pub(crate) fn ask_to_evict(&mut self, name: &PodName) {
         self.kube.pods.get_mut(name).expect("the caller has just seen it").unwanted_since = Some(self.now);
@@ -38,6 +38,12 @@ impl World {
 
     /// Requests the evictions that are due in this tick.
     pub(crate) fn evictions(&mut self) {
+        for object in self.kube.pods.values_mut() {
+            let worker = object.pod.worker.as_ref().and_then(|name| self.kube.workers.get(name));
+            if !worker.is_some_and(|w| w.worker.draining) {
+                object.unwanted_since.take_if(|since| self.now - *since > ticks(GIVE_UP_MS));
+            }
+        }
         let is_due = |o: &&PodObject| {
             !o.pod.terminating
                 && o.unwanted_since.is_some_and(|since| (self.now - since) % ticks(RETRY_MS) == 1)
@@ -59,13 +65,20 @@ impl World {
                 && !o.pod.terminating
                 && worker.is_some_and(|w| w.worker.unreachable_since.is_none())
         };
-        let ready = self.kube.pods.values().filter(|o| is_ready(o)).count();
-        let budget = &self.kube.budget;
+        if self.kube.unreachable {
+            return false;
+        }
+        let shard = object.pod.shard;
+        let Some(budget) = self.kube.budgets.get(&shard) else { return true };
+        if object.pod.phase != Phase::Running || self.mutant == Mutant::Protection(EVICTIONS) {
+            return true;
+        }
+        if !is_ready(object) && budget.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow") {
+            return true;
+        }
         let Some(IntOrString::Int(least)) = budget.min_available else { return false };
-        let is_within = i32::try_from(ready).is_ok_and(|ready| ready - i32::from(is_ready(object)) >= least);
-        let is_exempt = object.pod.phase != Phase::Running
-            || (!is_ready(object) && budget.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow"));
-        !self.kube.unreachable && (is_within || is_exempt)
+        let others = self.kube.pods.values().filter(|o| o.pod.shard == shard && o.pod.uid != object.pod.uid);
+        i32::try_from(others.filter(|o| is_ready(o)).count()).is_ok_and(|ready| ready >= least)
     }
 
     fn evict(&mut self, name: &PodName) {
@@ -74,10 +87,7 @@ impl World {
         let object = self.kube.pods.get_mut(name).expect("it is only marked");
         object.pod.disrupted = true;
         let uid = object.pod.uid.clone();
-        // The only member of a shard has nothing but its grace period.
-        if self.resource.desired.replicas > 0 {
-            self.watch.evicted.insert(uid, self.now);
-        }
+        self.watch.evicted.insert(uid, self.now);
         self.wake();
     }
 }

@@ -94,6 +94,7 @@ impl World {
                     worker.capacity = *n;
                 }
             }
+            Action::Quota(spare) => self.kube.quota = spare.map(|spare| self.kube.pods_in_quota() + spare),
             Action::Cut(w) => {
                 self.valkey.cut.insert(worker(*w));
             }

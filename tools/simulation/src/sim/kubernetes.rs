@@ -119,8 +119,10 @@ pub struct Kubernetes {
     pub(crate) unreachable: bool,
     /// The grace period of the Pods, in seconds.
     pub(crate) grace_seconds: i64,
-    /// The `PodDisruptionBudget`.
-    pub(crate) budget: PodDisruptionBudgetSpec,
+    /// The `PodDisruptionBudget` of each shard.
+    pub(crate) budgets: BTreeMap<Shard, PodDisruptionBudgetSpec>,
+    /// The most Pods that the `ResourceQuota` of the namespace allows.
+    pub(crate) quota: Option<usize>,
     next_uid: u64,
     next_ip: u32,
     free_ips: Vec<IpAddr>,
@@ -154,6 +156,19 @@ impl Kubernetes {
                 free_since: Some(0),
             },
         );
+    }
+
+    /// Returns the number of Pods that count against a quota: all that have not ended.
+    pub(crate) fn pods_in_quota(&self) -> usize {
+        self.pods.values().filter(|o| !matches!(o.pod.phase, Phase::Finished { .. })).count()
+    }
+
+    /// Returns the refusal of one more Pod, if the quota is used up.
+    pub(crate) fn check_quota(&self) -> Result<(), String> {
+        match self.quota {
+            Some(most) if self.pods_in_quota() >= most => Err(format!("exceeded quota: pods={most}")),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn create(&mut self, new: NewPod, now: i64) {

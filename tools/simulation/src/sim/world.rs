@@ -107,8 +107,6 @@ pub struct World {
     pub(crate) sampling: Sampling,
     /// The tick of each event of the script.
     pub happened: Vec<i64>,
-    /// Whether the script has evictions.
-    pub(crate) expects_evictions: bool,
     /// The number of shards for which the load has data.
     pub(crate) first_shards: u16,
     pub(crate) lineages: u64,
@@ -178,7 +176,6 @@ impl World {
             mutant: Mutant::None,
             sampling: Sampling { above: if start.brief { 1 } else { usize::MAX }, owners: 1, others: 1 },
             happened: Vec::new(),
-            expects_evictions: false,
             first_shards: start.shards,
             lineages: 0,
             first_capacity: None,

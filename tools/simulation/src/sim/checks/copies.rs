@@ -28,11 +28,15 @@ impl World {
         self.watch.evicted.get(uid).is_some_and(|at| at - self.watch.harmed_at > NOTICED)
     }
 
+    /// Returns the tick since which nothing has kept the operator from seeing and acting.
+    fn calm_since(&self) -> i64 {
+        self.watch.harmed_at.max(self.watch.upset_at).max(self.watch.paused_at)
+    }
+
     /// Notes the faults that last, and the stale copies that the operator has had the time to find.
     pub(crate) fn watch_copies(&mut self) {
         let valkey = &self.valkey;
         let is_hindered = self.away.is_some()
-            || self.resource.desired.paused
             || self.operator_faults.refuse > 0
             || !(valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.dark.is_empty())
             || !valkey.one_way_cuts.is_empty()
@@ -40,14 +44,17 @@ impl World {
         if is_hindered {
             self.watch.harmed_at = self.now;
         }
-        if is_hindered || self.operator_faults.lose > 0 {
+        if self.resource.desired.paused {
+            self.watch.paused_at = self.now;
+        }
+        if is_hindered || self.resource.desired.paused || self.operator_faults.lose > 0 {
             self.watch.rounds.hindered_at = self.now;
         }
         // A round may begin while a released Pod ends. To forget its node is other work.
         if self.kube.pods.values().any(PodObject::is_leaving) {
             self.watch.rounds.disturbed_at = self.now;
         }
-        let calm_since = self.watch.harmed_at.max(self.watch.upset_at);
+        let calm_since = self.calm_since();
         let has_primary = |n: &Node| n.of.as_ref().is_some_and(|of| valkey.nodes.contains_key(of));
         for node in valkey.nodes.values() {
             match node.stale_since {
@@ -66,7 +73,7 @@ impl World {
     /// Returns an error if a copy that is known to be stale leads, and the operator has not
     /// accepted the loss in time.
     pub(crate) fn stale_primary(&self) -> Option<String> {
-        let calm_since = self.watch.harmed_at.max(self.watch.upset_at);
+        let calm_since = self.calm_since();
         let is_late =
             |mark: &Mark| matches!(mark, Mark::Leads(since) if self.now - calm_since.max(*since) > NOTICED);
         let leads = |id: &NodeId| self.valkey.nodes.get(id).is_some_and(Node::leads);

@@ -9,11 +9,12 @@ use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::{
-    ApiStep, DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodRef, PodUid, Shard, Slots, Snapshot,
-    SpreadMode, Step, Target,
+    ApiStep, DataLayout, Desired, NodeId, NodeStep, Object, Outcome, PodName, PodRef, PodUid, Shard, Slots,
+    Snapshot, SpreadMode, Step, Target,
 };
 use valkey_cluster_operator::resources;
 
+use crate::sim::evictions::wanted_budgets;
 use crate::sim::kubernetes::NewPod;
 use crate::sim::run::tally;
 use crate::sim::state::operator::Applied;
@@ -65,6 +66,7 @@ impl World {
         let (stale, desired) = (No::Stale, &facts.desired);
         match step {
             ApiStep::MarkFormed => self.resource.formed = true,
+            ApiStep::Apply(Object::Budget) => self.kube.budgets = wanted_budgets(facts),
             ApiStep::Apply(object) => {
                 self.kube.drifted.remove(object);
             }
@@ -374,6 +376,7 @@ impl World {
         if self.kube.pods.contains_key(name) {
             return Err(No::Stale(format!("{name} exists already")));
         }
+        self.kube.check_quota().map_err(No::Failed)?;
         if constraints.prestarted {
             self.prestarts(name);
         } else {

@@ -85,10 +85,6 @@ impl World {
         self.operators[number] = operator;
         let pass = Pass { plan, results, crashed, fresh };
         if !crashed && self.away.is_none() {
-            // The budget only matters when an eviction asks for it, and takes time to compute.
-            if self.expects_evictions {
-                self.write_budget(&snapshot);
-            }
             self.publish(&snapshot, &pass, sees_now);
         }
         self.tally.one(tally::PASSES);

@@ -31,8 +31,8 @@ const WARNING: &str = "the warning before an upgrade";
 
 /// The protection that slows the writers during a fork.
 pub const PACING: &str = "the pacing of writers";
-/// The protection that allows no eviction while a shard is exposed.
-pub const EVICTIONS: &str = "the wait of evictions for the data";
+/// The protection that refuses the eviction of a last copy.
+pub const EVICTIONS: &str = "the disruption budgets";
 /// The protection that replaces a primary that was deposed while it ran.
 pub const DEPOSED: &str = "the memory of deposed primaries";
 

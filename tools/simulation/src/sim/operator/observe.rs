@@ -11,9 +11,9 @@ use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
 use valkey_cluster_operator::model::pod::running_pods_by_address;
 use valkey_cluster_operator::model::{
-    KubernetesState, NodeId, NodeReport, ObservationHistory, Observed, Peer, Peers, Pod, PodName, PodUid,
-    ProbeFailure, RecordedState, ReplicationLink, Role, SecretState, Snapshot, UserRequests, ValkeyState,
-    WriteState, valkey_config,
+    KubernetesState, NodeId, NodeReport, Object, ObservationHistory, Observed, Peer, Peers, Pod, PodName,
+    PodUid, ProbeFailure, RecordedState, ReplicationLink, Role, SecretState, Snapshot, UserRequests,
+    ValkeyState, WriteState, valkey_config,
 };
 use valkey_cluster_operator::report::{hand_over_request, recorded_state};
 use valkey_cluster_operator::state::history::PassHistory;
@@ -22,6 +22,7 @@ use valkey_cluster_operator::view::ClusterView;
 use valkey_cluster_operator::view::history::returned_nodes;
 
 use crate::sim::TICK_MS;
+use crate::sim::evictions::wanted_budgets;
 use crate::sim::state::operator::Applied;
 use crate::sim::valkey::{Node, Valkey};
 use crate::sim::world::World;
@@ -82,6 +83,9 @@ impl World {
                     .map(|wanted| hand_over_request(wanted, self.resource.status.as_ref())),
             },
         };
+        if self.kube.budgets != wanted_budgets(&snapshot) {
+            snapshot.kubernetes.outdated_objects.insert(Object::Budget);
+        }
         if !past.departed.is_empty() {
             let view = ClusterView::new(&snapshot);
             let returned: Vec<_> =

@@ -1,6 +1,7 @@
 //! Runs a script tick by tick, until the operator stays quiet or an invariant is violated.
 
 mod full_nodes;
+mod hindered_evictions;
 pub mod random;
 pub mod random_recoveries;
 pub mod random_rounds;
@@ -15,7 +16,7 @@ use valkey_cluster_operator::model::BlockReason;
 
 use crate::sim::operator::Pass;
 use crate::sim::operator::mutant::Mutant;
-use crate::sim::run::script::{Action, Script, When};
+use crate::sim::run::script::{Script, When};
 use crate::sim::state::trace::Trace;
 use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
@@ -60,8 +61,6 @@ pub fn run_script(script: &Script, trace: Trace) -> End {
 pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
     let mut world = World::new(&script.start, trace);
     world.mutant = mutant;
-    world.expects_evictions =
-        script.events.iter().any(|(_, a)| matches!(a, Action::Evict(_) | Action::Drain(_)));
     let mut events = script.events.iter().peekable();
     let (mut calm_since, mut last_event) = (0, 0);
     let patience = PATIENCE + script.start.load.map_or(0, |load| COPIES * ticks(load.copy_ms(load.limit())));

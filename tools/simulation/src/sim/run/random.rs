@@ -7,6 +7,7 @@ use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 
 use crate::sim::run::full_nodes::{self, FULL_AT};
+use crate::sim::run::hindered_evictions;
 use crate::sim::run::run_script;
 use crate::sim::run::script::{Action, Command, Script, When, Who};
 use crate::sim::state::start::Start;
@@ -111,6 +112,7 @@ fn on_full_nodes(
         let at = rng.random_range(0..span);
         events.extend(full_nodes::random_fault(rng, start, at));
     }
+    events.extend(hindered_evictions::random_events(start, span));
     events.into_iter().map(later).collect()
 }
 
@@ -133,6 +135,7 @@ pub(super) fn peace(start: &Start) -> Vec<Action> {
         Action::Api(true),
         Action::Operators(1),
         Action::Paused(false),
+        Action::Quota(None),
         Action::Image("valkey:9".into()),
         Action::Config("maxmemory-policy".into(), None),
     ];
@@ -232,6 +235,7 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
         24 | 25 => one(Action::Image(another_image(start, at))),
         21 => both(Action::Paused(true), Action::Paused(false)),
         22 => one(Action::Stranger),
+        23 if small < 3 => both(Action::Quota(Some(small)), Action::Quota(None)),
         26..=28 => one(Action::Shards(rng.random_range(1..=6))),
         29 | 30 => both(Action::Power(w), Action::Boot(w)),
         31 => one(match rng.random_range(0..3) {

@@ -149,6 +149,8 @@ pub enum Action {
     Uncordon(u16),
     /// Sets how many Pods a worker can hold.
     Capacity(u16, usize),
+    /// Sets a `ResourceQuota` with room for this many Pods beyond those that exist, or removes it.
+    Quota(Option<usize>),
     /// Cuts the network of the worker; its processes keep running.
     Cut(u16),
     /// Ends the cut of the network.
@@ -258,9 +260,10 @@ impl Action {
                 | Action::HandOver(_)
                 | Action::Certificate(..)
                 | Action::Subscribers(..)
-                | Action::Paused(false)
+                | Action::Paused(_)
                 | Action::Operators(_)
-                | Action::Capacity(_, 100..)
+                | Action::Capacity(..)
+                | Action::Quota(_)
                 | Action::Api(true)
                 | Action::Heal(_)
                 | Action::Show(_)
@@ -334,6 +337,8 @@ impl fmt::Display for Action {
             Action::Cordon(w) => write!(f, "cordon w{w}"),
             Action::Uncordon(w) => write!(f, "uncordon w{w}"),
             Action::Capacity(w, n) => write!(f, "capacity w{w} {n}"),
+            Action::Quota(Some(spare)) => write!(f, "quota {spare}"),
+            Action::Quota(None) => write!(f, "quota off"),
             Action::Cut(w) => write!(f, "cut w{w}"),
             Action::Heal(w) => write!(f, "heal w{w}"),
             Action::Hide(w) => write!(f, "hide w{w}"),
@@ -532,6 +537,8 @@ fn action(text: &str) -> Result<Action, String> {
         ["cordon", _] => Action::Cordon(short(1)?),
         ["uncordon", _] => Action::Uncordon(short(1)?),
         ["capacity", _, _] => Action::Capacity(short(1)?, n(2)?),
+        ["quota", "off"] => Action::Quota(None),
+        ["quota", _] => Action::Quota(Some(n(1)?)),
         ["cut", _] => Action::Cut(short(1)?),
         ["heal", _] => Action::Heal(short(1)?),
         ["hide", _] => Action::Hide(short(1)?),

@@ -91,6 +91,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::ByHand(_, Command::Reshard(_)) => "by hand: reshard",
         Action::Cordon(_) => "worker cordoned",
         Action::Capacity(_, 0..100) => "worker without room",
+        Action::Quota(Some(_)) => "quota of Pods",
         Action::Cut(_) => "worker cut off",
         Action::Hide(_) => "worker that the operator alone cannot reach",
         Action::Api(false) => "API server away",
@@ -108,6 +109,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Operators(_)
         | Action::Uncordon(_)
         | Action::Capacity(..)
+        | Action::Quota(None)
         | Action::Heal(_)
         | Action::Show(_)
         | Action::Api(true)

@@ -33,7 +33,9 @@ pub(crate) struct Watch {
     pub unreported: Unreported,
     /// When a fault was last in effect. Planned work is none.
     pub harmed_at: i64,
-    /// The evicted members of shards with replicas, and when they were evicted.
+    /// When the cluster was last paused.
+    pub paused_at: i64,
+    /// The evicted members, and when they were evicted.
     pub evicted: BTreeMap<PodUid, i64>,
     /// The copies that the operator can know to be stale.
     pub stale: BTreeMap<NodeId, Mark>,

@@ -1,0 +1,75 @@
+//! The notice for a drain that waits: a disruption budget refuses the eviction of a member, and the
+//! operator cannot replace that member.
+
+use std::collections::BTreeSet;
+
+use super::health::Health;
+use super::types::short_list;
+use crate::api::StatusReason;
+use crate::model::Phase;
+use crate::resources::disruption_budgets::min_available;
+use crate::view::{ClusterView, Member};
+
+/// Returns which workers wait for which Pods, and what lets their drain continue.
+pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
+    let v = health.view;
+    let held: Vec<&Member<'_>> = v.all_members().filter(|m| holds_up_a_drain(v, m)).collect();
+    if held.is_empty() {
+        return None;
+    }
+    let remedy = remedy(health)?;
+    let workers: BTreeSet<String> =
+        held.iter().filter_map(|m| m.pod.worker.as_ref()).map(ToString::to_string).collect();
+    Some(format!(
+        "A drain of {} waits for {}, which cannot be evicted before a replacement is in sync; {remedy}. If \
+         the data may be lost, set spec.podDisruptionBudget.mode to Disabled",
+        short_list(workers.into_iter().collect()),
+        short_list(held.iter().map(|m| m.pod.name.to_string()).collect()),
+    ))
+}
+
+/// Whether the member is on a draining worker, and the budget of its shard refuses its eviction.
+fn holds_up_a_drain(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    let s = v.snapshot;
+    let is_running = |m: &Member<'_>| m.pod.phase == Phase::Running && !m.pod.terminating;
+    if !s.desired.budget || !is_running(m) || !s.worker_of(m.pod).is_some_and(|worker| worker.draining) {
+        return false;
+    }
+    let others = v.members(m.pod.shard).iter().filter(|other| other.pod.uid != m.pod.uid);
+    let ready = others.filter(|other| is_running(other) && other.is_in_service() && !other.pod.unready);
+    ready.count() < usize::from(min_available(&s.desired, m.pod.shard))
+}
+
+/// Returns what a replacement needs; `None` if nothing keeps it from starting.
+fn remedy(health: &Health<'_, '_>) -> Option<String> {
+    let s = health.view.snapshot;
+    if s.desired.paused {
+        return Some("resume reconciliation".to_owned());
+    }
+    if !s.has_schedulable_worker() {
+        return Some("add or uncordon a worker that the spec allows".to_owned());
+    }
+    let reason = health.problems.iter().map(|problem| &problem.reason).find(|r| stops_new_members(r))?;
+    let advice = match reason {
+        StatusReason::NoWorker | StatusReason::PodUnschedulable => "add a worker with room for one more Pod",
+        StatusReason::PodCreateFailed => "raise the quota, or correct the policy that refuses a new Pod",
+        _ => "correct what keeps the new Pod from starting",
+    };
+    Some(format!("{advice} (see {reason} in the condition Degraded)"))
+}
+
+fn stops_new_members(reason: &StatusReason) -> bool {
+    use StatusReason::{
+        CrashLoop, ImagePullBackOff, NoWorker, Other, PodCreateFailed, PodNotStarted, PodUnschedulable,
+    };
+    matches!(
+        reason,
+        NoWorker
+            | PodUnschedulable
+            | PodCreateFailed
+            | ImagePullBackOff
+            | CrashLoop
+            | PodNotStarted
+            | Other(_)
+    )
+}

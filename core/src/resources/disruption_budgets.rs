@@ -1,0 +1,66 @@
+//! The `PodDisruptionBudgets` of a cluster, one for each shard. Pure.
+//!
+//! Their values follow from the spec alone, and Kubernetes counts the Ready Pods. So they protect
+//! the last copy of a shard during a pause, with an invalid spec, and without an operator.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+use super::labels::{self, CLUSTER_UID, SHARD_INDEX};
+use crate::model::{Desired, Shard, Snapshot};
+
+/// Returns how many shards, counted from 0, the spec asks for or still have a Pod.
+pub fn shard_count(s: &Snapshot) -> u16 {
+    let with_pods = s.kubernetes.pods.values().map(|pod| pod.shard.0.saturating_add(1));
+    with_pods.fold(s.desired.shards, u16::max)
+}
+
+/// Returns the shards that need a budget, in the order in which to write them.
+///
+/// Shard 0 comes last, because its budget has the name under which earlier releases kept one budget
+/// for all shards. That one must go on selecting a shard until the shard has its own.
+pub fn protected_shards(s: &Snapshot) -> Vec<Shard> {
+    if !s.desired.budget {
+        return Vec::new();
+    }
+    (1..shard_count(s)).chain([0]).map(Shard).collect()
+}
+
+/// Returns how many Ready Pods an eviction must leave in a shard: all but one, and never less than
+/// one. A shard that is being removed gets no new replicas, so only its last copy is protected.
+pub fn min_available(desired: &Desired, shard: Shard) -> u16 {
+    if desired.wants(shard) { desired.replicas.max(1) } else { 1 }
+}
+
+/// Returns the budget of a shard.
+pub fn build(desired: &Desired, shard: Shard) -> PodDisruptionBudget {
+    PodDisruptionBudget {
+        metadata: ObjectMeta {
+            owner_references: Some(labels::owned_by(&desired.key)),
+            ..labels::object_metadata(desired, labels::budget_name(&desired.key.name, shard))
+        },
+        spec: Some(build_spec(desired, shard)),
+        status: None,
+    }
+}
+
+/// Returns the spec of the budget of a shard.
+///
+/// It has an absolute `minAvailable`: Kubernetes would compute a percentage or `maxUnavailable`
+/// from the scale subresource, which counts shards.
+pub fn build_spec(desired: &Desired, shard: Shard) -> PodDisruptionBudgetSpec {
+    let selected = BTreeMap::from([
+        (CLUSTER_UID.to_owned(), desired.key.uid.clone()),
+        (SHARD_INDEX.to_owned(), shard.to_string()),
+    ]);
+    PodDisruptionBudgetSpec {
+        min_available: Some(IntOrString::Int(min_available(desired, shard).into())),
+        selector: Some(LabelSelector { match_labels: Some(selected), match_expressions: None }),
+        // A Pod that is not Ready may still hold the last copy.
+        unhealthy_pod_eviction_policy: Some("IfHealthyBudget".to_owned()),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,89 @@
+//! Tests what the disruption budgets protect, and what the status says of a drain that waits.
+
+use testkit::plan_world::parse_world;
+use valkey_cluster_core::model::{Object, Outcome, Snapshot, StepKind, StepResult};
+use valkey_cluster_core::report::report;
+use valkey_cluster_core::resources::disruption_budgets::{min_available, protected_shards};
+
+use super::clusters::{done, planned};
+
+const REFUSAL: &str = "pods \"valkey-c-0-1\" is forbidden: exceeded quota: pods";
+
+fn world(lines: &[&str]) -> Snapshot {
+    parse_world(lines).unwrap()
+}
+
+fn drain_notice(s: &Snapshot, creation: &Outcome) -> Option<String> {
+    let plan = planned(s);
+    let outcome = |kind| if kind == StepKind::CreatePod { creation.clone() } else { Outcome::Done };
+    let mut results: Vec<StepResult> = done(&plan);
+    for result in &mut results {
+        result.outcome = outcome(result.proposal.step.kind());
+    }
+    let status = report(s, &plan, &results, None).status;
+    status.conditions.into_iter().find(|c| c.type_ == "DrainBlocked").map(|c| c.message)
+}
+
+#[test]
+fn every_shard_with_a_pod_keeps_its_last_copy() {
+    let budgets = |lines: &[&str]| -> Vec<(u16, u16)> {
+        let s = world(lines);
+        protected_shards(&s).into_iter().map(|shard| (shard.0, min_available(&s.desired, shard))).collect()
+    };
+    assert_eq!(budgets(&["cluster 1x0 healthy"]), [(0, 1)]);
+    assert_eq!(budgets(&["cluster 2x1 healthy"]), [(1, 1), (0, 1)]);
+    assert_eq!(budgets(&["cluster 2x1 healthy", "member 0-2", "pod 1-1 absent"]), [(1, 1), (0, 1)]);
+    assert_eq!(budgets(&["cluster 2x2 new"]), [(1, 2), (0, 2)]);
+    assert_eq!(budgets(&["cluster 3x2 healthy", "spec shards=2"]), [(1, 2), (2, 1), (0, 2)]);
+}
+
+#[test]
+fn a_drain_that_cannot_go_on_says_what_it_needs() {
+    let drained = ["cluster 1x0 healthy", "pod 0-0 worker=w1", "worker w1 cordoned"];
+    let with = |more: &[&str]| world(&[&drained, more].concat());
+    assert_eq!(drain_notice(&with(&[]), &Outcome::Done), None, "the replacement is on its way");
+    for (more, creation, needs) in [
+        (&["worker w2 cordoned", "worker w3 cordoned"][..], Outcome::Done, "add or uncordon a worker"),
+        (&["spec paused=true"], Outcome::Done, "resume reconciliation"),
+        (&[], Outcome::Failed(REFUSAL.to_owned()), "raise the quota"),
+    ] {
+        let message = drain_notice(&with(more), &creation).unwrap();
+        assert!(message.starts_with("A drain of w1 waits for valkey-c-0-0, "), "{message}");
+        assert!(message.contains(needs), "{message}");
+    }
+    let mut cache = with(&["spec paused=true"]);
+    cache.desired.budget = false;
+    assert_eq!(drain_notice(&cache, &Outcome::Done), None);
+}
+
+#[test]
+fn a_member_that_can_be_evicted_blocks_no_drain() {
+    let lines = ["cluster 1x1 healthy", "pod 0-0 worker=w1", "pod 0-1 worker=w2", "worker w1 cordoned"];
+    let s = world(&[&lines[..], &["spec paused=true"]].concat());
+    assert_eq!(drain_notice(&s, &Outcome::Done), None);
+}
+
+#[test]
+fn budgets_are_written_during_a_pause() {
+    let mut s = world(&["cluster 2x1 healthy", "spec paused=true"]);
+    s.kubernetes.outdated_objects = [Object::Budget].into();
+    let steps = planned(&s).steps;
+    assert_eq!(steps.iter().map(|p| p.step.kind()).collect::<Vec<_>>(), [StepKind::Apply]);
+}
+
+#[test]
+fn refusals_by_a_quota_are_one_series_until_a_pod_is_created() {
+    let mut s = world(&["cluster 1x1 healthy", "pod 0-1 absent"]);
+    let steps = planned(&s).steps;
+    let create = &steps.iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap().step;
+    let (start, refused) = (s.now, Outcome::Failed(REFUSAL.to_owned()));
+    let mut first_after = |outcome: &Outcome, ms: i64| {
+        s.history.record_outcome(create, outcome, start.plus_ms(ms));
+        s.history.quota_refusals.map(|series| series.first.since(start))
+    };
+    assert_eq!(first_after(&Outcome::Failed("timeout".to_owned()), 0), None);
+    assert_eq!(first_after(&refused, 1_000), Some(1_000));
+    assert_eq!(first_after(&refused, 31_000), Some(1_000));
+    assert_eq!(first_after(&refused, 600_000), Some(600_000));
+    assert_eq!(first_after(&Outcome::Done, 601_000), None);
+}

@@ -1,0 +1,44 @@
+//! Generates evictions that come while the operator cannot replace a member: there is no room, the
+//! quota is used up, the image is missing, or the cluster is paused halfway through an upgrade.
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::sim::run::script::{Action, When, Who};
+use crate::sim::state::start::Start;
+
+/// The share of the runs with a load that have such evictions.
+const SHARE: f64 = 0.3;
+
+/// How long the obstacle lasts, in ticks. A short grace period ends before.
+const HINDERED: i64 = 150;
+
+/// Returns an obstacle and the evictions that meet it, within the first `span` ticks; or nothing.
+/// The events that end all faults remove the obstacle.
+pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
+    let mut rng = StdRng::seed_from_u64(start.seed ^ 0xE71C);
+    if !rng.random_bool(SHARE) {
+        return Vec::new();
+    }
+    let at = rng.random_range(0..span);
+    let workers = 1..=u16::try_from(start.workers).expect("few workers");
+    let mut events: Vec<(i64, Action)> = match rng.random_range(0..5) {
+        0 => workers.clone().map(|w| (at, Action::Capacity(w, 0))).collect(),
+        1 => vec![(at, Action::Quota(Some(0)))],
+        2 => vec![(at, Action::Image("missing".into()))],
+        _ => {
+            let halfway = at + rng.random_range(10..40);
+            vec![(at, Action::Image("valkey:10".into())), (halfway, Action::Paused(true))]
+        }
+    };
+    let (first, drained) = (at + rng.random_range(40..120), rng.random_range(workers));
+    if rng.random_bool(0.5) {
+        events.push((first, Action::Drain(drained)));
+    } else {
+        let shard = rng.random_range(0..start.shards);
+        events.push((first, Action::Evict(Who::Replica(shard))));
+        events.push((first + rng.random_range(0..40), Action::Evict(Who::Primary(shard))));
+    }
+    events.push((first + HINDERED, Action::Uncordon(drained)));
+    events.into_iter().map(|(tick, action)| (When::At(tick), action)).collect()
+}
