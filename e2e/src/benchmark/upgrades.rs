@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use k8s_openapi::api::core::v1::ResourceQuota;
-use kube::Api;
 use kube::api::PostParams;
 use serde_json::{Value, json};
 
@@ -17,6 +15,7 @@ use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, Level, Values, random_text};
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::write_load::Load;
+use crate::harness::quota;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
@@ -104,15 +103,7 @@ async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
 
 /// Sets a quota that admits the present Pods of the namespace and one more.
 async fn leave_room_for_one_pod(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let quotas: Api<ResourceQuota> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let pods = (cluster.pods().await?.len() + 1).to_string();
-    let quota = json!({ "metadata": { "name": "pods" }, "spec": { "hard": { "pods": pods } } });
-    quotas.create(&PostParams::default(), &serde_json::from_value(quota)?).await?;
-    eventually("the quota to count the Pods", LIMIT, async || {
-        quotas.get("pods").await?.status.and_then(|status| status.used).context("it has no status")
-    })
-    .await
-    .map(drop)
+    quota::limit_pods(context, &cluster.namespace, cluster.pods().await?.len() + 1).await
 }
 
 /// Starts a server that no operator manages, beside the cluster. Returns its address, and the time

@@ -16,6 +16,7 @@ pub(crate) mod memory_watch;
 pub(crate) mod operator;
 pub(crate) mod outside;
 pub(crate) mod prometheus;
+pub(crate) mod quota;
 pub(crate) mod ready_watch;
 pub(crate) mod results;
 pub(crate) mod server;

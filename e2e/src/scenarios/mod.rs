@@ -33,7 +33,7 @@ pub use crate::harness::environment::{ClusterAccess, Environment, RunningChecker
 pub use crate::harness::results::Count;
 pub use crate::harness::results::Skipped;
 pub use crate::harness::setup::{Target, prepare_contexts};
-pub use crate::scenarios::failures::chaos::{ChaosOptions, run_chaos};
+pub use crate::scenarios::failures::chaos::{ChaosOptions, Size, run_chaos};
 pub use crate::scenarios::lifecycle::demo::run_demo;
 
 pub use crate::harness::context::Suite;
@@ -62,6 +62,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         failures::chaos::SCENARIO,
         scaling::scale_replicas::SCENARIO,
         rollout::eviction::SCENARIO,
+        rollout::last_copy::SCENARIO,
         rollout::valkey_upgrade::SCENARIO,
         rollout::pod_template::SCENARIO,
         rollout::drain::SCENARIO,

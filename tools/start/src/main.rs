@@ -40,7 +40,8 @@ fn main() -> ExitCode {
 fn runs_long(arguments: &[String]) -> bool {
     let words: Vec<&str> = arguments.iter().flat_map(|word| word.split('=')).collect();
     let has = |option: &str, value: &str| words.windows(2).any(|pair| pair == [option, value]);
-    has("--suite", "full") || (words.contains(&"ci") && !has("--suite", "ci"))
+    let is_whole_ci = words.contains(&"ci") && !has("--suite", "ci") && !words.contains(&"--quick");
+    has("--suite", "full") || is_whole_ci
 }
 
 #[cfg(test)]
@@ -52,5 +53,6 @@ mod tests {
         let long = |line: &str| runs_long(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
         assert!(long("ci") && long("--name b ci") && long("test --suite full") && long("test --suite=full"));
         assert!(!long("demo") && !long("test full") && !long("test --suite ci create"));
+        assert!(!long("ci --quick"));
     }
 }

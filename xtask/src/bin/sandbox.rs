@@ -111,7 +111,12 @@ enum Action {
         /// Repeat only this round; the first is 1.
         #[arg(long)]
         round: Option<std::num::NonZeroUsize>,
-        /// Fill the nodes to their memory limit, and overwrite their keys as fast as possible.
+        /// Run only the cluster of this size, such as 2x0. Sizes other than 3x1 get only planned
+        /// work.
+        #[arg(long)]
+        shape: Option<scenarios::Size>,
+        /// Fill the nodes to their memory limit and overwrite their keys as fast as possible. Also
+        /// mix in drains, backups, pauses, balancing, quotas and a frozen operator, on four shapes.
         #[arg(long)]
         full: bool,
     },
@@ -127,7 +132,12 @@ enum Action {
     },
     /// Run formatting, lints, tests and all scenarios, with one count at the end; removes the
     /// sandbox.
-    Ci,
+    Ci {
+        /// Run only formatting, lints, the tests that need no server, a short simulation and a few
+        /// scenarios.
+        #[arg(long)]
+        quick: bool,
+    },
     /// Disconnect a worker from the network; its Pods keep running.
     Cut {
         /// w1, w2, …
@@ -212,9 +222,9 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
                 new_runtime()?.block_on(ci::test_scenarios(&targets, &names, suite, tls, &progress)),
             );
         }
-        Action::Chaos { seed, minutes, round, full } => {
+        Action::Chaos { seed, minutes, round, shape, full } => {
             let seed = seed.unwrap_or_else(rand::random);
-            let play = scenarios::ChaosOptions { seed, minutes, round, is_full: full };
+            let play = scenarios::ChaosOptions { seed, minutes, round, shape, is_full: full };
             let rounds = scenarios::run_chaos(&arguments.name, play, &progress);
             return report_count(new_runtime()?.block_on(rounds));
         }
@@ -225,11 +235,15 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
             return report_count(count);
         }
         Action::Crd { file } => return report_count(ci::validate_crd(&file, &progress)),
-        Action::Ci => {
+        Action::Ci { quick } => {
             let (runtime, run) = (new_runtime()?, suite::Run::begin(&arguments.name));
-            return report_count(
-                run.map(|_run| runtime.block_on(ci::run_everything(&arguments.name, &progress))),
-            );
+            return report_count(run.map(|_run| {
+                if quick {
+                    runtime.block_on(ci::run_quick(&arguments.name, &progress))
+                } else {
+                    runtime.block_on(ci::run_everything(&arguments.name, &progress))
+                }
+            }));
         }
         Action::Cut { worker } => open()?.cut(worker)?,
         Action::Heal { worker } => open()?.heal(worker)?,

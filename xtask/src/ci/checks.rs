@@ -21,13 +21,17 @@ use crate::ci::libtest::count_results;
 pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
 /// Number of random runs of the simulated world in this suite.
 const RUNS: &str = "1000";
+/// Number of random runs in `cargo ci --quick`.
+const QUICK_RUNS: &str = "60";
 /// The test program of the searches.
 const SEARCH: &str = "simulation";
+/// The test that makes the random runs.
+const RANDOM_RUNS: &str = "random_runs::every_run_ends_well";
 /// Beginnings of the names of the tests that run in this program. They simulate thousands of
 /// clusters.
 const SEARCHES: [&str; 8] = [
     "scripts::every_script_gives_its_summary",
-    "random_runs::every_run_ends_well",
+    RANDOM_RUNS,
     "fault_search::no_single_fault_at_any_point",
     "spec_changes::every_walk_ends",
     "spec_changes::every_change_of_size",
@@ -110,6 +114,22 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     command.env("VALKEY_SERVERS", write_server_scripts(progress)?);
     command.env("PROMTOOL", servers::prometheus_dir(&Cache::open()?, progress)?.join("promtool"));
     run_test_programs("tests", command, progress)
+}
+
+/// Runs the tests that need neither Kubernetes nor a server, except for the searches.
+pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
+    let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--tests", "--"];
+    for name in SEARCHES {
+        arguments.extend(["--skip", name]);
+    }
+    run_test_programs("tests", cargo_command(&arguments), progress)
+}
+
+/// Runs the first few random runs of the simulation.
+pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
+    let mut command = cargo_command(["test", "--workspace", "--locked", "--test", SEARCH, RANDOM_RUNS]);
+    command.env("RUNS", QUICK_RUNS);
+    run_test_programs("simulated runs", command, progress)
 }
 
 /// Runs the searches.

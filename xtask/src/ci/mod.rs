@@ -25,6 +25,9 @@ pub use crate::ci::checks::{CRD, validate_crd};
 /// Number of sandboxes of `cargo ci`. Two keep two cores busy; a third only slows them down.
 const SANDBOXES: u8 = 2;
 
+/// The scenarios of `cargo ci --quick`: a cluster forms, heals, and leaves a drained worker.
+const QUICK_SCENARIOS: [&str; 3] = ["create", "lost_member", "last_copy"];
+
 /// Returns the names of this many sandboxes, the first of which has this name.
 pub fn sandbox_names(name: &str, count: u8) -> impl Iterator<Item = String> {
     (1..=count).map(move |number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") })
@@ -127,4 +130,23 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
         block_in_place(|| beside.join()).unwrap_or_else(|_| Count::failed("checks: a panic".to_owned()));
     phases.add("scenarios and the checks beside them", scenario_time + began.elapsed(), checked);
     phases.print_times_and_warnings()
+}
+
+/// Runs the checks that give an answer within minutes, also after a failure. Its sandbox is new,
+/// and is removed at the end.
+pub async fn run_quick(name: &str, progress: &Progress) -> Count {
+    let mut phases = Phases::new(progress);
+    phases.add("programs compiled", progress.compile_time(), Count::default());
+    phases.run("formatting", || checks::check_formatting(progress));
+    phases.run("lints", || checks::check_lints(&Background::new(name), progress));
+    phases.run("tests compiled", || checks::compile_tests(progress));
+    phases.run("tests", || checks::run_quick_tests(progress));
+    phases.run("simulation", || checks::run_short_simulation(progress));
+    phases.run("sandbox", || remove_sandboxes(sandbox_names(name, 1), progress));
+    match prepare_contexts(&[Target::Sandbox(name.to_owned())], Suite::Ci, false, progress).await {
+        Ok(contexts) => run_scenarios(&contexts, &QUICK_SCENARIOS.map(str::to_owned), &mut phases),
+        Err(error) => phases.count(Count::failed(format!("scenarios: {error:#}"))),
+    }
+    phases.run("the end of the sandbox", || remove_sandboxes(sandbox_names(name, 1), progress));
+    phases.print_times()
 }

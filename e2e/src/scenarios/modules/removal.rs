@@ -3,22 +3,18 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use k8s_openapi::api::core::v1::ResourceQuota;
-use kube::Api;
-use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 
 use super::subject::{Modules, Subject};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::load::write_load::Load;
+use crate::harness::quota;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::full_nodes::trial::Trial;
 
-/// The name of the quota that holds a replacement up.
-const QUOTA: &str = "pods";
 /// How long the operator may go on trying, before the notes are read.
 const TRYING: Duration = Duration::from_secs(2);
 
@@ -84,18 +80,17 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> 
     let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
     let mut subject = Subject::create(trial, line, &spec).await?;
     let (cluster, limit) = (&subject.cluster, trial.limit);
-    let quotas: Api<ResourceQuota> = Api::namespaced(trial.context.client.clone(), &trial.namespace);
     Server::primary(cluster, 0).await?.call(&["SET", "plain", "text"]).await?;
 
     // The quota admits the first replacement only, so that the primary has to stay.
-    set_quota(&quotas, 3, limit).await?;
+    quota::limit_pods(trial.context, &trial.namespace, 3).await?;
     cluster.change(Modules::None.in_spec(&subject.spec)).await?;
     eventually("the first replacement", limit, async || {
         ensure!(cluster.pods().await?.len() == 3, "it is not there");
         Ok(())
     })
     .await?;
-    set_quota(&quotas, 0, limit).await?;
+    quota::limit_pods(trial.context, &trial.namespace, 0).await?;
     eventually("the only replica to lack the module", limit, async || ensure_mixed(cluster).await).await?;
     ensure!(count_keys(cluster).await? == 1, "the cluster has other keys than the string");
 
@@ -107,7 +102,7 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, line: &str) -> Result<()> 
             Ok(())
         })
         .await?;
-        quotas.delete(QUOTA, &DeleteParams::default()).await?;
+        quota::remove_limit(trial.context, &trial.namespace).await?;
         wait_for_refusal(trial, cluster).await
     };
     subject.beside_writes("first notes beside a replica without the module", 0, go_on).await?;
@@ -129,17 +124,4 @@ async fn ensure_mixed(cluster: &Cluster) -> Result<()> {
 
 async fn has_module(server: &mut Server) -> Result<bool> {
     Ok(server.call(&["INFO", "modules"]).await?.text().is_some_and(|text| text.contains("name=note,")))
-}
-
-/// Admits new Pods only up to this number, and waits until that is enforced.
-async fn set_quota(quotas: &Api<ResourceQuota>, pods: u32, limit: Duration) -> Result<()> {
-    let hard = json!({ "pods": pods.to_string() });
-    let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": QUOTA }, "spec": { "hard": hard } });
-    quotas.patch(QUOTA, &PatchParams::apply("scenario").force(), &Patch::Apply(&quota)).await?;
-    eventually("the quota to be in force", limit, async || {
-        let found = json!(quotas.get(QUOTA).await?.status.and_then(|status| status.hard));
-        ensure!(found == hard, "it is {found}");
-        Ok(())
-    })
-    .await
 }

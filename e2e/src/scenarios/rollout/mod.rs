@@ -2,6 +2,7 @@
 
 pub(crate) mod drain;
 pub(crate) mod eviction;
+pub(crate) mod last_copy;
 pub(crate) mod pod_template;
 pub(crate) mod required_spread;
 pub(crate) mod taints;

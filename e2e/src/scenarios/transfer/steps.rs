@@ -33,19 +33,19 @@ pub(super) async fn filled_cluster(context: &TestContext, namespace: &str, spec:
 }
 
 /// Changes a part of the object, as `kubectl patch --type=merge` does.
-pub(super) async fn patch(cluster: &Cluster, part: Value) -> Result<()> {
+pub(crate) async fn patch(cluster: &Cluster, part: Value) -> Result<()> {
     cluster.api().patch(&cluster.name, &PatchParams::default(), &Patch::Merge(part)).await?;
     Ok(())
 }
 
 /// Returns a condition, if it is about the present spec.
-pub(super) fn condition<'a>(cr: &'a ValkeyCluster, name: &str) -> Option<&'a Condition> {
+pub(crate) fn condition<'a>(cr: &'a ValkeyCluster, name: &str) -> Option<&'a Condition> {
     let conditions = &cr.status.as_ref()?.conditions;
     conditions.iter().find(|c| c.type_ == name && c.observed_generation == cr.metadata.generation)
 }
 
 /// Requests a backup by the annotation, and returns the value of the request.
-pub(super) async fn request_backup(cluster: &Cluster) -> Result<String> {
+pub(crate) async fn request_backup(cluster: &Cluster) -> Result<String> {
     let request = rand::random::<u64>().to_string();
     patch(cluster, json!({ "metadata": { "annotations": { "valkey.io/backup": request } } })).await?;
     Ok(request)

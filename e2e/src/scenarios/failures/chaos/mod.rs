@@ -9,6 +9,9 @@
 //!
 //! The lanes count a write as acknowledged only when a replica has it as well (`WAIT 1`), and no
 //! fault takes the last copy in sync. So none of these writes may be lost.
+//!
+//! With full nodes, the rounds also have planned work, and further runs have only that, on small
+//! clusters. There every acknowledged write counts.
 
 mod act;
 mod schedule;
@@ -24,11 +27,14 @@ use futures::FutureExt;
 use serde_json::json;
 
 use super::chaos::act::FaultInjector;
-use super::chaos::schedule::{Round, Schedule, Size};
+pub use super::chaos::schedule::Size;
+use super::chaos::schedule::{Mix, Round, Schedule};
+use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::write_load::light_options;
+use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::operator::operator_install;
 use crate::harness::results::Count;
 use crate::harness::setup::prepare_sandbox;
@@ -53,11 +59,20 @@ const READ_BACK: Duration = Duration::from_secs(30);
 const MEMORY_LIMIT: &str = "128Mi";
 /// The values of full nodes.
 const VALUES: Values = Values::Strings(4000);
+/// The number of hash tags of full nodes. With so few, the shards have an uneven load to balance.
+const TAGS: usize = 60;
+/// The initial sizes with full nodes, which share the time of a run.
+const SHAPES: [Size; 4] = [
+    Size::FIRST,
+    Size { shards: 2, replicas: 0 },
+    Size { shards: 1, replicas: 1 },
+    Size { shards: 1, replicas: 0 },
+];
 
 async fn from_the_environment(context: &TestContext) -> Result<()> {
     let seed = context.seed()?;
     let minutes = u64::try_from(context.times(MINUTES.0, MINUTES.1))?;
-    run_rounds(context, ChaosOptions { seed, minutes, round: None, is_full: false }).await.map(drop)
+    run_shapes(context, ChaosOptions { seed, minutes, round: None, shape: None, is_full: false }).await
 }
 
 /// The parameters of a run.
@@ -69,13 +84,44 @@ pub struct ChaosOptions {
     pub minutes: u64,
     /// Repeats only this round.
     pub round: Option<NonZeroUsize>,
+    /// Runs only the cluster of this initial size.
+    pub shape: Option<Size>,
     /// Whether the nodes are at their `maxmemory`, under a client that writes as fast as it can.
     pub is_full: bool,
 }
 
 impl ChaosOptions {
+    fn first_size(self) -> Size {
+        self.shape.unwrap_or(Size::FIRST)
+    }
+
+    fn mix(self) -> Mix {
+        if self.first_size() != Size::FIRST {
+            Mix::PlannedWork
+        } else if self.is_full {
+            Mix::Both
+        } else {
+            Mix::Failures
+        }
+    }
+
+    /// Returns the options of the run on each cluster.
+    fn runs(self) -> Vec<Self> {
+        if self.shape.is_some() || !self.is_full {
+            return vec![self];
+        }
+        let minutes = self.minutes.div_ceil(SHAPES.len() as u64);
+        let run = |(shape, offset)| Self {
+            shape: Some(shape),
+            minutes,
+            seed: self.seed.wrapping_add(offset),
+            ..self
+        };
+        SHAPES.into_iter().zip(0..).map(run).collect()
+    }
+
     fn rounds(self, workers: usize) -> Box<dyn Iterator<Item = Round>> {
-        let mut all = Schedule::new(self.seed, workers);
+        let mut all = Schedule::new(self.seed, workers, self.first_size(), self.mix());
         match self.round {
             None => Box::new(all),
             Some(number) => Box::new(all.nth(number.get() - 1).into_iter().cycle()),
@@ -87,6 +133,7 @@ impl fmt::Display for ChaosOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cargo sandbox chaos --seed {} --minutes {}", self.seed, self.minutes)?;
         f.write_str(if self.is_full { " --full" } else { "" })?;
+        self.shape.map_or(Ok(()), |shape| write!(f, " --shape {shape}"))?;
         self.round.map_or(Ok(()), |round| write!(f, " --round {round}"))
     }
 }
@@ -99,22 +146,36 @@ impl fmt::Display for ChaosOptions {
 pub async fn run_chaos(name: &str, play: ChaosOptions, progress: &Progress) -> Result<Count> {
     let context = prepare_sandbox(name, progress).await?;
     context.begin(SCENARIO.name());
-    let result = run_rounds(&context, play).await;
+    let result = run_shapes(&context, play).await;
     if result.is_err() {
         progress.line(context.what_happened());
     }
     context.clean().await?;
-    Ok(result.map_or_else(|error| Count::failed(format!("chaos: {error:#}")), |_| Count::passed()))
+    Ok(result.map_or_else(|error| Count::failed(format!("chaos: {error:#}")), |()| Count::passed()))
 }
 
-/// Runs rounds until the time is over, and returns their number.
-async fn run_rounds(context: &TestContext, play: ChaosOptions) -> Result<usize> {
+/// Runs one cluster after another. None of their Pods may be `OOMKilled`.
+async fn run_shapes(context: &TestContext, play: ChaosOptions) -> Result<()> {
+    for run in play.runs() {
+        let namespace = context.namespace().await?;
+        let mut memory = MemoryWatch::new(context, &namespace);
+        tokio::select! {
+            result = run_rounds(context, &namespace, run) => result?,
+            Err(kill) = memory.until_kill() => return Err(kill.context(run.to_string())),
+        }
+        context.clean().await?;
+    }
+    Ok(())
+}
+
+/// Runs rounds on one cluster until the time is over.
+async fn run_rounds(context: &TestContext, namespace: &str, play: ChaosOptions) -> Result<()> {
     let sandbox = context.sandbox("takes power and cables from workers")?;
     context.say(format_args!("to tell it again: {play}"));
-    let cluster = context.cluster(first_spec(play.is_full)).await?;
+    let cluster = context.apply(namespace, "demo", first_spec(context, namespace, play).await?).await?;
     cluster.ready(cluster.applied, WHOLE).await?;
     let overwrites = if play.is_full { Some(fill_and_overwrite(&cluster).await?) } else { None };
-    let checker = start_confirmed_writes(&cluster).await?;
+    let checker = start_writes(&cluster, play.mix()).await?;
     let mut actor = FaultInjector::new(context, sandbox, &cluster).await?;
     let (began, mut rounds) = (Instant::now(), 0);
     for round in play.rounds(actor.workers()) {
@@ -145,36 +206,44 @@ async fn run_rounds(context: &TestContext, play: ChaosOptions) -> Result<usize> 
     let report = checker.stop().await?;
     judge(context, &report).with_context(|| format!("{play}, {rounds} rounds"))?;
     context.say(format_args!(
-        "seed {}: {rounds} rounds in {:.1} min, {} writes on two nodes each, none lost",
+        "seed {}, {}: {rounds} rounds in {:.1} min, {} acknowledged writes, none lost",
         play.seed,
+        play.first_size(),
         began.elapsed().as_secs_f64() / 60.0,
         report.judged.acked
     ));
-    Ok(rounds)
+    Ok(())
 }
 
 /// Returns the spec of the first round. Full nodes evict only keys with a time to live, which those
 /// of the write checker do not have.
-fn first_spec(is_full: bool) -> serde_json::Value {
-    let Size { shards, replicas } = Size::FIRST;
-    if is_full {
-        json!({ "shards": shards, "replicas": replicas, "config": { "maxmemory-policy": "volatile-lru" },
-            "resources": { "limits": { "memory": MEMORY_LIMIT } } })
-    } else {
-        json!({ "shards": shards, "replicas": replicas })
+async fn first_spec(context: &TestContext, namespace: &str, play: ChaosOptions) -> Result<serde_json::Value> {
+    let Size { shards, replicas } = play.first_size();
+    let mut spec = serde_json::Map::new();
+    spec.insert("shards".to_owned(), json!(shards));
+    spec.insert("replicas".to_owned(), json!(replicas));
+    if play.is_full {
+        spec.insert("config".to_owned(), json!({ "maxmemory-policy": "volatile-lru" }));
+        spec.insert("resources".to_owned(), json!({ "limits": { "memory": MEMORY_LIMIT } }));
     }
+    if play.mix() != Mix::Failures {
+        let storage = BackupStorage::volume(context, namespace, "backups", None).await?;
+        spec.insert("backup".to_owned(), json!({ "storage": storage.spec, "keep": { "last": 1 } }));
+    }
+    Ok(spec.into())
 }
 
 /// Fills all nodes, and starts a client that keeps them full, also with more shards.
 async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
-    let mut data = BulkData::of(VALUES).with_ttl(true).fill(cluster, Level::Full).await?;
+    let mut data = BulkData::of(VALUES).in_tags(TAGS).with_ttl(true).fill(cluster, Level::Full).await?;
     data.count *= 2;
     Overwrites::start(cluster, &data).await
 }
 
-/// Starts a write checker whose writes count only when a replica has them as well.
-async fn start_confirmed_writes(cluster: &Cluster) -> Result<WriteCheckerHandle> {
-    let options = Options { read_back_within: READ_BACK, ..light_options(cluster, 1).await? };
+/// Starts a write checker. Among failures, its writes count only when a replica has them as well.
+async fn start_writes(cluster: &Cluster, mix: Mix) -> Result<WriteCheckerHandle> {
+    let copies = u16::from(mix != Mix::PlannedWork);
+    let options = Options { read_back_within: READ_BACK, ..light_options(cluster, copies).await? };
     let checker = WriteChecker::start(options).await?;
     checker.wait_flowing().await?;
     Ok(checker)
@@ -219,6 +288,6 @@ fn judge(context: &TestContext, report: &WriteReport) -> Result<()> {
     }
     ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);
     let lost = report.lost();
-    ensure!(lost == 0, "{lost} writes that two nodes had are lost, in {rounds:?}: {}", report.summary());
+    ensure!(lost == 0, "{lost} acknowledged writes are lost, in {rounds:?}: {}", report.summary());
     Ok(())
 }

@@ -2,6 +2,7 @@
 //! repeated.
 
 use std::fmt;
+use std::str::FromStr;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -12,14 +13,43 @@ const MOST: usize = 3;
 
 /// The wanted size of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Size {
-    pub shards: u16,
-    pub replicas: u16,
+pub struct Size {
+    pub(crate) shards: u16,
+    pub(crate) replicas: u16,
 }
 
 impl Size {
-    /// The initial size of every cluster.
+    /// The initial size of a cluster that gets failures. It survives the loss of any worker.
     pub(crate) const FIRST: Self = Self { shards: 3, replicas: 1 };
+}
+
+impl FromStr for Size {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parsed = text.split_once('x').map(|(shards, replicas)| (shards.parse(), replicas.parse()));
+        match parsed {
+            Some((Ok(shards @ 1..=4), Ok(replicas @ 0..=2))) => Ok(Self { shards, replicas }),
+            _ => Err("write SHARDSxREPLICAS with 1 to 4 shards and 0 to 2 replicas, such as 2x0".to_owned()),
+        }
+    }
+}
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}x{}", self.shards, self.replicas)
+    }
+}
+
+/// What the rounds of a run are made of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mix {
+    /// Failures of Pods, workers and the control plane.
+    Failures,
+    /// Planned work, and failures of the operator and of backups. None of it may lose a write.
+    PlannedWork,
+    /// Each about half of the time.
+    Both,
 }
 
 /// A member, by its role at the time of the fault.
@@ -61,10 +91,33 @@ pub(crate) enum Fault {
     Resize(Size),
     /// A rolling replacement of all members.
     Restart,
+    /// Planned work, or an obstacle for it.
+    Planned(Work),
+}
+
+/// Planned work, or an obstacle for it. Those with a duration end by themselves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Work {
+    /// `kubectl drain`, which gives up after this time.
+    Drain(WorkerAt, Duration),
+    /// Asks once for the eviction of a member.
+    Evict(Who),
+    /// Requests a backup.
+    Backup,
+    /// Requests a backup, and sends SIGSTOP to its process.
+    FreezeBackup(Duration),
+    /// SIGSTOP of the leading operator.
+    FreezeOperator(Duration),
+    /// Sets `spec.paused`.
+    PauseCluster(Duration),
+    /// A quota that admits no new Pod.
+    Quota(Duration),
+    /// Sets or removes `spec.balance`.
+    Balance(bool),
 }
 
 impl Fault {
-    /// Whether it affects one member, which may have disappeared a moment before.
+    /// Whether it affects one Pod, which may have disappeared a moment before.
     pub(crate) fn is_about_a_member(self) -> bool {
         matches!(
             self,
@@ -74,6 +127,7 @@ impl Fault {
                 | Self::Pause(..)
                 | Self::Busy(..)
                 | Self::Isolate(..)
+                | Self::Planned(Work::Evict(_) | Work::FreezeBackup(_))
         )
     }
 }
@@ -94,12 +148,21 @@ pub(crate) struct Schedule {
     number: usize,
     size: Size,
     workers: usize,
+    mix: Mix,
+    is_balanced: bool,
 }
 
 impl Schedule {
-    /// Returns the schedule of a seed for this many workers.
-    pub(crate) fn new(seed: u64, workers: usize) -> Self {
-        Self { rng: StdRng::seed_from_u64(seed), number: 0, size: Size::FIRST, workers: workers.max(1) }
+    /// Returns the schedule of a seed for this many workers and a cluster of this initial size.
+    pub(crate) fn new(seed: u64, workers: usize, size: Size, mix: Mix) -> Self {
+        Self {
+            rng: StdRng::seed_from_u64(seed),
+            number: 0,
+            size,
+            workers: workers.max(1),
+            mix,
+            is_balanced: false,
+        }
     }
 
     fn member(&mut self) -> Who {
@@ -112,6 +175,40 @@ impl Schedule {
     }
 
     fn fault(&mut self) -> Fault {
+        let is_planned = match self.mix {
+            Mix::Failures => false,
+            Mix::PlannedWork => true,
+            Mix::Both => self.rng.random_bool(0.5),
+        };
+        if is_planned { self.planned_work() } else { self.failure() }
+    }
+
+    fn planned_work(&mut self) -> Fault {
+        let worker = self.rng.random_range(0..self.workers);
+        let work = match self.rng.random_range(0..16) {
+            0..=2 => Work::Drain(worker, self.seconds(10, 30)),
+            3 => Work::Evict(self.member()),
+            4 => Work::Backup,
+            5 | 6 => Work::FreezeBackup(self.seconds(5, 25)),
+            7 | 8 => Work::FreezeOperator(self.seconds(3, 25)),
+            9 => Work::PauseCluster(self.seconds(5, 20)),
+            10 => Work::Quota(self.seconds(5, 20)),
+            11 | 12 => {
+                self.is_balanced = !self.is_balanced;
+                Work::Balance(self.is_balanced)
+            }
+            13 => {
+                // Failures need a second shard for an election.
+                let fewest = if self.mix == Mix::PlannedWork { 1 } else { 2 };
+                self.size.shards = self.rng.random_range(fewest..=3);
+                return Fault::Resize(self.size);
+            }
+            _ => return Fault::Restart,
+        };
+        Fault::Planned(work)
+    }
+
+    fn failure(&mut self) -> Fault {
         let worker = self.rng.random_range(0..self.workers);
         match self.rng.random_range(0..26) {
             0..=2 => Fault::Delete(self.member()),
@@ -145,7 +242,9 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         self.number += 1;
-        let faults = (0..self.rng.random_range(1..=MOST)).map(|_| (self.seconds(0, 6), self.fault()));
+        // Planned work is safe by itself, so its rounds always combine several kinds.
+        let fewest = if self.mix == Mix::PlannedWork { 2 } else { 1 };
+        let faults = (0..self.rng.random_range(fewest..=MOST)).map(|_| (self.seconds(0, 6), self.fault()));
         let faults = faults.collect();
         Some(Round { number: self.number, faults, size: self.size })
     }
@@ -176,8 +275,26 @@ impl fmt::Display for Fault {
             Self::KillOperator { both: true } => write!(f, "kill both operators"),
             Self::KillOperator { both: false } => write!(f, "kill the leading operator"),
             Self::HangApi(d) => write!(f, "the API server hangs for {:.1} s", s(d)),
-            Self::Resize(size) => write!(f, "resize to {}x{}", size.shards, size.replicas),
+            Self::Resize(size) => write!(f, "resize to {size}"),
             Self::Restart => write!(f, "replace every member"),
+            Self::Planned(work) => work.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for Work {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let s = |d: &Duration| d.as_secs_f64();
+        match self {
+            Self::Drain(at, d) => write!(f, "drain worker {} for {:.1} s", at + 1, s(d)),
+            Self::Evict(member) => write!(f, "evict {member}"),
+            Self::Backup => write!(f, "back up"),
+            Self::FreezeBackup(d) => write!(f, "a backup freezes for {:.1} s", s(d)),
+            Self::FreezeOperator(d) => write!(f, "the operator freezes for {:.1} s", s(d)),
+            Self::PauseCluster(d) => write!(f, "pause the cluster for {:.1} s", s(d)),
+            Self::Quota(d) => write!(f, "the quota is full for {:.1} s", s(d)),
+            Self::Balance(true) => write!(f, "set spec.balance"),
+            Self::Balance(false) => write!(f, "remove spec.balance"),
         }
     }
 }
@@ -198,14 +315,26 @@ mod tests {
 
     #[test]
     fn a_seed_always_gives_the_same_rounds() {
-        let rounds = |seed| Schedule::new(seed, 3).take(50).map(|r| r.to_string()).collect::<Vec<_>>();
+        let rounds = |seed| {
+            Schedule::new(seed, 3, Size::FIRST, Mix::Both).take(50).map(|r| r.to_string()).collect::<Vec<_>>()
+        };
         assert_eq!(rounds(7), rounds(7));
         assert_ne!(rounds(7), rounds(8));
     }
 
     #[test]
+    fn planned_work_has_no_failure_of_a_member_and_keeps_the_number_of_replicas() {
+        let rounds: Vec<Round> =
+            Schedule::new(1, 3, "2x0".parse().unwrap(), Mix::PlannedWork).take(100).collect();
+        assert!(rounds.iter().all(|round| round.size.replicas == 0));
+        let faults = || rounds.iter().flat_map(|round| &round.faults).map(|(_, fault)| fault);
+        assert!(faults().all(|f| matches!(f, Fault::Planned(_) | Fault::Resize(_) | Fault::Restart)));
+        assert!(faults().any(|f| *f == Fault::Planned(Work::Balance(false))));
+    }
+
+    #[test]
     fn every_fault_comes_up_and_each_round_knows_its_size() {
-        let rounds: Vec<Round> = Schedule::new(1, 3).take(300).collect();
+        let rounds: Vec<Round> = Schedule::new(1, 3, Size::FIRST, Mix::Failures).take(300).collect();
         let all =
             |is: fn(&Fault) -> bool| rounds.iter().flat_map(|r| &r.faults).filter(|(_, f)| is(f)).count();
         assert!(all(|f| matches!(f, Fault::PowerOff(..))) > 10);

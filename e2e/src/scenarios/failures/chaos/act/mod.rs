@@ -3,6 +3,8 @@
 //!
 //! May cause any fault that the sandbox offers.
 
+mod planned;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -19,6 +21,7 @@ use super::survivable::{keeps_a_copy_of_every_shard, near_side_decides};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{self, FaultGuard};
 use crate::harness::operator::operator_install;
+use crate::harness::quota;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -51,6 +54,8 @@ enum Mending {
     /// The API server hangs. Nothing else can be repaired until it replies.
     Api(FaultGuard),
     Cordon(String),
+    Pause,
+    Quota,
     /// A script ends by itself.
     Nothing,
 }
@@ -115,6 +120,8 @@ impl<'a> FaultInjector<'a> {
                 match scene.broken.remove(at).mend {
                     Mending::Machine(mend) | Mending::Api(mend) => mend.repair()?,
                     Mending::Cordon(worker) => drop(self.context.kubectl(&["uncordon", &worker]).await?),
+                    Mending::Pause => self.change(json!({ "paused": false })).await?,
+                    Mending::Quota => quota::remove_limit(self.context, &self.cluster.namespace).await?,
                     Mending::Nothing => {}
                 }
             }
@@ -190,6 +197,7 @@ impl<'a> FaultInjector<'a> {
             Fault::Resize(Size { shards, replicas }) => {
                 self.change(json!({ "shards": shards, "replicas": replicas })).await?;
             }
+            Fault::Planned(work) => return self.planned(work, scene).await,
             Fault::Restart => {
                 self.restarts += 1;
                 self.change(json!({ "restartedAt": self.restarts.to_string() })).await?;

@@ -1,0 +1,39 @@
+//! A `ResourceQuota` that limits the number of Pods in a namespace.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use k8s_openapi::api::core::v1::ResourceQuota;
+use kube::Api;
+use kube::api::{DeleteParams, Patch, PatchParams};
+use serde_json::json;
+
+use crate::harness::context::TestContext;
+use crate::harness::wait::eventually;
+
+const NAME: &str = "pods";
+/// Limit until Kubernetes has counted the Pods.
+const COUNTED: Duration = Duration::from_mins(2);
+
+/// Admits new Pods only up to this total, and waits until that is enforced.
+pub(crate) async fn limit_pods(context: &TestContext, namespace: &str, pods: usize) -> Result<()> {
+    let quotas: Api<ResourceQuota> = Api::namespaced(context.client.clone(), namespace);
+    let hard = json!({ "pods": pods.to_string() });
+    let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": NAME }, "spec": { "hard": hard } });
+    quotas.patch(NAME, &PatchParams::apply("scenario").force(), &Patch::Apply(&quota)).await?;
+    eventually("the quota to be in force", COUNTED, async || {
+        let status = quotas.get(NAME).await?.status.unwrap_or_default();
+        ensure!(json!(status.hard) == hard && status.used.is_some(), "its status is {status:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Deletes the quota, if it exists.
+pub(crate) async fn remove_limit(context: &TestContext, namespace: &str) -> Result<()> {
+    let quotas: Api<ResourceQuota> = Api::namespaced(context.client.clone(), namespace);
+    if quotas.get_metadata_opt(NAME).await?.is_some() {
+        quotas.delete(NAME, &DeleteParams::default()).await?;
+    }
+    Ok(())
+}

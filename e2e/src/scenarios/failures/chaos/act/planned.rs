@@ -1,0 +1,93 @@
+//! Starts the planned work of the schedule, and puts obstacles in its way.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use kube::api::EvictParams;
+use sandbox::{Container, Running};
+use serde_json::json;
+use valkey_cluster_operator::model::transfer::TransferKind;
+use valkey_cluster_operator::resources::labels;
+
+use super::{FaultInjector, Mending, RoundState, not_found};
+use crate::harness::operator::operator_install;
+use crate::harness::wait::eventually;
+use crate::harness::{fault_guard, quota};
+use crate::scenarios::failures::chaos::schedule::Work;
+use crate::scenarios::transfer::steps::request_backup;
+
+/// Limit until a requested backup runs. Other work of the round may hold it back for longer.
+const BACKUP_STARTS: Duration = Duration::from_secs(10);
+/// The longest time for which a backup runs before it freezes, in milliseconds.
+const MOST_BEFORE_FREEZE_MS: u64 = 1500;
+
+impl FaultInjector<'_> {
+    /// Starts one piece of work, or returns why it is skipped.
+    pub(super) async fn planned(&self, work: Work, scene: &mut RoundState) -> Result<Option<String>> {
+        match work {
+            Work::Drain(at, time) => {
+                let worker = self.worker(at)?;
+                self.start_drain(&worker, time).await?;
+                scene.break_for(time, Mending::Cordon(worker));
+            }
+            Work::Evict(target) => {
+                let Some((name, _)) = self.find(target).await? else { return Ok(Some(not_found(target))) };
+                self.cluster.pod_api().evict(&name, &EvictParams::default()).await?;
+            }
+            Work::Backup => drop(request_backup(self.cluster).await?),
+            Work::FreezeBackup(time) => {
+                let backup = self.start_backup().await?;
+                // At a random point of the copy.
+                tokio::time::sleep(Duration::from_millis(rand::random_range(0..MOST_BEFORE_FREEZE_MS))).await;
+                scene.break_for(time, Mending::Machine(fault_guard::suspend_server(self.sandbox, backup)?));
+            }
+            Work::FreezeOperator(time) => {
+                let Ok(leader) = self.leading_operator().await else {
+                    return Ok(Some("no operator leads".to_owned()));
+                };
+                scene.break_for(time, Mending::Machine(fault_guard::suspend_server(self.sandbox, leader)?));
+            }
+            Work::PauseCluster(time) => {
+                self.change(json!({ "paused": true })).await?;
+                scene.break_for(time, Mending::Pause);
+            }
+            Work::Quota(time) => {
+                quota::limit_pods(self.context, &self.cluster.namespace, 0).await?;
+                scene.break_for(time, Mending::Quota);
+            }
+            Work::Balance(is_wanted) => {
+                let eager = json!({ "by": "Traffic", "tolerancePercent": 15, "windowSeconds": 10 });
+                self.change(json!({ "balance": is_wanted.then_some(eager) })).await?;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Cordons a worker, and leaves `kubectl drain` running for this time. It may well not finish.
+    async fn start_drain(&self, worker: &str, time: Duration) -> Result<()> {
+        self.context.kubectl(&["cordon", worker]).await?;
+        let members = format!("--pod-selector={}={}", labels::CLUSTER, self.cluster.name);
+        let timeout = format!("--timeout={}s", time.as_secs());
+        let (kubernetes, worker) = (self.context.kubernetes().clone(), worker.to_owned());
+        tokio::task::spawn_blocking(move || kubernetes.kubectl(&["drain", &worker, &members, &timeout]));
+        Ok(())
+    }
+
+    /// Requests a backup, and returns its process.
+    async fn start_backup(&self) -> Result<Running> {
+        request_backup(self.cluster).await?;
+        let pod = labels::transfer_pod_name(&self.cluster.name, TransferKind::Backup);
+        eventually("the backup to run", BACKUP_STARTS, async || {
+            let spec = self.cluster.pod_api().get(&pod).await?.spec.unwrap_or_default();
+            let name = &spec.containers.first().context("it has no container")?.name;
+            self.sandbox.find(&Container { namespace: &self.cluster.namespace, pod: &pod, name }).await
+        })
+        .await
+    }
+
+    async fn leading_operator(&self) -> Result<Running> {
+        let pod = &operator_install::leader_pod(&self.context.client).await?;
+        let (namespace, name) = (operator_install::NAMESPACE, operator_install::CONTAINER);
+        self.sandbox.find(&Container { namespace, pod, name }).await
+    }
+}

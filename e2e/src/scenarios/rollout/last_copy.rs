@@ -1,0 +1,106 @@
+//! Tests that Kubernetes refuses to evict the last copy of a shard, whatever the operator does.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::FutureExt;
+use kube::api::EvictParams;
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::resources::labels;
+
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard;
+use crate::harness::load::write_load::Load;
+use crate::harness::quota;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::{condition, patch};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "no eviction takes the last copy of a shard: not without room, not under a quota, and not in a pause",
+    run: |context| run(context).boxed_local(),
+};
+
+const LIMIT: Duration = Duration::from_mins(2);
+
+async fn run(context: &TestContext) -> Result<()> {
+    drain_without_room(context).await.context("a drain without room")?;
+    pause_in_an_upgrade(context).await.context("a pause in an upgrade")
+}
+
+/// Drains a cluster without replicas: first without another worker, then under a full quota. The
+/// drain ends once the user has done what the status says.
+async fn drain_without_room(context: &TestContext) -> Result<()> {
+    let cluster = context.cluster(json!({ "shards": 2, "replicas": 0 })).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let load = Load::start(context, &cluster).await?;
+    let only_copy = cluster.primary_of(0).await?;
+    let worker = cluster.workers().await?.remove(&only_copy).context("it has no worker")?;
+    ensure_refused(&cluster, &only_copy).await.context("on an open worker")?;
+
+    quota::limit_pods(context, &cluster.namespace, 2).await?;
+    let mut other_cordons = Vec::new();
+    for other in context.workers().await?.iter().filter(|other| **other != worker) {
+        other_cordons.push(fault_guard::cordon_worker(context, other).await?);
+    }
+    let cordon = fault_guard::cordon_worker(context, &worker).await?;
+    wait_for_advice(&cluster, "add or uncordon a worker").await?;
+    ensure_refused(&cluster, &only_copy).await.context("without another worker")?;
+
+    drop(other_cordons);
+    wait_for_advice(&cluster, "raise the quota").await?;
+    ensure_refused(&cluster, &only_copy).await.context("under a full quota")?;
+
+    quota::remove_limit(context, &cluster.namespace).await?;
+    let members = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
+    context.kubectl(&["drain", &worker, &members, "--timeout=120s"]).await?;
+    cluster.whole(2, 0, LIMIT).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    cordon.repair()?;
+    load.kept(context, "a drain that had to wait", 1).await.map(drop)
+}
+
+/// Pauses a cluster while one shard has an additional Pod, and evicts both copies of the other.
+async fn pause_in_an_upgrade(context: &TestContext) -> Result<()> {
+    let cluster = context.cluster(json!({ "shards": 2, "replicas": 1 })).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let primary = cluster.primary_of(1).await?;
+    let replica = cluster.replica_of(1, &primary).await?;
+    // The quota admits the first replacement only, so that shard 1 stays as it is.
+    quota::limit_pods(context, &cluster.namespace, 5).await?;
+    patch(&cluster, json!({ "spec": { "restartedAt": "1" } })).await?;
+    eventually("the first replacement", LIMIT, async || {
+        ensure!(cluster.pods().await?.len() == 5, "it is not there");
+        Ok(())
+    })
+    .await?;
+    patch(&cluster, json!({ "spec": { "paused": true } })).await?;
+
+    eventually("the first eviction to be allowed", LIMIT, async || {
+        Ok(cluster.pod_api().evict(&replica, &EvictParams::default()).await?)
+    })
+    .await?;
+    ensure_refused(&cluster, &primary).await?;
+
+    quota::remove_limit(context, &cluster.namespace).await?;
+    patch(&cluster, json!({ "spec": { "paused": false } })).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    cluster.whole(2, 1, LIMIT).await.map(drop)
+}
+
+async fn wait_for_advice(cluster: &Cluster, advice: &str) -> Result<()> {
+    let advises =
+        |cr: &ValkeyCluster| condition(cr, "DrainBlocked").is_some_and(|c| c.message.contains(advice));
+    cluster.says(&format!("the advice to {advice}"), LIMIT, advises).await.map(drop)
+}
+
+async fn ensure_refused(cluster: &Cluster, pod: &str) -> Result<()> {
+    match cluster.pod_api().evict(pod, &EvictParams::default()).await {
+        Err(kube::Error::Api(status)) if status.message.contains("disruption budget") => Ok(()),
+        Err(error) => Err(error.into()),
+        Ok(_) => bail!("{pod} was evicted, although it has the last copy"),
+    }
+}
