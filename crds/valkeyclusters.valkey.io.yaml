@@ -3065,6 +3065,27 @@ spec:
                     - failures
                     - generation
                     type: object
+                  layout:
+                    description: >-
+                      The slot layout that was chosen from the sizes of the data. The shards are
+                      loaded after their slots have moved. The field is absent if they keep the slots that
+                      they have.
+                    items:
+                      description: Slots that a closed shard is to have.
+                      properties:
+                        shard:
+                          description: The index of the shard.
+                          format: int32
+                          type: integer
+                        slots:
+                          description: Its slots, such as `0-5460 6000`.
+                          type: string
+                      required:
+                      - shard
+                      - slots
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
                   progress:
                     description: >-
                       How far the Pod is, such as `Copying 12000/50000 keys`. The field is absent

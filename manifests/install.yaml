@@ -1363,9 +1363,9 @@ spec:
                 default:
                   mode: Cluster
                 description: >-
-                  The PodDisruptionBudget that the operator maintains for the cluster. You can
-                  write the mode alone instead of an object; `Managed` then means `Cluster`. A change
-                  is applied live.
+                  The PodDisruptionBudgets that the operator keeps, one per shard. You can write
+                  the mode alone instead of an object; `Managed` then means `Cluster`. A change is
+                  applied live.
                 maxProperties: 1
                 not:
                   maxLength: 0
@@ -1375,8 +1375,8 @@ spec:
                   mode:
                     default: Cluster
                     description: >-
-                      With `Cluster`, the default, evictions remove one Pod at a time, and none while
-                      a shard lacks a copy. With `Disabled`, the cluster has no PodDisruptionBudget.
+                      With `Cluster`, the default, evictions remove one Pod of a shard at a time, and
+                      never its last copy. With `Disabled`, the cluster has no PodDisruptionBudgets.
                     enum:
                     - Cluster
                     - Disabled
@@ -3084,6 +3084,27 @@ spec:
                     - failures
                     - generation
                     type: object
+                  layout:
+                    description: >-
+                      The slot layout that was chosen from the sizes of the data. The shards are
+                      loaded after their slots have moved. The field is absent if they keep the slots that
+                      they have.
+                    items:
+                      description: Slots that a closed shard is to have.
+                      properties:
+                        shard:
+                          description: The index of the shard.
+                          format: int32
+                          type: integer
+                        slots:
+                          description: Its slots, such as `0-5460 6000`.
+                          type: string
+                      required:
+                      - shard
+                      - slots
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
                   progress:
                     description: >-
                       How far the Pod is, such as `Copying 12000/50000 keys`. The field is absent
