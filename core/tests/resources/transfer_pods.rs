@@ -24,6 +24,10 @@ fn first_pod(desired: &Desired) -> (Pod, Task) {
     let mut s = plan_world::parse_world(&["cluster 2x0 healthy", "all nodes keys=0"]).unwrap();
     s.desired = desired.clone();
     if desired.restore.is_some() {
+        // No Pod of a new cluster has been Ready yet.
+        for pod in s.kubernetes.pods.values_mut() {
+            pod.gate = None;
+        }
         plan_world::change_world(&mut s, &["closed new"]).unwrap();
     }
     plan_world::change_world(&mut s, &["done users", "done transfers"]).unwrap();
