@@ -27,6 +27,8 @@ const QUICK_RUNS: &str = "60";
 const SEARCH: &str = "simulation";
 /// The test that makes the random runs.
 const RANDOM_RUNS: &str = "random_runs::every_run_ends_well";
+/// The test of the CPU time of a plan. Its limits need the optimised build of the whole suite.
+const PLANNER_COST: &str = "planner_cost::planning_grows";
 /// Beginnings of the names of the tests that run in this program. They simulate thousands of
 /// clusters.
 const SEARCHES: [&str; 8] = [
@@ -119,7 +121,7 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
 /// Runs the tests that need neither Kubernetes nor a server, except for the searches.
 pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--tests", "--"];
-    for name in SEARCHES {
+    for name in SEARCHES.into_iter().chain([PLANNER_COST]) {
         arguments.extend(["--skip", name]);
     }
     run_test_programs("tests", cargo_command(&arguments), progress)
