@@ -1,12 +1,10 @@
-//! Checks balancing by load: slots follow only a layout that the API server has, rounds keep their
-//! pause and leave the cluster Ready, and a settled cluster causes no writes.
+//! Checks balancing by load: rounds keep their pause and leave the cluster Ready, and a settled
+//! cluster causes no writes.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::balance::{BalanceRecord, Measure};
 use valkey_cluster_operator::model::valkey_config::SLOT_STATISTICS;
-use valkey_cluster_operator::model::{
-    BlockReason, Blocked, NodeStep, Observed, Plan, SLOTS, Shard, Slots, Snapshot, Step,
-};
+use valkey_cluster_operator::model::{BlockReason, Blocked, Plan, SLOTS, Shard, Slots};
 
 use crate::sim::run::tally;
 use crate::sim::state::demand::WORK;
@@ -42,28 +40,6 @@ impl World {
             desired.balance.is_some_and(|b| b.by != Measure::Memory) && !node.crashes_with_statistics();
         (node.has_statistics() != needed && !desired.config.contains_key(SLOT_STATISTICS))
             .then(|| format!("{} runs with {SLOT_STATISTICS} {}", node.id, node.config[SLOT_STATISTICS]))
-    }
-
-    /// Returns an error if a plan under `spec.balance` begins to move a slot to another shard than
-    /// the API server has for it. Without a layout only `Report` moves slots, to even numbers.
-    pub(crate) fn unrecorded_move(&self, facts: &Snapshot, plan: &Plan) -> Option<String> {
-        let settings = facts.desired.balance?;
-        let record = self.resource.balance.as_ref();
-        let nodes = facts.valkey.nodes.values().filter_map(Observed::reported);
-        let begun = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
-        plan.steps.iter().find_map(|p| {
-            let Step::Node(
-                NodeStep::MigrateSlots { on, to, slots } | NodeStep::MigrateSlotsByKey { on, to, slots },
-            ) = &p.step
-            else {
-                return None;
-            };
-            let allowed =
-                record.and_then(|r| r.layout.get(&to.shard)).map_or(begun.clone(), |s| s.or(&begun));
-            let is_free = on.shard == to.shard || (record.is_none() && !settings.is_automatic);
-            (!is_free && !slots.is_subset(&allowed))
-                .then(|| format!("{} follows no layout that the API server has accepted", p.step))
-        })
     }
 
     /// Notes a record that the API server accepts, and checks that a new round may start.

@@ -4,4 +4,5 @@ mod balance;
 pub(crate) mod copies;
 pub(crate) mod invariants;
 pub(crate) mod overlaps;
+mod slot_moves;
 pub(crate) mod status;

@@ -25,7 +25,6 @@ use crate::sim::run::tally;
 use crate::sim::state::checks::Acting;
 use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
-use crate::sim::transfers::move_beside_restore;
 use crate::sim::world::World;
 
 /// Maximum age of a stale read, in observations.
@@ -63,11 +62,7 @@ impl World {
         operator.history.record_observation(&snapshot);
         let plan = self.mutant.plan(&snapshot, &operator.history.failures);
         self.same_facts_same_plan(&snapshot, &operator.history.failures, &plan);
-        let unrecorded = match &snapshot.recorded.restore {
-            Some(record) => move_beside_restore(record, &snapshot, &plan),
-            None => self.unrecorded_move(&snapshot, &plan),
-        };
-        if let Some(why) = unrecorded {
+        if let Some(why) = self.unrecorded_move(&snapshot, &plan) {
             self.watch.broken(self.now, why);
         }
         let sees_now = fresh && self.operator_faults.slow == 0;

@@ -4,10 +4,10 @@
 mod data;
 mod requests;
 
+use valkey_cluster_operator::model::PodUid;
 use valkey_cluster_operator::model::transfer::{
-    RestoreRecord, Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Work,
+    Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Work,
 };
-use valkey_cluster_operator::model::{NodeStep, Observed, Plan, PodUid, Slots, Snapshot, Step};
 
 use crate::sim::world::World;
 
@@ -16,24 +16,6 @@ const STARTING: i64 = 5;
 
 /// Ticks for which a Pod runs. It reads or writes all data in the last one.
 const RUNNING: i64 = 15;
-
-/// Returns an error if a plan begins to move slots while shards are closed, other than towards the
-/// layout that the restore has asked for.
-pub(crate) fn move_beside_restore(record: &RestoreRecord, facts: &Snapshot, plan: &Plan) -> Option<String> {
-    let nodes = facts.valkey.nodes.values().filter_map(Observed::reported);
-    let begun = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
-    plan.steps.iter().find_map(|p| {
-        let Step::Node(
-            NodeStep::MigrateSlots { on, to, slots } | NodeStep::MigrateSlotsByKey { on, to, slots },
-        ) = &p.step
-        else {
-            return None;
-        };
-        let allowed = record.layout.get(&to.shard).map_or(begun.clone(), |wanted| wanted.or(&begun));
-        (on.shard != to.shard && !slots.is_subset(&allowed))
-            .then(|| format!("{} does not follow the layout of the restore", p.step))
-    })
-}
 
 impl World {
     /// Creates the Pod for a task, or returns why the step is stale.

@@ -1,0 +1,43 @@
+//! Checks that slots move only towards a layout that the API server has: that of a restore while
+//! shards are closed, and otherwise that of `spec.balance`.
+
+use valkey_cluster_operator::model::balance::Layout;
+use valkey_cluster_operator::model::{NodeStep, Observed, Plan, Slots, Snapshot, Step};
+
+use crate::sim::world::World;
+
+impl World {
+    /// Returns an error if a plan begins to move a slot to another shard than the API server has for
+    /// it. Without a layout only `Report` moves slots, to even numbers.
+    pub(crate) fn unrecorded_move(&self, facts: &Snapshot, plan: &Plan) -> Option<String> {
+        if let Some(restore) = &facts.recorded.restore {
+            let step = stray_move(Some(&restore.layout), facts, plan)?;
+            return Some(format!("{step} does not follow the layout of the restore"));
+        }
+        let settings = facts.desired.balance?;
+        let layout = self.resource.balance.as_ref().map(|record| &record.layout);
+        if layout.is_none() && !settings.is_automatic {
+            return None;
+        }
+        let step = stray_move(layout, facts, plan)?;
+        Some(format!("{step} follows no layout that the API server has accepted"))
+    }
+}
+
+/// Returns the first step that gives a shard slots which are neither its own in the layout nor
+/// already on their way.
+fn stray_move<'p>(layout: Option<&Layout>, facts: &Snapshot, plan: &'p Plan) -> Option<&'p Step> {
+    let nodes = facts.valkey.nodes.values().filter_map(Observed::reported);
+    let begun = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
+    plan.steps.iter().map(|p| &p.step).find(|step| {
+        let Step::Node(
+            NodeStep::MigrateSlots { on, to, slots } | NodeStep::MigrateSlotsByKey { on, to, slots },
+        ) = step
+        else {
+            return false;
+        };
+        let wanted = layout.and_then(|layout| layout.get(&to.shard));
+        let allowed = wanted.map_or(begun.clone(), |wanted| wanted.or(&begun));
+        on.shard != to.shard && !slots.is_subset(&allowed)
+    })
+}
