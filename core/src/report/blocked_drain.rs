@@ -49,27 +49,23 @@ fn remedy(health: &Health<'_, '_>) -> Option<String> {
     if !s.has_schedulable_worker() {
         return Some("add or uncordon a worker that the spec allows".to_owned());
     }
-    let reason = health.problems.iter().map(|problem| &problem.reason).find(|r| stops_new_members(r))?;
-    let advice = match reason {
-        StatusReason::NoWorker | StatusReason::PodUnschedulable => "add a worker with room for one more Pod",
-        StatusReason::PodCreateFailed => "raise the quota, or correct the policy that refuses a new Pod",
-        _ => "correct what keeps the new Pod from starting",
-    };
-    Some(format!("{advice} (see {reason} in the condition Degraded)"))
+    health.problems.iter().find_map(|problem| {
+        let advice = advice_for(&problem.reason)?;
+        Some(format!("{advice} (see {} in the condition Degraded)", problem.reason))
+    })
 }
 
-fn stops_new_members(reason: &StatusReason) -> bool {
+/// Returns what to do about a problem; `None` if it does not keep a new member from starting.
+fn advice_for(reason: &StatusReason) -> Option<&'static str> {
     use StatusReason::{
         CrashLoop, ImagePullBackOff, NoWorker, Other, PodCreateFailed, PodNotStarted, PodUnschedulable,
     };
-    matches!(
-        reason,
-        NoWorker
-            | PodUnschedulable
-            | PodCreateFailed
-            | ImagePullBackOff
-            | CrashLoop
-            | PodNotStarted
-            | Other(_)
-    )
+    match reason {
+        NoWorker | PodUnschedulable => Some("add a worker with room for one more Pod"),
+        PodCreateFailed => Some("raise the quota, or correct the policy that refuses a new Pod"),
+        ImagePullBackOff | CrashLoop | PodNotStarted | Other(_) => {
+            Some("correct what keeps the new Pod from starting")
+        }
+        _ => None,
+    }
 }

@@ -74,7 +74,8 @@ impl ClosedLayout {
     }
 }
 
-fn all_slots(layout: &Layout) -> Slots {
+/// Returns the slots of all shards of a layout.
+pub(crate) fn all_slots(layout: &Layout) -> Slots {
     Slots::from_ranges(layout.values().flat_map(Slots::ranges).copied())
 }
 

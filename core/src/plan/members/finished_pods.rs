@@ -18,7 +18,6 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
     let proofs = missing_primaries::pods_needed_as_evidence(v);
     for m in v.all_members().filter(|m| !m.pod.terminating) {
         let earlier = v.snapshot.is_outdated(m.pod);
-        let recreation = reason_to_recreate(v, m);
         match m.pod.phase {
             Phase::Finished { .. } => handle_ended_pod(v, m, proofs.contains(&m.pod.uid), &mut plan),
             Phase::Pending if earlier => {
@@ -35,8 +34,8 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
                     "it has an outdated spec and never joined",
                 ));
             }
-            Phase::Running if recreation.is_some() => {
-                plan.steps.extend(recreation.map(|why| delete_step(m, DeletionPrecondition::Empty, why)));
+            Phase::Running if let Some(why) = reason_to_recreate(v, m) => {
+                plan.steps.push(delete_step(m, DeletionPrecondition::Empty, why));
             }
             Phase::Running
                 if !v.snapshot.recorded.formation_complete

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use crate::model::balance::Layout;
 use crate::model::transfer::{RestoreReason, RestoreRecord, TransferKind, TransferState, Work};
 use crate::model::valkey_config::is_in_effect;
-use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Slots, Stage};
+use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::algorithms::slot_moves::moves_between;
-use crate::plan::analysis::closed_layout::{ClosedLayout, shards_joining_refill};
+use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
     WantedLoad, admits_restore, closed_owners, closed_shards, wanted_load,
 };
@@ -62,7 +62,7 @@ pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
 /// at a time, and a source that stays keeps a slot, because Valkey would make it a replica.
 fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
     let mut owners = slot_ownership::owners_after_migration(v).unwrap_or_default();
-    let all = layout.values().fold(Slots::none(), |all, slots| all.or(slots));
+    let all = all_slots(layout);
     owners.retain(|_, slots| slots.is_subset(&all));
     let running = slot_ownership::running_migrations(v).into_iter().map(|(from, to, _)| (from, to));
     let (mut sources, mut targets): (BTreeSet<Shard>, BTreeSet<Shard>) = running.unzip();
