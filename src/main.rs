@@ -34,6 +34,8 @@ const WORKER_THREADS: usize = 4;
 /// Time that running passes have to end after a signal. A pass is limited to much less; the grace
 /// period of the Pod is 30 s.
 const DRAIN: Duration = Duration::from_secs(20);
+/// Time that the guards of forks then have to end their copies and free the writers.
+const GUARDS_END: Duration = Duration::from_secs(4);
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
@@ -188,6 +190,7 @@ async fn supervise_controllers(
         ended = &mut lost => {
             // Another process already acts: abort the running passes instead of waiting for them.
             acting.abort();
+            stop_guards(&ctx).await;
             if matches!(ended, Ok(Ended::Unauthorized)) {
                 tracing::error!("the API server refuses the token of this Pod; delete the Pod, so that a new one gets a valid token");
                 return Ok(ExitCode::from(TOKEN_REFUSED));
@@ -209,12 +212,20 @@ async fn supervise_controllers(
             acting.abort();
         }
     }
+    stop_guards(&ctx).await;
     if let Some(give_back) = give_back {
         // Release the lease only now, when nothing in this process acts any more.
         give_back.cancel();
         let _ = lost.await;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Ends the guards of forks. Their pauses would otherwise hold writers until the next operator acts.
+async fn stop_guards(ctx: &Ctx) {
+    if tokio::time::timeout(GUARDS_END, ctx.memory.stop_guards()).await.is_err() {
+        tracing::warn!(timeout = ?GUARDS_END, "fork guards did not end, leaving them to the next operator");
+    }
 }
 
 /// Runs the controllers once the caches are filled. A standby observes clusters, too; the cleanup

@@ -145,7 +145,12 @@ pub async fn try_write(nodes: &Nodes, pod: &str, slot: u16) -> (Option<Info>, Wr
         }
         other => return (None, classify_write_reply(&other)),
     };
-    let trial = if info.as_ref().is_some_and(|info| info.write_state().paused_ms > FOREIGN_PAUSE_MS) {
+    // The pause that guards a copy is long too, but admits writes.
+    let is_paused = |info: &Info| {
+        let syncs = info.full_syncs();
+        info.write_state().paused_ms > FOREIGN_PAUSE_MS && !syncs.is_forked && syncs.waiting.is_empty()
+    };
+    let trial = if info.as_ref().is_some_and(is_paused) {
         WriteTrial::Paused
     } else if nodes.is_restricted() {
         WriteTrial::NotTried(

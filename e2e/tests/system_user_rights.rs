@@ -23,6 +23,7 @@ use sandbox::valkey_releases::ValkeyRoot;
 use valkey_cluster_operator::resources::system_users::{
     EXPORTER_USER, IMPORT_RIGHTS, OPERATOR_USER, REPLICATION_USER, user_rights,
 };
+use valkey_cluster_operator::valkey::protocol::guard_commands;
 use valkey_cluster_operator::valkey::{
     ConnectOptions, Connection as Node, Connector, FredConnector, commands, functions, pause,
 };
@@ -77,7 +78,7 @@ async fn work(node: &dyn Node, other: SocketAddr) {
     let _ = commands::acl_list(node).await;
     let _ = commands::acl_deluser(node, "app").await;
     let _ = node.call(&["CLIENT", "KILL", "TYPE", "pubsub"]).await;
-    let _ = pause::admit_and_sample(node, 1, 1).await;
+    let _ = pause::send(node, &guard_commands::admit(1, 1)).await;
     let _ = commands::disconnect_replicas(node, |_| true).await;
     let _ = commands::memory_usage(node, 0, &[&b"key".to_vec()]).await;
     let _ =

@@ -205,6 +205,14 @@ impl OperatorMemory {
         memory.lock_owned().await
     }
 
+    /// Ends the guards of the forks of all clusters, after their passes have ended.
+    pub async fn stop_guards(&self) {
+        let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
+        let stops =
+            clusters.iter().map(|memory| async { memory.lock().await.connections.guards.stop().await });
+        futures::future::join_all(stops).await;
+    }
+
     /// Offers the access to the nodes of a cluster to tasks that must not wait for its pass.
     pub fn share_access(&self, uid: &str, memory: &ClusterMemory) {
         let connections = memory.connections.observation.clone();

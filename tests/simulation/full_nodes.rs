@@ -4,7 +4,7 @@
 //! Only short runs that can show the damage are tried, so that each search takes a few of them.
 
 use simulation::sim::operator::mutant::Mutant::{self, Protection};
-use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, PACING};
+use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, PACING};
 use simulation::sim::run::random::random_script;
 use simulation::sim::run::run_script_with;
 use simulation::sim::run::script::{Action, Script, When, Who};
@@ -49,6 +49,17 @@ fn a_fork_that_compresses_kills_its_source() {
 fn a_fork_with_free_writers_kills_its_source() {
     assert_found(Protection(PACING), "OOMKilled: copy-on-write", |load, script| {
         load.is_cache && load.value_bytes < 1000 && load.writes > 0 && restarts(script)
+    });
+}
+
+#[test]
+fn a_frozen_guard_whose_pause_ends_before_the_fork_kills_its_source() {
+    assert_found(Protection(FAIL_SAFE), "OOMKilled: copy-on-write", |load, script| {
+        let is_slow = load.copy_mib < load.limit_mib / 8;
+        is_slow
+            && load.is_cache
+            && load.writes > 0
+            && has(script, |a| matches!(a, Action::FreezeGuards(12..)))
     });
 }
 

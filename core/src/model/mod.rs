@@ -12,6 +12,7 @@ pub mod desired;
 pub mod endpoint;
 pub mod event;
 pub mod external;
+pub mod fork_guard;
 pub mod full_sync;
 pub mod functions;
 pub mod hand_over_request;

@@ -26,7 +26,7 @@ const CODE: u64 = 8 << 20;
 const CHILD: u64 = 2 << 20;
 /// Speed of a copy until it reports its progress, in bytes per millisecond (measured on two cores:
 /// 40 MB/s for values of 100 bytes, 240 MB/s for large ones).
-const ASSUMED_SPEED: u64 = 50_000;
+pub const ASSUMED_SPEED: u64 = 50_000;
 /// Wanted time from one admission of the writers to the next, in milliseconds.
 const CYCLE_MS: u64 = 100;
 /// Longest admission, in milliseconds.
@@ -38,10 +38,17 @@ const EARLY_WAIT_MS: u64 = 900;
 /// Pause while replicas are far behind, in milliseconds. It only slows the writers, because the
 /// replica may be dead.
 const CATCH_UP_MS: u64 = 25;
-/// Longest pause that ends by itself, in milliseconds.
+/// Longest pause of a guard on a node without its mark, in milliseconds. A longer one is that of an
+/// administrator.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
 /// Time without any admission after which the copy is ended, in milliseconds.
 const LONGEST_HOLD_MS: u64 = 30_000;
+/// For how many milliseconds a backup may delay writers, besides the time that the bytes copied so
+/// far take at [`SLOWEST_STORAGE`].
+pub const DELAY_BUDGET_MS: u64 = 30_000;
+/// The lowest speed at which a backup may delay writers until its end, in bytes per millisecond: a
+/// quarter of what a node sends at least.
+pub const SLOWEST_STORAGE: u64 = 10_000;
 
 /// What a fork has to fit into. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -54,14 +61,6 @@ pub struct ForkLimits {
     pub copy: u64,
     /// Whether an earlier source in this shard died during a copy. Writes then count four times.
     pub cautious: bool,
-}
-
-impl ForkLimits {
-    /// Returns how long one pause of the writers lasts unless it is lifted, in milliseconds. If the
-    /// operator dies, the copy can end in this time, or another operator can take over.
-    pub fn pause_ms(&self) -> u64 {
-        (self.copy / ASSUMED_SPEED + 2_000).min(LONGEST_PAUSE_MS)
-    }
 }
 
 /// The state of a primary at one moment. Sizes are in bytes.
@@ -144,6 +143,8 @@ pub enum GuardFailure {
     TooSlow,
     /// The primary stopped replying during its fork.
     SourceLost,
+    /// A backup has used up the time for which it may delay writers.
+    SlowStorage,
 }
 
 impl fmt::Display for GuardFailure {
@@ -160,6 +161,12 @@ impl fmt::Display for GuardFailure {
                 LONGEST_HOLD_MS / 1000
             ),
             Self::SourceLost => f.write_str("it stopped responding during its fork; check its log and its worker"),
+            Self::SlowStorage => write!(
+                f,
+                "writes were delayed for too long, because the backup is stored at less than {} MB/s; use faster \
+                 storage, raise spec.resources.limits.memory, or schedule backups for a time with fewer writes",
+                SLOWEST_STORAGE / 1000
+            ),
         }
     }
 }
@@ -176,6 +183,8 @@ pub struct Pacer {
     free_memory: Option<u64>,
     /// When the writers were last admitted.
     admitted_at_ms: u64,
+    /// Whether each admission during a fork is one batch, which counts as a millisecond.
+    is_batched: bool,
 }
 
 /// Memory and replica buffer, in bytes.
@@ -221,6 +230,11 @@ struct Fork {
 }
 
 impl Pacer {
+    /// Creates a pacer for a guard that, during a fork, only executes the writes that are waiting.
+    pub fn in_batches() -> Self {
+        Self { is_batched: true, ..Self::default() }
+    }
+
     /// Returns the pace until the next sample.
     pub fn pace(&mut self, now: ForkSample, limits: &ForkLimits) -> Pace {
         self.record(now, limits);
@@ -321,14 +335,20 @@ impl Pacer {
         if now.unread > limits.replica_buffer / 3 {
             return Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 };
         }
-        Pace::Slowed { wait_ms: 0, admit_ms: (free.how_often_fits(self.rate) / 4).clamp(1, free.safe_ms()) }
+        let admit_ms = (free.how_often_fits(self.rate) / 4).clamp(1, self.longest_admission_ms(now, free));
+        Pace::Slowed { wait_ms: 0, admit_ms }
+    }
+
+    fn longest_admission_ms(&self, now: &ForkSample, free: Cost) -> u64 {
+        if self.is_batched && !now.only_replicates { 1 } else { free.safe_ms() }
     }
 
     /// Spreads the milliseconds of writing that are affordable evenly over the rest of the copy. A
     /// long wait is decided again with each sample, because the copy may end earlier.
     fn spread(&self, now: &ForkSample, free: Cost, remaining_ms: u64) -> Pace {
         let affordable_ms = free.how_often_fits(self.rate).max(1);
-        let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms).clamp(1, free.safe_ms());
+        let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms)
+            .clamp(1, self.longest_admission_ms(now, free));
         let waited_ms = now.at_ms.saturating_sub(self.admitted_at_ms);
         let period_ms = admit_ms * (waited_ms + remaining_ms) / affordable_ms;
         let has_progress = now.child.is_some_and(|child| child.percent_done > 0);

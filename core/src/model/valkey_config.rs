@@ -113,6 +113,19 @@ pub const SYNC_DELAY: &str = "repl-diskless-sync-delay";
 /// The highest [`SYNC_DELAY`]. Replicas wait, and keep their keys, until the operator lowers it.
 pub const SYNCS_WAIT: &str = "2147483647";
 
+/// Setting with the number of waiting replicas from which a full sync begins despite
+/// [`SYNC_DELAY`]. Under a memory limit it is 0, which means never, or [`GUARDED`].
+pub const GUARD_MARK: &str = "repl-diskless-sync-max-replicas";
+
+/// The value of [`GUARD_MARK`] while the pause of a node is that of a guard. It has the effect of 0,
+/// and tells the next operator that it may lift the pause.
+pub const GUARDED: &str = "2147483647";
+
+/// Whether the node with these settings has the mark of a guard.
+pub fn is_marked_by_guard(settings: &BTreeMap<String, String>) -> bool {
+    settings.get(GUARD_MARK).is_some_and(|value| value == GUARDED)
+}
+
 /// Setting with the way in which a replica with keys receives a full sync.
 pub const SYNC_LOAD: &str = "repl-diskless-load";
 
@@ -199,6 +212,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         CLIENT_MEMORY,
         COMPRESSION,
         SYNC_DELAY,
+        GUARD_MARK,
         DIRECTORY,
         PRIMARY_USER,
         MIN_REPLICAS,

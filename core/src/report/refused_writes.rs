@@ -3,6 +3,7 @@
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
 use crate::model::pacing::LONGEST_PAUSE_MS;
+use crate::model::valkey_config::is_marked_by_guard;
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
 use crate::plan::analysis::forks;
@@ -67,6 +68,7 @@ pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
 fn is_own_work(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, refusal: WriteRefusal) -> bool {
     let s = v.snapshot;
     match refusal {
+        WriteRefusal::Paused { .. } if is_marked_by_guard(&node.config) => true,
         WriteRefusal::Paused { ms } => {
             let is_guarded = s.kubernetes.transfers.is_backing_up()
                 || node.syncs.is_forked

@@ -70,6 +70,9 @@ const EXPORTER_RIGHTS: &str = "resetchannels -@all +ping +info +client|setname +
 /// Permissions to read a snapshot, and to guard its fork as the operator does: the sync is allowed
 /// by a setting, and writers are paced.
 const BACKUP_RIGHTS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
+/// Permissions for the dead man's switch of a backup, which disconnects its reader. On a replica it
+/// waits for a key that does not exist.
+const SWITCH_RIGHTS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
 /// Permissions to empty a shard, to load keys and libraries, and to repeat any write of a server.
 const RESTORE_RIGHTS: &str = "~* resetchannels -@all +@write +pfcount +select +wait +info +cluster|nodes +config|get \
                               +command +client";
@@ -79,7 +82,7 @@ pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
     let rights = match user {
         OPERATOR_USER => [OPERATOR_RIGHTS, KEY_MIGRATION_RIGHTS, LIBRARY_RIGHTS, PACING_RIGHTS],
         REPLICATION_USER => [REPLICATION_RIGHTS, "", "", ""],
-        BACKUP_USER => [BACKUP_RIGHTS, PACING_RIGHTS, "", ""],
+        BACKUP_USER => [BACKUP_RIGHTS, PACING_RIGHTS, SWITCH_RIGHTS, ""],
         RESTORE_USER => [RESTORE_RIGHTS, "", "", ""],
         _ => [EXPORTER_RIGHTS, "", "", ""],
     };

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
@@ -12,7 +13,7 @@ use crate::model::{NodeId, Target};
 use crate::resources::system_users::REPLICATION_USER;
 use crate::valkey::commands;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
-use crate::valkey::fork_guard::{Order, Refusal};
+use crate::valkey::fork_guard::{Order, Primary, Refusal};
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Time limit for a reply to a guard. A node does not reply while it forks, which takes seconds for
@@ -30,7 +31,8 @@ impl ValkeyExecutor {
             let addr = SocketAddr::new(on.ip, self.ports.client);
             let node = self.connector.connect(addr, &access).await.map_err(|e| unreachable_error(on, &e))?;
             is_itself(on, &commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?)?;
-            taken = self.guards.start(on, node, order).await;
+            let primary = Primary { node, connector: Arc::clone(&self.connector), addr, access };
+            taken = self.guards.start(on, primary, order).await;
         }
         taken.map_err(|refusal| match refusal {
             Refusal::Failed(why) => StepError::Failed(format!("{} cannot be copied: {why}", on.pod)),

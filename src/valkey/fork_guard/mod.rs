@@ -1,5 +1,5 @@
 //! Guards of forks: one task for each primary that copies its data. It pauses and admits the
-//! writers as [`Pacer`](crate::model::pacing::Pacer) decides.
+//! writers as [`ForkGuard`](crate::model::fork_guard::ForkGuard) decides.
 //!
 //! A guard runs beside the passes, because it has to react within milliseconds and must go on while
 //! the API server is away. It ends by itself after the copy.
@@ -7,20 +7,21 @@
 mod task;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::connection::Connection;
 use crate::model::full_sync::GuardState;
 use crate::model::pacing::GuardFailure;
 use crate::model::{PodUid, Target};
 use crate::util::mutex::lock;
 use task::{Request, Shared};
 
-pub use task::Order;
+pub use crate::model::fork_guard::Order;
+pub use task::Primary;
 
 /// How long the failure of a guard is remembered. It covers the longest delay of a new Pod.
 const REMEMBERED: Duration = Duration::from_mins(10);
@@ -70,7 +71,7 @@ impl ForkGuards {
     ///
     /// # Errors
     /// If the node does not reply or is no primary, or the fork cannot fit.
-    pub async fn start(&self, on: &Target, node: Box<dyn Connection>, order: Order) -> Result<(), Refusal> {
+    pub async fn start(&self, on: &Target, primary: Primary, order: Order) -> Result<(), Refusal> {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (reply, answer) = oneshot::channel();
         // The cause of the last failure is reported until a copy succeeds.
@@ -82,10 +83,22 @@ impl ForkGuards {
             slows_writers: false,
             failure,
         };
-        let shared = Arc::new(Shared { state: Mutex::new((state, Instant::now())), turn: Arc::default() });
+        let state = Mutex::new((state, Instant::now()));
+        let shared = Arc::new(Shared { state, turn: Arc::default(), stops: AtomicBool::new(false) });
         lock(&self.0).insert(on.uid.clone(), Guard { requests, shared: Arc::clone(&shared) });
-        tokio::spawn(task::guard_until_copied(on.pod.clone(), node, shared, (order, reply), inbox));
+        tokio::spawn(task::guard_until_copied(on.pod.clone(), primary, shared, (order, reply), inbox));
         answer.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
+    }
+
+    /// Ends all guards because the process ends, and returns when their nodes have free writers.
+    pub async fn stop(&self) {
+        let guards: Vec<Guard> = lock(&self.0).values().cloned().collect();
+        for guard in &guards {
+            guard.shared.stops.store(true, Ordering::Relaxed);
+        }
+        for guard in &guards {
+            guard.requests.closed().await;
+        }
     }
 
     /// Keeps the guard of a Pod from lifting a pause for as long as the result lives. `None` if no
@@ -97,5 +110,7 @@ impl ForkGuards {
     }
 }
 
+#[cfg(test)]
+mod real_servers;
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::*;
 use crate::model::pacing::ForkLimits;
 use crate::model::{NodeId, PodName, Shard};
-use crate::valkey::testing::{CLOSE, TinyServer, access, bulk};
+use crate::valkey::testing::{CLOSE, SILENCE, TinyServer, access, bulk};
 use crate::valkey::{Connector, FredConnector};
 
 const MIB: u64 = 1 << 20;
@@ -13,7 +13,9 @@ const WAITS: &str = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag
 const FORKED: &str = "rdb_bgsave_in_progress:1\r\n";
 const ALLOW: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 0";
 const FORBID: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 2147483647";
-const PAUSE: &str = "CLIENT PAUSE 2000 WRITE";
+const PAUSE: &str = "CLIENT PAUSE 82000 WRITE";
+const MARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 2147483647";
+const UNMARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 0";
 const LIFT: &str = "CLIENT UNPAUSE";
 
 /// A primary with a limit of 128 MiB, and its guard.
@@ -39,7 +41,9 @@ impl Primary {
             line if line.starts_with("CLIENT LIST") => {
                 Some(bulk("id=4 addr=10.0.0.2:9\nid=5 addr=10.0.0.3:9\n"))
             }
-            line if ["CONFIG", "CLIENT P", "CLIENT U", "CLIENT K"]
+            // The dead man's switch never runs.
+            line if line == "WAIT 1000000 1000" => Some(SILENCE.to_owned()),
+            line if ["CONFIG SET", "CLIENT P", "CLIENT U", "CLIENT K"]
                 .iter()
                 .any(|word| line.starts_with(word)) =>
             {
@@ -57,8 +61,9 @@ impl Primary {
         let on = Target { pod, uid, shard: Shard(0), node, ip: self.server.addr.ip() };
         let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: false };
         let order = Order { limits, sync_except: Some(except.iter().copied().map(IpAddr::from).collect()) };
-        let connection = FredConnector.connect(self.server.addr, &access()).await.unwrap();
-        self.guards.start(&on, connection, order).await
+        let (addr, connector) = (self.server.addr, Arc::new(FredConnector));
+        let node = connector.connect(addr, &access()).await.unwrap();
+        self.guards.start(&on, super::Primary { node, connector, addr, access: access() }, order).await
     }
 
     fn show(&self, lines: &str) {
@@ -66,7 +71,9 @@ impl Primary {
     }
 
     fn commands(&self) -> Vec<String> {
-        lock(&self.commands).clone()
+        let mut commands = lock(&self.commands).clone();
+        commands.dedup();
+        commands
     }
 
     /// Waits until the guard is in such a state; `None` is one that has ended without a failure.
@@ -84,15 +91,18 @@ async fn writers_of_a_full_primary_are_paced_from_before_its_only_fork_until_aft
     let primary = Primary::start(83, WAITS).await;
     primary.guard(&[]).await.unwrap();
     let before: Vec<String> = primary.commands().into_iter().take_while(|command| command != ALLOW).collect();
-    assert_eq!(before, [LIFT, PAUSE]);
+    assert_eq!(before[..3], [MARK, PAUSE, LIFT]);
+    assert_eq!(before.last().unwrap(), PAUSE);
     primary.show(&[WAITS, FORKED].concat());
     primary.until(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
     primary.show("");
     primary.until(|state| state.is_none()).await;
     let commands = primary.commands();
-    let settings: Vec<&String> = commands.iter().filter(|command| command.starts_with("CONFIG")).collect();
-    assert_eq!(settings, [ALLOW, FORBID]);
-    assert_eq!(commands.last().unwrap(), LIFT);
+    let mut settings: Vec<&String> =
+        commands.iter().filter(|command| command.starts_with("CONFIG")).collect();
+    settings.dedup();
+    assert_eq!(settings, [MARK, ALLOW, FORBID, UNMARK]);
+    assert_eq!(commands[commands.len() - 2..], [LIFT, UNMARK]);
 }
 
 #[tokio::test]

@@ -82,6 +82,7 @@ impl World {
             | Action::Demand(_)
             | Action::Fill(_)
             | Action::RestartOperator
+            | Action::FreezeGuards(_)
             | Action::RefuseLayouts(_)
             | Action::Transfer(_)
             | Action::Memory(_)

@@ -1,6 +1,6 @@
 //! Makes a backup: stores a snapshot of every shard, then the manifest, and deletes old backups.
 
-mod guard;
+mod guarded_nodes;
 mod source;
 
 use std::io::Write;
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use valkey_cluster_core::model::SLOTS;
+use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::transfer::{BackupEntry, Consistency, Retention, Task, TransferPhase};
 use valkey_cluster_core::protocol::rdb::Entry;
 
@@ -138,16 +139,18 @@ impl Run<'_> {
     fn store(&self, shard: usize, snapshot: Snapshot, stop: &Stop) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
         let (handle, is_read, address) = (stream.handle()?, Stop::default(), stream.address().to_owned());
-        let (stored, guarded) = std::thread::scope(|scope| {
-            // A node ends its fork when the last reader is gone.
-            let end_fork = || drop(handle.shutdown(Shutdown::Both));
+        let (stored, (guarded, has_delayed_in_vain)) = std::thread::scope(|scope| {
             let is_read = &is_read;
-            let guarding = scope.spawn(move || guard.watch(is_read).inspect_err(|_| end_fork()));
+            let guarding = scope.spawn(move || {
+                let watched = guard.watch(is_read);
+                (watched, guard.has_delayed_in_vain())
+            });
             let stored = self
                 .archive
                 .create_parts(self.name, shard)
                 .and_then(|parts| parts.store(|copy| self.count_keys(&mut stream, copy, &mut file, stop)));
-            end_fork();
+            // A node ends its fork when the last reader is gone.
+            drop(handle.shutdown(Shutdown::Both));
             is_read.request();
             (stored, joined(guarding))
         });
@@ -156,7 +159,14 @@ impl Run<'_> {
             Err(error) => {
                 self.progress.remove_keys(file.keys);
                 let cause = if matches!(error, Error::Interrupted(_)) { guarded.err() } else { None };
-                Err(cause.unwrap_or(error).within(format!("the snapshot of {address}")))
+                let error = match cause.unwrap_or(error) {
+                    // Another attempt would delay the writers again.
+                    Error::Interrupted(why) if has_delayed_in_vain => {
+                        Error::Refused(format!("{why}: {}", GuardFailure::SlowStorage))
+                    }
+                    error => error,
+                };
+                Err(error.within(format!("the snapshot of {address}")))
             }
         }
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::{Info, Replication};
 
-use super::guard::ForkGuard;
+use super::guarded_nodes::{GuardedNodes, ShardFacts};
 use crate::archive::{ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::node::{
@@ -23,7 +23,7 @@ const FORKING: Duration = Duration::from_secs(5);
 pub(super) struct Source {
     shard: ShardNodes,
     stream: Connection,
-    guard: ForkGuard,
+    guard: GuardedNodes,
     /// What the node has said about itself.
     info: Info,
     /// The modules of the primary, which the node has too.
@@ -33,7 +33,7 @@ pub(super) struct Source {
 /// A snapshot that has begun.
 pub(super) struct Snapshot {
     pub(super) stream: Connection,
-    pub(super) guard: ForkGuard,
+    pub(super) guard: GuardedNodes,
     /// What is known of it before it is read.
     pub(super) file: ShardFile,
 }
@@ -55,21 +55,20 @@ impl Source {
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;
         let info = stream.info(&["server", "memory"])?;
         introduce_replica(&mut stream, true)?;
-        let mut guard = ForkGuard::new(primary, replica, memory, info.count("used_memory"));
-        guard.prepare().map_err(|error| stream.failure(error))?;
+        let facts = ShardFacts { access, slots: &shard.slots, memory, size: info.count("used_memory") };
+        let guard =
+            GuardedNodes::prepare(primary, replica, &stream, facts).map_err(|error| stream.failure(error))?;
         Ok(Self { shard, stream, guard, info, modules })
     }
 
     /// Makes the node fork now.
     pub(super) fn snapshot(mut self) -> Result<Snapshot> {
-        self.guard.allow_sync()?;
         request_snapshot(&mut self.stream)?;
         let position = read_full_resync(&mut self.stream, FORKING)?;
         self.forked_at(position)
     }
 
     fn forked_at(mut self, position: Position) -> Result<Snapshot> {
-        self.guard.forbid_sync()?;
         check_slots(&mut self.guard.primary, &self.shard)?;
         let file = ShardFile {
             shard: 0,
@@ -100,9 +99,8 @@ impl Source {
 /// The pause is not trusted, since it may run out or be lifted by others. The proof is that no
 /// primary has changed between two readings, one before the first fork and one after the last.
 pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<Snapshot>, Duration)> {
-    sources.iter_mut().try_for_each(|source| source.guard.allow_sync())?;
     let began = Instant::now();
-    sources.iter_mut().try_for_each(|source| source.guard.pause_writes())?;
+    sources.iter_mut().try_for_each(|source| source.guard.hold_writers())?;
     let before = sources.iter_mut().map(Source::primary_state).collect::<Result<Vec<_>>>()?;
     for (source, primary) in sources.iter_mut().zip(&before) {
         source.guard.replica.iter_mut().try_for_each(|replica| wait_for_writes(replica, primary))?;
@@ -117,7 +115,7 @@ pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<S
             return Err(source.guard.primary.failure(Error::Interrupted(why.to_owned())));
         }
     }
-    sources.iter_mut().try_for_each(|source| source.guard.lift_pause_if_free())?;
+    sources.iter_mut().try_for_each(|source| source.guard.end_hold())?;
     let pause = began.elapsed();
     let snapshots = sources.into_iter().zip(positions).map(|(source, position)| source.forked_at(position));
     Ok((snapshots.collect::<Result<_>>()?, pause))

@@ -126,7 +126,8 @@ fn under_a_memory_limit_the_backup_allows_only_its_own_fork() {
     let memory = Some(NodeMemory { limit: 1 << 30, data: 512 << 20, replica_buffer: 128 << 20 });
     let (task, folder) = (Task { memory, ..source.task() }, Folder::new());
     let check = || {
-        assert_eq!(call(replica, &format!("CONFIG GET {SYNC_DELAY}")).items()[1].text(), SYNCS_WAIT);
+        let delay = || call(replica, &format!("CONFIG GET {SYNC_DELAY}")).items()[1].text();
+        wait_until("further syncs wait", || delay() == SYNCS_WAIT);
         source.client().run("SET writes go-on");
     };
     let made = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Cluster), check);

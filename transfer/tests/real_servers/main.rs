@@ -19,4 +19,5 @@ mod one_moment;
 mod restore_failures;
 mod restore_layouts;
 mod round_trips;
+mod stopped_backup;
 mod support;

@@ -16,6 +16,8 @@ pub(crate) enum GuardPurpose {
     Migration(u64),
     /// A fork that runs already: an earlier operator has allowed it, or a client has started it.
     Running,
+    /// The end of the pause that the guard of a killed operator has left.
+    Abandoned,
 }
 
 /// Returns the memory budget of a member; `None` if its Pod has no limit.
@@ -93,6 +95,7 @@ pub(crate) fn guard_step(
         GuardPurpose::FullSync => (all_data, "a full sync begins"),
         GuardPurpose::Migration(bytes) => (bytes, "a slot migration begins"),
         GuardPurpose::Running => (all_data, "it has forked"),
+        GuardPurpose::Abandoned => (all_data, "an earlier guard has left its writers paused"),
     };
     let lost_source =
         |g: &GuardState| g.shard == source.pod.shard && g.failure == Some(GuardFailure::SourceLost);

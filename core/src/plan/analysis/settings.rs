@@ -11,9 +11,9 @@ use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::{RestoreReason, Work};
 use crate::model::valkey_config::{
-    CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, IMPORT_MODE, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
-    SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value, is_in_effect, is_live, is_live_on,
-    is_read_once, stored_refusal,
+    CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY, SYNC_DELAY,
+    SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value, is_in_effect, is_live, is_live_on,
+    is_marked_by_guard, is_read_once, stored_refusal,
 };
 use crate::model::{NodeReport, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
@@ -133,6 +133,8 @@ pub(crate) fn memory_settings(
     }
     if forks::running_guard(v, member).is_some() {
         all.remove(SYNC_DELAY);
+    } else if is_gated && !is_marked_by_guard(&node.config) {
+        all.insert(GUARD_MARK.to_owned(), "0".to_owned());
     }
     all
 }
@@ -173,7 +175,7 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
     match key {
         SYNC_LOAD => true,
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
-        SYNC_DELAY => forks::are_syncs_gated(v, member),
+        SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),
         _ => false,
     }

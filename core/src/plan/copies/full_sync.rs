@@ -4,7 +4,8 @@
 //! Under a memory limit no full sync begins by itself (see docs/contribute/design/memory.md).
 
 use crate::model::full_sync::SyncAttempts;
-use crate::model::{BlockReason, Blocked, NodeReport, Plan, Reason, Shard, Stage};
+use crate::model::valkey_config::is_marked_by_guard;
+use crate::model::{BlockReason, Blocked, NodeReport, NodeStep, Plan, Reason, Shard, Stage, Step};
 use crate::plan::analysis::forks::{self, GuardPurpose};
 use crate::plan::analysis::shards::primary_or_designated;
 use crate::view::{ClusterView, Member};
@@ -31,7 +32,19 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
             plan.wait(Some(shard), if is_for_slots { Stage::MovingSlots } else { Stage::Syncing }, message);
         }
     }
+    take_over_abandoned_pauses(v, &mut plan);
     plan
+}
+
+/// Starts a guard on each node that has the mark of one that no longer runs, whatever its role is by
+/// now. That pause outlasts the fork by far, and only a guard can tell when it may be lifted.
+fn take_over_abandoned_pauses(v: &ClusterView<'_>, plan: &mut Plan) {
+    for (member, _) in v.responding().filter(|(_, node)| is_marked_by_guard(&node.config)) {
+        let guards_it = |step: &Step| matches!(step, Step::Node(NodeStep::GuardFork { on, .. }) if on.uid == member.pod.uid);
+        if forks::running_guard(v, member).is_none() && !plan.steps.iter().any(|p| guards_it(&p.step)) {
+            plan.steps.extend(forks::guard_step(v, member, GuardPurpose::Abandoned, Reason::Repair));
+        }
+    }
 }
 
 /// Whether the fork is that of a migration which has ended. A node notices the end of a child only

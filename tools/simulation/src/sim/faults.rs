@@ -129,6 +129,7 @@ impl World {
                 self.operators.resize(*n, Operator::default());
                 self.guards.retain(|(operator, _), _| operator < n);
             }
+            Action::FreezeGuards(seconds) => self.freeze_guards(*seconds),
             Action::RestartOperator => {
                 let ended = std::mem::take(&mut self.operators[0]);
                 self.operators[0] = self.successor(0, ended);

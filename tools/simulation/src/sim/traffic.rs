@@ -47,7 +47,7 @@ impl World {
     }
 
     /// Lets the clients write to a node for this many milliseconds, if it serves them.
-    fn write_slice(&mut self, id: &NodeId, load: Load, ms: i64) {
+    pub(crate) fn write_slice(&mut self, id: &NodeId, load: Load, ms: i64) {
         let node = &self.valkey.nodes[id];
         if node.state_ok
             && !node.is_blocked()

@@ -23,7 +23,7 @@ use crate::sim::operator::mutant::Mutant;
 use crate::sim::run::tally::Tally;
 use crate::sim::state::advice::Advised;
 use crate::sim::state::checks::Watch;
-use crate::sim::state::fork_guard::ForkGuard;
+use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::state::operator::Away;
 use crate::sim::state::operator::Operator;
 use crate::sim::state::secrets::SystemSecret;
@@ -89,7 +89,7 @@ pub struct World {
     pub clients: Clients,
     pub(crate) operators: Vec<Operator>,
     /// The guards of forks, by the number of their operator and their Pod.
-    pub(crate) guards: BTreeMap<(usize, PodUid), ForkGuard>,
+    pub(crate) guards: BTreeMap<(usize, PodUid), GuardTask>,
     /// Set while the API server is unreachable.
     pub(crate) away: Option<Away>,
     pub(crate) operator_faults: OperatorFaults,

@@ -1,25 +1,23 @@
-//! Runs the guards of forks like `valkey::fork_guard`, with the real pacer, millisecond by
-//! millisecond. They end with the operator that has started them, and leave the node as it is.
+//! Carries out the actions of the real guard of a fork, millisecond by millisecond.
+//!
+//! A task ends with the operator that has started it. What waits on its connections is then lost,
+//! and the node keeps its pause and its settings. A frozen task keeps its connections.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 
+use valkey_cluster_operator::model::fork_guard::{Action, CHILD_EXIT_MS, ForkGuard, Order, Owner, Reading};
 use valkey_cluster_operator::model::full_sync::GuardState;
-use valkey_cluster_operator::model::pacing::GuardFailure;
-use valkey_cluster_operator::model::pacing::{ForkLimits, Pace, Pacer};
-use valkey_cluster_operator::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYNCS_WAIT};
+use valkey_cluster_operator::model::pacing::{ASSUMED_SPEED, ForkLimits, GuardFailure};
+use valkey_cluster_operator::model::valkey_config::{
+    COMPRESSION, GUARD_MARK, GUARDED, SYNC_DELAY, SYNCS_WAIT, is_marked_by_guard,
+};
 use valkey_cluster_operator::model::{NodeId, PodUid, Target};
 
-use crate::sim::operator::mutant::{Mutant, PACING};
-use crate::sim::state::fork_guard::ForkGuard;
+use crate::sim::operator::mutant::{FAIL_SAFE, Mutant, PACING};
+use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::world::World;
 
-/// Milliseconds between two samples while writers are free, or held.
-const POLL_MS: i64 = 20;
-/// Milliseconds for which a guard stays after its last order or fork.
-const LINGER_MS: i64 = 700;
-/// Milliseconds for which replicas may hold a guard after the fork, while they are far behind.
-const CATCH_UP_MS: i64 = 10_000;
 /// Milliseconds after which a guard gives up a node that does not reply.
 const REPLY_MS: i64 = 10_000;
 /// Milliseconds that an admission lasts longer than asked.
@@ -29,25 +27,28 @@ impl World {
     /// Returns the guards of an operator that run or have failed.
     pub(crate) fn guard_states(&self, operator: usize) -> BTreeMap<PodUid, GuardState> {
         let own = self.guards.iter().filter(|((number, _), _)| *number == operator);
-        own.map(|((_, uid), guard)| (uid.clone(), guard.state)).collect()
+        own.map(|((_, uid), task)| (uid.clone(), task.state)).collect()
     }
 
     /// Gives an order to the guard of this primary, and starts one if none runs.
     pub(crate) fn guard_fork(
         &mut self,
         on: &Target,
-        limits: ForkLimits,
+        mut limits: ForkLimits,
         sync_except: Option<BTreeSet<IpAddr>>,
     ) -> Result<(), GuardFailure> {
         let key = (self.watch.turns.acting.map_or(0, |acting| acting.operator), on.uid.clone());
-        let now = self.valkey.clock_ms;
-        if let Some(guard) = self.guards.get_mut(&key).filter(|guard| guard.state.is_running) {
-            (guard.limits, guard.sync_except) = (limits, sync_except);
-            guard.unconfirmed = guard.unconfirmed.max(1);
+        if self.mutant == Mutant::Protection(PACING) {
+            (limits.memory, limits.replica_buffer, limits.cautious) = (1 << 60, 1 << 60, false);
+        }
+        let order = Order { limits, sync_except };
+        if let Some(task) = self.guards.get_mut(&key).filter(|task| task.state.is_running) {
+            task.guard.renew(order);
             return Ok(());
         }
-        let failure = self.guards.get(&key).and_then(|guard| guard.state.failure);
-        let mut guard = ForkGuard {
+        let failure = self.guards.get(&key).and_then(|task| task.state.failure);
+        let is_marked = is_marked_by_guard(&self.valkey.nodes[&on.node].config);
+        let mut task = GuardTask {
             node: on.node.clone(),
             state: GuardState {
                 shard: on.shard,
@@ -56,110 +57,141 @@ impl World {
                 slows_writers: false,
                 failure,
             },
-            limits,
-            sync_except,
-            pacer: Pacer::default(),
-            unconfirmed: 2,
-            admits_at: None,
-            samples_at: now,
-            pauses: false,
-            is_forked: false,
-            busy_at: now,
+            guard: ForkGuard::new(Owner::Operator, order, is_marked),
+            actions: VecDeque::new(),
+            acts_at: self.valkey.clock_ms,
+            frozen_until: 0,
+            admission: None,
+            switch_at: None,
         };
-        self.run_guard(&mut guard);
-        let refusal = guard.state.failure.filter(|_| !guard.state.is_running);
-        self.guards.insert(key, guard);
+        self.run_task(&mut task);
+        let refusal = task.guard.failure();
+        self.guards.insert(key, task);
         refusal.map_or(Ok(()), Err)
     }
 
     /// Whether an operator guards a fork.
     pub(crate) fn has_running_guard(&self) -> bool {
-        self.guards.values().any(|guard| guard.state.is_running)
+        self.guards.values().any(|task| task.state.is_running)
+    }
+
+    /// Stops the guards that run for this many seconds.
+    pub(crate) fn freeze_guards(&mut self, seconds: i64) {
+        for task in self.guards.values_mut() {
+            task.frozen_until = self.valkey.clock_ms + seconds * 1000;
+        }
     }
 
     /// Runs all guards for the present millisecond.
     pub(crate) fn run_guards(&mut self) {
         let mut guards = std::mem::take(&mut self.guards);
-        guards.values_mut().filter(|guard| guard.state.is_running).for_each(|guard| self.run_guard(guard));
-        guards.retain(|_, guard| guard.state.is_running || guard.state.failure.is_some());
+        guards.values_mut().filter(|task| task.state.is_running).for_each(|task| self.run_task(task));
+        guards.retain(|_, task| task.state.is_running || task.state.failure.is_some());
         self.guards = guards;
     }
 
-    fn run_guard(&mut self, guard: &mut ForkGuard) {
+    fn run_task(&mut self, task: &mut GuardTask) {
         let now = self.valkey.clock_ms;
-        if now < guard.admits_at.unwrap_or(guard.samples_at) {
+        let Some(ip) = self.valkey.nodes.get(&task.node).map(|node| node.ip) else { return task.give_up() };
+        self.run_waiting_commands(task);
+        if now < task.acts_at.max(task.frozen_until) {
             return;
         }
-        let node = self.valkey.nodes.get(&guard.node);
-        if node.is_none_or(|node| self.heard(node.ip).is_none()) {
-            if node.is_none() || now - guard.samples_at > REPLY_MS {
-                guard.end(guard.is_forked.then_some(GuardFailure::SourceLost));
+        if self.heard(ip).is_none() {
+            if now - task.acts_at.max(task.frozen_until) > REPLY_MS {
+                task.give_up();
             }
-        } else if guard.admits_at.take().is_some() {
-            self.valkey.get_mut(&guard.node).paused_until_ms = 0;
-        } else {
-            if guard.pauses {
-                let until = &mut self.valkey.get_mut(&guard.node).paused_until_ms;
-                *until = (*until).max(now + guard.limits.pause_ms().cast_signed());
-            }
-            self.sample(guard);
+            return;
+        }
+        if task.actions.is_empty() {
+            task.actions = task.guard.next_actions(&self.reading_of(&task.node)).into();
+            task.state.slows_writers = task.guard.delayed_ms() > 0;
+            task.state.failure = task.state.failure.filter(|_| !task.guard.has_copied());
+        }
+        task.acts_at = now;
+        while task.acts_at == now
+            && let Some(action) = task.actions.pop_front()
+        {
+            self.act(task, action);
+        }
+        if task.guard.has_ended() && task.actions.is_empty() {
+            task.end(task.guard.failure());
         }
     }
 
-    /// Reads the state of the node, and decides what happens until the next sample.
-    fn sample(&mut self, guard: &mut ForkGuard) {
-        let (now, node) = (self.valkey.clock_ms, &self.valkey.nodes[&guard.node]);
-        if node.of.is_some() {
-            return self.leave(guard, None);
+    /// Runs the commands that wait on the connections of a task. The node needs no guard for that.
+    fn run_waiting_commands(&mut self, task: &mut GuardTask) {
+        let now = self.valkey.clock_ms;
+        if let Some((_, pause_ms)) = task.admission.take_if(|(ends_at, _)| now >= *ends_at) {
+            self.pause_writers(&task.node, pause_ms);
         }
-        let (sample, syncs) = (self.valkey.fork_sample(node), self.valkey.full_syncs(node));
-        let is_paced = self.mutant != Mutant::Protection(PACING);
-        let pace = if is_paced { guard.pacer.pace(sample, &guard.limits) } else { Pace::Free };
-        if let Pace::Abort(failure) = pace {
-            self.valkey.end_copy(&guard.node, self.now);
-            return self.leave(guard, Some(failure));
+        if task.switch_at.take_if(|at| now >= *at).is_some() {
+            self.allow_sync(&task.node, false);
+            self.valkey.end_copy(&task.node, self.now);
+            self.valkey.get_mut(&task.node).paused_until_ms = now + CHILD_EXIT_MS.cast_signed();
         }
-        if guard.is_forked && !syncs.is_forked {
-            guard.state.failure = None;
-        }
-        guard.is_forked = syncs.is_forked;
-        let is_confirmed = guard.unconfirmed == 1 || (guard.unconfirmed > 1 && pace == Pace::Free);
-        if is_confirmed && guard.sync_except.is_some() {
-            self.allow_sync(guard, true);
-        }
-        let has_waiting = !syncs.waiting.is_empty();
-        let is_unfit = guard.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip));
-        if guard.state.allows_sync && ((syncs.is_forked && has_waiting) || is_unfit) {
-            self.allow_sync(guard, false);
-        }
-        let is_due = (guard.state.allows_sync && has_waiting) || self.valkey.is_exporting(&guard.node);
-        if syncs.is_forked || is_due || guard.unconfirmed > 0 {
-            guard.busy_at = now;
-        }
-        guard.unconfirmed = if is_confirmed { 0 } else { guard.unconfirmed.saturating_sub(1) };
-        let is_behind = sample.unread > guard.limits.replica_buffer / 3;
-        if now - guard.busy_at >= if is_behind { CATCH_UP_MS } else { LINGER_MS } {
-            return self.leave(guard, None);
-        }
-        guard.follow(pace, now);
     }
 
-    fn allow_sync(&mut self, guard: &mut ForkGuard, allows: bool) {
-        guard.state.allows_sync = allows;
+    fn reading_of(&self, id: &NodeId) -> Reading {
+        let node = &self.valkey.nodes[id];
+        Reading {
+            sample: self.valkey.fork_sample(node),
+            syncs: self.valkey.full_syncs(node),
+            is_primary: node.of.is_none(),
+            is_exporting: self.valkey.is_exporting(id),
+            ..Reading::default()
+        }
+    }
+
+    fn act(&mut self, task: &mut GuardTask, action: Action) {
+        let (now, id) = (self.valkey.clock_ms, &task.node);
+        match action {
+            Action::Sleep(ms) => task.acts_at = now + ms.cast_signed(),
+            Action::Pause(ms) => self.pause_writers(id, ms),
+            Action::Lift => self.valkey.get_mut(id).paused_until_ms = 0,
+            Action::Admit { admit_ms, pause_ms } => {
+                self.valkey.get_mut(id).paused_until_ms = 0;
+                task.acts_at = now + admit_ms.cast_signed() + LATE_MS;
+                task.admission = Some((task.acts_at, pause_ms));
+            }
+            // The writes of one millisecond stand for those that have waited.
+            Action::Release(pause_ms) => {
+                self.valkey.get_mut(id).paused_until_ms = 0;
+                if let Some(load) = self.valkey.load {
+                    self.write_slice(id, load, 1);
+                }
+                self.pause_writers(id, pause_ms);
+            }
+            Action::Mark(is_guarded) => {
+                let value = if is_guarded { GUARDED } else { "0" };
+                self.valkey.get_mut(id).config.insert(GUARD_MARK.to_owned(), value.to_owned());
+            }
+            Action::AllowSync(allows) => {
+                self.allow_sync(id, allows);
+                task.state.allows_sync = allows;
+            }
+            Action::Arm if self.mutant != Mutant::Protection(FAIL_SAFE) => {
+                task.switch_at = Some(now + Owner::Operator.fuse_s().cast_signed() * 1000);
+            }
+            Action::Arm | Action::Disarm => task.switch_at = None,
+            Action::EndCopy => self.valkey.end_copy(id, self.now),
+            Action::Confirm => {}
+        }
+    }
+
+    /// `CLIENT PAUSE`. The pause of a mutant lasts for about the time of a fast copy.
+    fn pause_writers(&mut self, id: &NodeId, ms: u64) {
+        let is_short = self.mutant == Mutant::Protection(FAIL_SAFE);
+        let now = self.valkey.clock_ms;
+        let node = self.valkey.get_mut(id);
+        let ms = if is_short { ms.min(node.memory.data / ASSUMED_SPEED + 2000) } else { ms };
+        node.paused_until_ms = node.paused_until_ms.max(now + ms.cast_signed());
+    }
+
+    fn allow_sync(&mut self, id: &NodeId, allows: bool) {
         for (key, value) in [(SYNC_DELAY, if allows { "0" } else { SYNCS_WAIT }), (COMPRESSION, "no")] {
-            self.configure(&guard.node, key, value).expect("a node with a limit has these settings");
+            self.configure(id, key, value).expect("a node with a limit has these settings");
         }
-    }
-
-    /// Ends a guard, and leaves the node with free writers and waiting syncs.
-    fn leave(&mut self, guard: &mut ForkGuard, failure: Option<GuardFailure>) {
-        if guard.state.allows_sync {
-            self.allow_sync(guard, false);
-        }
-        if guard.pauses {
-            self.valkey.get_mut(&guard.node).paused_until_ms = 0;
-        }
-        guard.end(failure);
     }
 
     /// `CONFIG SET`. A mutant leaves out the setting of the protection that it lacks.
@@ -168,22 +200,9 @@ impl World {
     }
 }
 
-impl ForkGuard {
-    /// Schedules the admission of the writers and the next sample.
-    fn follow(&mut self, pace: Pace, now: i64) {
-        let was_paused = std::mem::replace(&mut self.pauses, pace != Pace::Free);
-        let (wait_ms, admit_ms) = match pace {
-            Pace::Free => (0, Some(POLL_MS)),
-            Pace::Slowed { wait_ms, admit_ms } => {
-                (wait_ms.cast_signed(), Some(admit_ms.cast_signed() + LATE_MS))
-            }
-            Pace::Held | Pace::Abort(_) => (POLL_MS, None),
-        };
-        self.state.slows_writers |= was_paused && wait_ms > 0;
-        // Each command takes a millisecond.
-        let next = now + if was_paused { wait_ms.max(1) } else { 1 };
-        self.admits_at = admit_ms.filter(|_| was_paused || self.pauses).map(|_| next);
-        self.samples_at = next + admit_ms.unwrap_or(0);
+impl GuardTask {
+    fn give_up(&mut self) {
+        self.end(self.guard.is_forked().then_some(GuardFailure::SourceLost));
     }
 
     fn end(&mut self, failure: Option<GuardFailure>) {

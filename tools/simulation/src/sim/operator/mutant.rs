@@ -31,6 +31,9 @@ const WARNING: &str = "the warning before an upgrade";
 
 /// The protection that slows the writers during a fork.
 pub const PACING: &str = "the pacing of writers";
+/// The protection of a fork whose guard has stopped: the dead man's switch, and a pause that outlasts
+/// the copy.
+pub const FAIL_SAFE: &str = "the guard that fails safe";
 /// The protection that refuses the eviction of a last copy.
 pub const EVICTIONS: &str = "the disruption budgets";
 /// The protection that replaces a primary that was deposed while it ran.

@@ -53,6 +53,10 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
         }
         4 => vec![(after(0), Action::Subscribers(primary, seconds))],
         5 => vec![(after(0), Action::Drain(w)), (after(rng.random_range(50..400)), Action::Uncordon(w))],
+        6 if seconds % 2 == 0 => {
+            let freeze = (after(rng.random_range(15..60)), Action::FreezeGuards(seconds * 3));
+            vec![(after(0), Action::Image("valkey:10".into())), freeze]
+        }
         6 => {
             // The operator dies at its next step, which the changed object calls for.
             let during = after(rng.random_range(15..60));

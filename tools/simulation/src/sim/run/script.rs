@@ -122,6 +122,8 @@ pub enum Action {
     Fill(u64),
     /// Restarts the first operator between two passes. Its memory is lost.
     RestartOperator,
+    /// Stops the running guards of forks for this many seconds. Their connections stay open.
+    FreezeGuards(i64),
     /// Makes the API server refuse this many writes of another `status.balance`.
     RefuseLayouts(usize),
     /// Kills the server with SIGKILL.
@@ -323,6 +325,7 @@ impl fmt::Display for Action {
             }
             Action::Demand(demand) => write!(f, "demand {demand}"),
             Action::Fill(percent) => write!(f, "fill {percent}"),
+            Action::FreezeGuards(seconds) => write!(f, "freeze guards for {seconds}"),
             Action::RestartOperator => write!(f, "restart the operator"),
             Action::RefuseLayouts(n) => write!(f, "refuse-layouts {n}"),
             Action::Kill(who) => write!(f, "kill {who}"),
@@ -513,6 +516,7 @@ fn action(text: &str) -> Result<Action, String> {
         ["balance", by, "report"] => balance(by, false)?,
         ["demand", rest @ ..] => Action::Demand(rest.join(" ").parse()?),
         ["fill", _] => Action::Fill(short(1)?.into()),
+        ["freeze", "guards", "for", _] => Action::FreezeGuards(short(3)?.into()),
         ["restart", "the", "operator"] => Action::RestartOperator,
         ["refuse-layouts", _] => Action::RefuseLayouts(n(1)?),
         ["kill", "shard", _] => Action::KillShard(short(2)?),

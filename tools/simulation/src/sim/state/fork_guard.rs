@@ -1,32 +1,26 @@
-//! What the task that guards the forks of a primary remembers.
+//! What the task that guards the forks of a primary remembers, and what waits on its connections.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::collections::VecDeque;
 
 use valkey_cluster_operator::model::NodeId;
+use valkey_cluster_operator::model::fork_guard::{Action, ForkGuard};
 use valkey_cluster_operator::model::full_sync::GuardState;
-use valkey_cluster_operator::model::pacing::{ForkLimits, Pacer};
 
-/// The guard of one primary. Times are in milliseconds.
+/// The task for one primary. Times are in milliseconds.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct ForkGuard {
+pub(crate) struct GuardTask {
     pub node: NodeId,
     /// What the passes see of it.
     pub state: GuardState,
-    pub limits: ForkLimits,
-    /// The replicas that must not get the full sync that it allows.
-    pub sync_except: Option<BTreeSet<IpAddr>>,
-    pub pacer: Pacer,
-    /// Number of samples until the last order is in force; 0 once it is.
-    pub unconfirmed: u8,
-    /// When it lifts its pause.
-    pub admits_at: Option<i64>,
-    /// When it reads the state of the node again.
-    pub samples_at: i64,
-    /// Whether it pauses the writers before that.
-    pub pauses: bool,
-    /// Whether a child ran at the last sample.
-    pub is_forked: bool,
-    /// The time of the last order, or of the last sample with a copy under way.
-    pub busy_at: i64,
+    pub guard: ForkGuard,
+    /// What it has decided and not done yet.
+    pub actions: VecDeque<Action>,
+    /// When it continues.
+    pub acts_at: i64,
+    /// The end of the time in which its process does not run.
+    pub frozen_until: i64,
+    /// When the node ends the running admission, and the pause that then begins.
+    pub admission: Option<(i64, u64)>,
+    /// When the node runs the dead man's switch.
+    pub switch_at: Option<i64>,
 }

@@ -1,0 +1,110 @@
+//! Runs guards against given readings, and checks the state in which their actions leave a node.
+
+use super::*;
+use crate::model::pacing::Child;
+
+const MIB: u64 = 1 << 20;
+
+/// Returns the guard of a node with a limit of 128 MiB.
+fn guard_of(owner: Owner, is_marked: bool) -> ForkGuard {
+    let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
+    ForkGuard::new(owner, Order { limits, sync_except: Some(BTreeSet::new()) }, is_marked)
+}
+
+/// Returns the reading of a full primary, which is forked if its copy has a progress.
+fn full(at_ms: u64, percent_done: Option<u64>) -> Reading {
+    let child = percent_done.map(|percent_done| Child { percent_done, copied: 1, ..Child::default() });
+    Reading {
+        sample: ForkSample { at_ms, allocated: 83 * MIB, child, ..ForkSample::default() },
+        syncs: FullSyncs { is_forked: child.is_some(), ..FullSyncs::default() },
+        is_primary: true,
+        ..Reading::default()
+    }
+}
+
+#[test]
+fn the_operator_never_frees_writers_in_a_fork_and_each_pause_outlasts_the_copy() {
+    let mut guard = guard_of(Owner::Operator, false);
+    for at_ms in (0..50_000).step_by(100) {
+        for action in guard.next_actions(&full(at_ms, Some(at_ms / 500))) {
+            match action {
+                Action::Pause(ms) | Action::Release(ms) => assert!(at_ms + ms > 70_000, "{ms} at {at_ms}"),
+                Action::Lift | Action::Admit { .. } | Action::Disarm => panic!("{action:?} at {at_ms}"),
+                _ => {}
+            }
+        }
+    }
+}
+
+#[test]
+fn a_sync_is_allowed_after_the_pause_and_again_with_each_reading() {
+    let mut guard = guard_of(Owner::Operator, false);
+    let first = guard.next_actions(&full(0, None));
+    assert!(matches!(first[..], [Action::Arm, Action::Mark(true), Action::Pause(_), .., Action::Release(_)]));
+    assert!(guard.next_actions(&full(5, None)).ends_with(&[Action::AllowSync(true), Action::Confirm]));
+    assert!(guard.next_actions(&full(10, None)).contains(&Action::AllowSync(true)));
+}
+
+#[test]
+fn a_guard_that_stops_frees_the_writers_only_when_the_child_is_gone() {
+    let mut guard = guard_of(Owner::Operator, false);
+    guard.next_actions(&full(0, Some(1)));
+    assert_eq!(guard.stop(), []);
+    assert_eq!(guard.next_actions(&full(5, Some(1))), [Action::AllowSync(false), Action::EndCopy]);
+    assert_eq!(guard.next_actions(&full(10, Some(1))), [Action::Sleep(POLL_MS)]);
+    assert_eq!(guard.next_actions(&full(30, None)), [Action::Disarm, Action::Lift, Action::Mark(false)]);
+}
+
+#[test]
+fn a_guard_that_stops_leaves_a_copy_alone_that_fits_with_free_writers() {
+    let (mut guard, mut small) = (guard_of(Owner::Operator, false), full(0, Some(1)));
+    small.sample.allocated = 10 * MIB;
+    guard.next_actions(&small);
+    assert_eq!(guard.stop(), [Action::AllowSync(false)]);
+    assert!(guard.has_ended());
+}
+
+#[test]
+fn a_long_pause_is_lifted_only_if_the_node_has_the_mark() {
+    let former_primary = Reading { is_primary: false, paused_ms: 80_000, ..full(0, None) };
+    assert_eq!(guard_of(Owner::Operator, false).next_actions(&former_primary), []);
+    assert_eq!(
+        guard_of(Owner::Operator, true).next_actions(&former_primary),
+        [Action::Lift, Action::Mark(false)]
+    );
+}
+
+/// Returns when a backup under fast writers is given up, if its copy takes this long.
+fn backup_fails_at_ms(copy: u64, copy_ms: u64) -> Option<u64> {
+    let limits = ForkLimits { memory: copy / 65 * 100, replica_buffer: copy / 5, copy, cautious: false };
+    let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync_except: None }, false);
+    let (mut at_ms, mut changes) = (0, 0);
+    while at_ms < copy_ms {
+        let mut reading = full(at_ms, Some(at_ms * 100 / copy_ms));
+        (reading.sample.allocated, reading.sample.changes) = (copy, changes);
+        reading.sample.child.iter_mut().for_each(|child| child.copied = 1 + changes * 8192);
+        for action in guard.next_actions(&reading) {
+            match action {
+                Action::Sleep(ms) => at_ms += ms,
+                Action::Admit { admit_ms, .. } => {
+                    (at_ms, changes) = (at_ms + admit_ms, changes + 20 * admit_ms)
+                }
+                _ => {}
+            }
+        }
+        if let Some(failure) = guard.failure() {
+            assert_eq!(failure, GuardFailure::SlowStorage);
+            return Some(at_ms);
+        }
+    }
+    None
+}
+
+#[test]
+fn slow_storage_fails_a_backup_of_any_size_within_a_minute_and_fast_storage_never() {
+    for copy in [120 * MIB, 30 << 30] {
+        let at_ms = backup_fails_at_ms(copy, copy / 1000).unwrap();
+        assert!((30_000..60_000).contains(&at_ms), "{at_ms}");
+        assert_eq!(backup_fails_at_ms(copy, copy / 30_000), None);
+    }
+}

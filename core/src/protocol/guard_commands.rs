@@ -1,0 +1,93 @@
+//! The commands that carry out the actions of a [guard](crate::model::fork_guard), and the reading
+//! that it decides from. All were measured on Valkey 8.0.1, 8.1.1 and 9.1.2.
+
+use super::Info;
+use crate::model::fork_guard::{CHILD_EXIT_MS, Owner, Reading};
+use crate::model::valkey_config::{COMPRESSION, GUARD_MARK, GUARDED, SYNC_DELAY, SYNCS_WAIT};
+
+/// Commands that are sent together, each as its words.
+pub type Burst = Vec<Vec<String>>;
+
+/// The sections of `INFO` that a [`Reading`] is made from.
+pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "replication", "stats"];
+
+/// Start of the names of the keys that the dead man's switch of a replica waits for. None exists.
+pub const SWITCH_KEYS: &str = "valkey-operator:switch:";
+
+/// Blocks only this connection for the milliseconds that follow: there are fewer replicas.
+const WAIT: &str = "WAIT 1000000";
+
+/// Returns the reading of a primary that forks itself. `at_ms` is the time of the reply.
+pub fn reading_of(primary: &Info, at_ms: u64) -> Reading {
+    Reading {
+        sample: primary.fork_sample(at_ms),
+        syncs: primary.full_syncs(),
+        is_primary: primary.get("role") == Some("master"),
+        paused_ms: primary.count("paused_timeout_milliseconds"),
+        ..Reading::default()
+    }
+}
+
+/// Pauses writes for this many milliseconds. Reads go on, and a longer pause stays.
+pub fn pause(ms: u64) -> Burst {
+    burst(&format!("CLIENT PAUSE {ms} WRITE"))
+}
+
+/// Lifts the pause. The pauses of a hand-over and of a slot migration are not affected.
+pub fn lift() -> Burst {
+    burst("CLIENT UNPAUSE")
+}
+
+/// Admits writes for `admit_ms` and 1 to 2 ms more, and then pauses them. The node times the
+/// admission itself, so it does not grow if the guard or the network is slow. `WAIT` fails on a node
+/// that has become a replica.
+pub fn admit(admit_ms: u64, pause_ms: u64) -> Burst {
+    [lift(), burst(&format!("{WAIT} {}", admit_ms.max(1))), pause(pause_ms)].concat()
+}
+
+/// Waits in line with the paused writers, and pauses them again when it is its turn. After
+/// [`lift`] on another connection, the node executes the whole line before it reads from any socket,
+/// so the death of the guard cannot come between. `MIGRATE` without keys counts as a write, needs
+/// no slot, and does nothing.
+pub fn pause_behind_writers(pause_ms: u64) -> Burst {
+    let nothing = ["MIGRATE", "0", "0", "", "0", "0", "KEYS"].map(str::to_owned).into();
+    [vec![nothing], pause(pause_ms)].concat()
+}
+
+/// Lets a full sync fork, or makes it wait.
+pub fn allow_sync(allows: bool) -> Burst {
+    burst(&format!("CONFIG SET {COMPRESSION} no {SYNC_DELAY} {}", if allows { "0" } else { SYNCS_WAIT }))
+}
+
+/// Records that the pause of the node is that of a guard, or removes the record.
+pub fn mark(is_guarded: bool) -> Burst {
+    burst(&format!("CONFIG SET {GUARD_MARK} {}", if is_guarded { GUARDED } else { "0" }))
+}
+
+/// Returns the operator's dead man's switch: it ends the copy and frees the writers, unless its
+/// connection is closed in time. Replicas that are in sync reconnect while writes are paused.
+pub fn operator_switch() -> Burst {
+    let end_copy = format!(
+        "CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}; CLIENT UNPAUSE"
+    );
+    [fuse(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), burst(&end_copy)].concat()
+}
+
+/// Returns the dead man's switch of a backup that reads as this user. The pause then runs out. A
+/// replica refuses `WAIT`, and waits for a `key` of its shard instead.
+pub fn backup_switch(user: &str, key: Option<&str>) -> Burst {
+    [fuse(Owner::Backup, key), allow_sync(false), burst(&format!("CLIENT KILL TYPE replica USER {user}"))]
+        .concat()
+}
+
+/// Blocks the connection second by second, so that a node that is busy for long loses only one.
+fn fuse(owner: Owner, key: Option<&str>) -> Burst {
+    let second =
+        key.map_or_else(|| format!("{WAIT} 1000"), |key| format!("XREAD BLOCK 1000 STREAMS {key} $"));
+    let seconds = (0..owner.fuse_s()).flat_map(|_| burst(&second));
+    key.into_iter().flat_map(|_| burst("READONLY")).chain(seconds).collect()
+}
+
+fn burst(commands: &str) -> Burst {
+    commands.split(';').map(|command| command.split_whitespace().map(str::to_owned).collect()).collect()
+}

@@ -1,0 +1,181 @@
+//! Stops the guard of a real primary in the middle of a slow copy, in every way.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
+use std::thread::JoinHandle;
+
+use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
+use tokio::runtime::{Builder, Runtime};
+use valkey_cluster_transfer::{Access, Connection as Client};
+
+use super::*;
+use crate::model::pacing::ForkLimits;
+use crate::model::valkey_config::{SYNC_DELAY, SYNCS_WAIT};
+use crate::model::{NodeId, PodName, Shard};
+use crate::resources::system_users::{OPERATOR_USER, user_rights};
+use crate::valkey::{CommandTimeouts, ConnectOptions, Connector, FredConnector};
+
+/// Number of keys of 20 kB. The child sends one in 5 ms.
+const KEYS: u64 = 3000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fault {
+    Frozen,
+    CutOff,
+    Killed,
+    Terminated,
+}
+
+/// Tasks that run like those of a process of their own.
+struct Process(oneshot::Sender<()>, JoinHandle<Runtime>);
+
+impl Process {
+    fn start(work: impl Future<Output = ()> + Send + 'static) -> Self {
+        let (stop, stopped) = oneshot::channel();
+        let run = move || {
+            let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.spawn(work);
+            let _ = runtime.block_on(stopped);
+            runtime
+        };
+        Self(stop, std::thread::spawn(run))
+    }
+
+    /// Stops the tasks. Their sockets stay open until the result is dropped.
+    fn freeze(self) -> Runtime {
+        drop(self.0);
+        self.1.join().unwrap()
+    }
+}
+
+/// Forwards connections to a server.
+fn network(to: SocketAddr) -> (SocketAddr, Process) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addr = listener.local_addr().unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let forward = async move {
+        let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+        while let Ok((mut near, _)) = listener.accept().await {
+            let mut far = tokio::net::TcpStream::connect(to).await.unwrap();
+            near.set_nodelay(true).and(far.set_nodelay(true)).unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        }
+    };
+    (addr, Process::start(forward))
+}
+
+fn operator(guards: ForkGuards, addr: SocketAddr, order: Order) -> Process {
+    Process::start(async move {
+        let long = Duration::from_secs(10);
+        let access = ConnectOptions {
+            username: Some(OPERATOR_USER.to_owned()),
+            password: Some("password".to_owned()),
+            limits: CommandTimeouts { connect: long, reply: long, long_reply: long },
+            ..ConnectOptions::default()
+        };
+        let node = FredConnector.connect(addr, &access).await.unwrap();
+        let (pod, uid) = (PodName::new("p"), PodUid::new("u"));
+        let on = Target { pod, uid, shard: Shard(0), node: NodeId::new("n"), ip: addr.ip() };
+        let primary = Primary { node, connector: Arc::new(FredConnector), addr, access };
+        guards.start(&on, primary, order).await.unwrap();
+    })
+}
+
+#[track_caller]
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let began = std::time::Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < Duration::from_mins(1), "waited in vain until {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
+    let rights = Vec::from_iter(user_rights(OPERATOR_USER)).join(" ");
+    let lines = format!(
+        "user {OPERATOR_USER} on >password {rights}\n{SYNC_DELAY} {SYNCS_WAIT}\nrdb-key-save-delay 5000"
+    );
+    let addr = SocketAddr::new(subnet.next_ip(), PORT);
+    let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));
+    let mut client = Client::open(&addr.to_string(), &Access::default()).unwrap();
+    client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
+    wait_until("the primary serves", || client.call(&["SET", "count", "0"]).is_ok());
+    for key in 0..KEYS {
+        client.call(&["SETRANGE", &key.to_string(), "20000", "x"]).unwrap();
+    }
+    (server, client)
+}
+
+fn survives(program: &str, fault: Fault) {
+    let mut subnet = Subnet::claim(PORT);
+    let (server, mut client) = full_primary(program, &mut subnet);
+    let used = client.info(&["memory"]).unwrap().count("used_memory");
+    let limits =
+        ForkLimits { memory: used / 65 * 100, replica_buffer: used / 5, copy: used, cautious: false };
+    let mut replica = TcpStream::connect(server.addr()).unwrap();
+    replica.write_all(b"REPLCONF capa eof\r\n").unwrap();
+    std::io::Read::read_exact(&mut replica, &mut [0; 5]).unwrap();
+    replica.write_all(b"PSYNC ? -1\r\n").unwrap();
+    std::thread::spawn(move || std::io::copy(&mut replica, &mut std::io::sink()));
+    let mut writer = Client::open(&server.addr().to_string(), &Access::default()).unwrap();
+    let write = move || {
+        while writer.call(&["INCR", "count"]).is_ok() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    };
+    std::thread::spawn(write);
+    // The number of writes, and whether the node was still forked after them.
+    let mut state = || {
+        let writes: u64 = client.call(&["GET", "count"]).unwrap().text().parse().unwrap();
+        (writes, client.info(&["persistence"]).unwrap().full_syncs().is_forked)
+    };
+
+    let (guards, (addr, network)) = (ForkGuards::default(), network(server.addr()));
+    let first = operator(guards.clone(), addr, Order { limits, sync_except: Some(BTreeSet::new()) });
+    wait_until("the primary forks", || state().1);
+    let at_fork = state().0;
+    wait_until("writers are admitted during the fork", || state().0 > at_fork + 50);
+    let mut kept = Vec::new();
+    match fault {
+        Fault::Frozen => kept.push(first.freeze()),
+        Fault::CutOff => kept.push(network.freeze()),
+        Fault::Killed => drop(first.freeze()),
+        Fault::Terminated => Builder::new_current_thread().build().unwrap().block_on(guards.stop()),
+    }
+    let (stopped, (at_fault, is_forked)) = (std::time::Instant::now(), state());
+    assert_eq!(is_forked, fault != Fault::Terminated, "{program}, {fault:?}");
+    wait_until("the fork ends", || {
+        let (writes, is_forked) = state();
+        // One release may have been on its way.
+        assert!(!is_forked || writes <= at_fault + 1, "{program}, {fault:?}: writers are free in the fork");
+        !is_forked
+    });
+    let (fork_ended, at_end) = (stopped.elapsed(), state().0);
+    let order = Order { limits, sync_except: None };
+    let _next = (fault == Fault::Killed).then(|| operator(ForkGuards::default(), server.addr(), order));
+    wait_until("the writers go on", || state().0 > at_end + 10);
+    println!(
+        "{program}, {fault:?}: fork ended after {fork_ended:.1?}, writes after {:.1?}",
+        stopped.elapsed()
+    );
+    wait_until("the writers are free", || state().0 > at_end + 1000);
+    // Only the copy of a killed operator completes.
+    let replicas = client.info(&["replication"]).unwrap().count("connected_slaves");
+    assert_eq!(replicas, u64::from(fault == Fault::Killed), "{program}, {fault:?}");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+fn writers_are_never_free_in_the_fork_of_a_guard_that_has_stopped() {
+    std::thread::scope(|scope| {
+        for program in real_programs() {
+            scope.spawn(move || {
+                for fault in [Fault::Frozen, Fault::CutOff, Fault::Killed, Fault::Terminated] {
+                    survives(&program, fault);
+                }
+            });
+        }
+    });
+}

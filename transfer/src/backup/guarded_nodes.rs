@@ -1,0 +1,224 @@
+//! Carries out the actions of the [`ForkGuard`] for the fork of a backup, and gives way to other
+//! copies.
+//!
+//! A replica copies its pages for the writes that its primary takes, so the memory of one node is
+//! read, and the writers of the other are paced. The guard runs here and not in the operator,
+//! because it has to be one with the pause for one moment of all shards.
+
+use std::collections::BTreeSet;
+use std::net::{Shutdown, TcpStream};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::fork_guard::{Action, ForkGuard, Order, Owner, Reading};
+use valkey_cluster_core::model::pacing::ForkLimits;
+use valkey_cluster_core::model::transfer::NodeMemory;
+use valkey_cluster_core::protocol::client_list::queued_bytes_in;
+use valkey_cluster_core::protocol::guard_commands::{self, Burst, SECTIONS, SWITCH_KEYS};
+
+use crate::error::{Error, Result};
+use crate::node::{Access, Connection, slot_of};
+use crate::parallel::Stop;
+
+/// The memory of a node without a limit, in bytes.
+const UNLIMITED: u64 = 1 << 60;
+
+/// The nodes of a shard, while one of them forks for a backup.
+pub(super) struct GuardedNodes {
+    /// The node that takes the writes.
+    pub(super) primary: Connection,
+    /// The node that forks, unless that is the primary.
+    pub(super) replica: Option<Connection>,
+    /// The connection that reads the snapshot.
+    stream: TcpStream,
+    /// The dead man's switch. Dropping it closes its connection, which disarms it.
+    switch: Option<Connection>,
+    switch_commands: Burst,
+    access: Access,
+    guard: ForkGuard,
+    /// Whether the nodes have a memory limit. Only then do their syncs wait for a guard.
+    is_limited: bool,
+    /// Whether the snapshot was requested.
+    is_requested: bool,
+    /// Whether the primary copies its data for a replica or a slot migration, or is about to.
+    has_rival: bool,
+    began: Instant,
+}
+
+/// What the guard has to know of the shard.
+#[derive(Clone, Copy)]
+pub(super) struct ShardFacts<'a> {
+    pub(super) access: &'a Access,
+    pub(super) slots: &'a Slots,
+    pub(super) memory: Option<NodeMemory>,
+    /// The memory that the node uses, in bytes.
+    pub(super) size: u64,
+}
+
+impl GuardedNodes {
+    /// Starts the guard, and returns when `stream` may request its snapshot.
+    pub(super) fn prepare(
+        primary: Connection,
+        replica: Option<Connection>,
+        stream: &Connection,
+        ShardFacts { access, slots, memory, size }: ShardFacts<'_>,
+    ) -> Result<Self> {
+        let (limit, replica_buffer) = memory.map_or((UNLIMITED, UNLIMITED), |m| (m.limit, m.replica_buffer));
+        let limits = ForkLimits { memory: limit, replica_buffer, copy: size, cautious: false };
+        let order = Order { limits, sync_except: Some(BTreeSet::new()) };
+        let user = access.login.as_ref().map_or("default", |login| &login.user);
+        let key = replica.as_ref().and_then(|_| switch_key_in(slots));
+        let mut this = Self {
+            primary,
+            replica,
+            stream: stream.handle()?,
+            switch: None,
+            switch_commands: guard_commands::backup_switch(user, key.as_deref()),
+            access: access.clone(),
+            guard: ForkGuard::new(Owner::Backup, order, false),
+            is_limited: memory.is_some(),
+            is_requested: false,
+            has_rival: false,
+            began: Instant::now(),
+        };
+        while !this.guard.takes_orders() {
+            this.step()?;
+        }
+        Ok(this)
+    }
+
+    /// Guards the fork until it has ended, or until its snapshot `is_read`.
+    pub(super) fn watch(&mut self, is_read: &Stop) -> Result<()> {
+        self.is_requested = true;
+        let needs_guard = self.is_limited || self.replica.is_none();
+        while needs_guard && !self.guard.has_ended() && !is_read.is_requested() {
+            self.step().inspect_err(|_| self.end_copy())?;
+        }
+        Ok(())
+    }
+
+    /// Pauses the writers until [`Self::end_hold`].
+    pub(super) fn hold_writers(&mut self) -> Result<()> {
+        let actions = self.guard.hold(self.elapsed_ms());
+        self.carry_out(actions)
+    }
+
+    /// Lifts the pause, unless the fork needs it.
+    pub(super) fn end_hold(&mut self) -> Result<()> {
+        let actions = self.guard.end_hold();
+        self.carry_out(actions)
+    }
+
+    /// Whether writers were delayed for seconds longer than the progress of the copy justifies.
+    pub(super) fn has_delayed_in_vain(&self) -> bool {
+        self.guard.is_behind()
+    }
+
+    fn step(&mut self) -> Result<()> {
+        let reading = self.read()?;
+        let actions = self.guard.next_actions(&reading);
+        self.carry_out(actions)?;
+        let failure = self.guard.failure().filter(|_| self.guard.has_ended());
+        failure.map_or(Ok(()), |failure| Err(Error::Refused(failure.to_string())))
+    }
+
+    /// Reads the nodes, and gives up if the backup is in the way of another copy.
+    fn read(&mut self) -> Result<Reading> {
+        let at_ms = self.elapsed_ms();
+        let mut reading = guard_commands::reading_of(&self.primary.info(&SECTIONS)?, at_ms);
+        if !reading.is_primary {
+            return Err(Error::Interrupted("its shard has failed over".to_owned()));
+        }
+        let (syncs, is_source) = (&reading.syncs, self.replica.is_none());
+        self.has_rival = if is_source && self.is_requested {
+            syncs.waiting.len() > 1
+        } else {
+            syncs.is_forked || !syncs.waiting.is_empty()
+        };
+        if self.has_rival && (is_source || self.guard.paces_writers()) {
+            return Err(Error::Interrupted("it gives way to a full sync or a slot migration".to_owned()));
+        }
+        if let Some(replica) = &mut self.replica {
+            let info = replica.info(&SECTIONS)?;
+            reading.sample = reading.sample.with_fork_of(&info.fork_sample(at_ms));
+            reading.syncs = info.full_syncs();
+        }
+        if reading.syncs.is_forked && !self.is_requested {
+            return Err(Error::Interrupted("it has forked for another copy".to_owned()));
+        }
+        if self.guard.asks_for_queues() {
+            reading.queued =
+                queued_bytes_in(&self.primary.call(&["CLIENT", "LIST", "TYPE", "normal"])?.text());
+        }
+        Ok(reading)
+    }
+
+    fn carry_out(&mut self, actions: Vec<Action>) -> Result<()> {
+        actions.into_iter().try_for_each(|action| self.act(action))
+    }
+
+    fn act(&mut self, action: Action) -> Result<()> {
+        // The operator owns the pause while it guards a copy of the primary. That of the backup
+        // runs out.
+        let yields = self.has_rival && self.is_limited;
+        match action {
+            Action::Sleep(ms) => sleep(Duration::from_millis(ms)),
+            Action::Pause(ms) | Action::Release(ms) => send(&mut self.primary, &guard_commands::pause(ms))?,
+            Action::Lift | Action::Admit { .. } if yields => {}
+            Action::Lift => send(&mut self.primary, &guard_commands::lift())?,
+            Action::Admit { admit_ms, pause_ms } => {
+                send(&mut self.primary, &guard_commands::admit(admit_ms, pause_ms))?;
+            }
+            Action::AllowSync(allows) if allows || self.is_limited => {
+                send(self.source(), &guard_commands::allow_sync(allows))?;
+            }
+            Action::Arm => {
+                let address = self.source().address().to_owned();
+                let mut switch = Connection::open(&address, &self.access)?;
+                switch.send_all(self.switch_commands.iter().map(Vec::as_slice))?;
+                self.switch = Some(switch);
+            }
+            Action::Disarm => self.switch = None,
+            Action::EndCopy => self.end_copy(),
+            Action::AllowSync(_) | Action::Mark(_) | Action::Confirm => {}
+        }
+        Ok(())
+    }
+
+    /// A node ends its fork when the last reader is gone.
+    fn end_copy(&self) {
+        drop(self.stream.shutdown(Shutdown::Both));
+    }
+
+    fn source(&mut self) -> &mut Connection {
+        self.replica.as_mut().unwrap_or(&mut self.primary)
+    }
+
+    fn elapsed_ms(&self) -> u64 {
+        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl Drop for GuardedNodes {
+    /// Leaves the nodes as they were. If one does not reply, its pause runs out, and the operator
+    /// restores its settings.
+    fn drop(&mut self) {
+        for action in self.guard.leave() {
+            let _ = self.act(action);
+        }
+    }
+}
+
+/// Sends commands together. Only the last one has to succeed.
+fn send(node: &mut Connection, burst: &Burst) -> Result<()> {
+    node.send_all(burst.iter().map(Vec::as_slice))?;
+    burst.iter().skip(1).try_for_each(|_| node.receive().map(drop))?;
+    node.expect_reply().map(drop)
+}
+
+/// Returns a key for the dead man's switch that is in one of these slots.
+fn switch_key_in(slots: &Slots) -> Option<String> {
+    let mut keys = (0..1_000_000).map(|number| format!("{SWITCH_KEYS}{number}"));
+    keys.find(|key| slots.contains(slot_of(key.as_bytes())))
+}

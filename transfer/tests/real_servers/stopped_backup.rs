@@ -1,0 +1,94 @@
+//! The process of a backup freezes or is killed while it paces the writers of a full node.
+
+use std::process::{Child, Command};
+use std::time::Instant;
+
+use testkit::valkey::real_programs;
+use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
+
+use crate::support::{Cluster, Folder, back_up, beside, call, clusters, count, fill_parts, wait_until};
+
+/// The variable that makes this test the process of a backup, with this task.
+const TASK: &str = "STOPPED_BACKUP_TASK";
+
+/// The process of a backup. It is killed when this is dropped.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn the_fork_ends_before_the_writers_are_free() {
+    if let Ok(task) = std::env::var(TASK) {
+        back_up(&serde_json::from_str(&task).unwrap(), &Folder::new().plain(), Consistency::Shard).unwrap();
+        return;
+    }
+    std::thread::scope(|scope| {
+        for program in real_programs() {
+            scope.spawn(move || {
+                for (replicas, signal) in [(0, "STOP"), (1, "STOP"), (1, "KILL")] {
+                    survives(&program, replicas, signal);
+                }
+            });
+        }
+    });
+}
+
+fn survives(program: &str, replicas: u16, signal: &str) {
+    let [source] = clusters([Cluster::start(program, (1, replicas), "")]);
+    fill_parts(&source);
+    source.wait_until_whole();
+    let node = source.servers().last().unwrap();
+    call(node, "CONFIG SET rdb-key-save-delay 900000");
+    let used = count(node, "used_memory_rss").max(count(node, "used_memory"));
+    let memory = Some(NodeMemory { limit: used * 3 / 2, data: used, replica_buffer: 1 << 30 });
+    let task = serde_json::to_string(&Task { memory, ..source.task() }).unwrap();
+    let write = |goes_on: &dyn Fn() -> bool| {
+        let mut client = source.client();
+        while goes_on() {
+            client.run("INCR count");
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+    };
+    let writes = || count(&source.primaries[0], "rdb_changes_since_last_save");
+    let is_forked = || count(node, "rdb_bgsave_in_progress") == 1;
+    beside(write, || {
+        let (folder, mut command) =
+            (tempfile::tempdir().unwrap(), Command::new(std::env::current_exe().unwrap()));
+        command.args(["--ignored", "stopped_backup::"]).env(TASK, task).env("TMPDIR", folder.path());
+        let process = Process(command.spawn().unwrap());
+        wait_until("the node forks", is_forked);
+        let (forks, at_fork) = (count(node, "total_forks"), writes());
+        // For longer than the fuse of the switch, which the guard has to renew.
+        wait_until("the copy advances", || count(node, "current_save_keys_processed") > 5);
+        assert!(count(node, "total_forks") == forks && writes() > at_fork);
+        assert!(
+            Command::new("kill")
+                .args(["-s", signal, &process.0.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        );
+        let (stopped, at_fault) = (Instant::now(), writes());
+        // An admission lasts for 50 ms at most. The child of a killed reader ends with its next key.
+        wait_until("the fork ends", || {
+            let (writes, has_reader) = (writes(), count(node, "connected_slaves") > 0);
+            assert!(
+                !has_reader || writes <= at_fault + 20,
+                "{program}, {signal}: writers are free in the fork"
+            );
+            !is_forked()
+        });
+        let (fork_ended, at_end) = (stopped.elapsed(), writes());
+        wait_until("the writers go on", || writes() > at_end + 10);
+        let free = stopped.elapsed();
+        println!(
+            "{program}, {replicas} replicas, {signal}: fork ended after {fork_ended:.1?}, writes after {free:.1?}"
+        );
+    });
+}
