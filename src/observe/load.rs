@@ -1,8 +1,10 @@
-//! Keeps the load of a cluster with `spec.balance` measured, and adds it to the snapshot.
+//! Keeps the load of a cluster with `spec.balance` measured, and the sizes of slots that may have to
+//! move, and adds them to the snapshot.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::model::balance::SizeSurvey;
 use crate::model::{LeadershipState, Pod, Snapshot};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
@@ -25,4 +27,14 @@ pub(super) fn add_load(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) 
     memory.load.take_if(|watch| !watch.measures_for(&settings));
     let start = || LoadWatch::start(order.clone(), Arc::clone(&ctx.connector), s.now);
     s.valkey.load = memory.load.get_or_insert_with(start).renew(order);
+}
+
+/// Adds the measured sizes of the slots, whatever `spec.balance` says. Only the leader measures.
+pub(super) fn add_sizes(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
+    let measures = s.leadership != LeadershipState::Standby && SizeSurvey::is_needed(s);
+    let Some(access) = memory.access().filter(|_| measures) else {
+        memory.sizes = None;
+        return;
+    };
+    s.valkey.sizes = memory.sizes.get_or_insert_default().renew(s, &ctx.connector, ctx.ports.client, &access);
 }

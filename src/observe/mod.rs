@@ -53,6 +53,7 @@ pub async fn observe(
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
     load::add_load(ctx, &mut snapshot, memory);
+    load::add_sizes(ctx, &mut snapshot, memory);
 
     memory.history.record_observation(&snapshot);
     nodes::keep_connections(ctx, &snapshot, memory);

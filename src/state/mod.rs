@@ -10,6 +10,7 @@ pub mod load_watch;
 pub mod node_access;
 pub mod progress_poll;
 pub mod sampling;
+pub mod size_watch;
 pub mod status_queue;
 pub mod user_secrets;
 pub mod workers;
@@ -35,6 +36,7 @@ use history::PassHistory;
 use load_watch::LoadWatch;
 use node_access::{CertificateState, NodeTransport, operator_access};
 use progress_poll::ProgressPoll;
+use size_watch::SizeWatch;
 use status_queue::StatusQueue;
 use user_secrets::UserSecret;
 
@@ -60,6 +62,8 @@ pub struct ClusterMemory {
     pub functions: LibraryWatch,
     /// The measurement of the load, with `spec.balance`.
     pub load: Option<LoadWatch>,
+    /// The measurement of the sizes of the slots, while slots may have to move.
+    pub sizes: Option<SizeWatch>,
     /// Observed moves of slots, for the metrics.
     pub traffic: SlotTraffic,
     /// When events were last read, and what they say about each Pod that does not start.

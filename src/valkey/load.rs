@@ -36,6 +36,14 @@ pub async fn read_counters(node: &dyn Connection, has_io_threads: bool) -> Resul
     })
 }
 
+/// Returns the counters of a primary, and the result of [`sample_key_sizes`] for them.
+pub async fn read_sizes(node: &dyn Connection) -> Result<(Reading, Vec<(u16, u64)>), ValkeyError> {
+    // Only the time of the main thread depends on `io-threads`.
+    let reading = read_counters(node, false).await?;
+    let sizes = sample_key_sizes(node, &reading).await?;
+    Ok((reading, sizes))
+}
+
 /// Returns the mean bytes of a few keys in each slot that has keys in database 0.
 pub async fn sample_key_sizes(
     node: &dyn Connection,

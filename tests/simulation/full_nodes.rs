@@ -4,8 +4,9 @@
 //! Only short runs that can show the damage are tried, so that each search takes a few of them.
 
 use simulation::sim::operator::mutant::Mutant::{self, Protection};
-use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, PACING};
+use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, PACING, SIZES};
 use simulation::sim::run::random::random_script;
+use simulation::sim::run::random_rounds::{FIRST_SEED, LARGE_SKEW_PERCENT, script_with_rounds};
 use simulation::sim::run::run_script_with;
 use simulation::sim::run::script::{Action, Script, When, Who};
 use simulation::sim::state::load::Load;
@@ -118,4 +119,16 @@ fn a_deposed_primary_that_is_not_replaced_differs_from_its_copies() {
         let blocks = has(script, |a| matches!(a, Action::Script(Who::Primary(_), 9..)));
         load.writes == 0 && script.start.shards > 2 && blocks
     });
+}
+
+#[test]
+fn a_cache_that_loses_its_balance_evicts_keys_unless_its_slots_are_measured() {
+    let is_suited = |load: Load| load.is_cache && load.skew_percent >= LARGE_SKEW_PERCENT;
+    let suited = (FIRST_SEED..).map(script_with_rounds).filter(|s| s.start.load.is_some_and(is_suited));
+    let failure = |script: &Script, mutant| run_script_with(script, Trace::default(), mutant).failure;
+    let evicts =
+        |script: &Script| failure(script, Protection(SIZES)).is_some_and(|why| why.contains("evicts keys"));
+    let script = suited.take(RUNS).find(evicts).expect("no run evicts keys");
+    println!("without measured sizes, run {} evicts keys", script.start.seed);
+    assert_eq!(failure(&script, Mutant::None), None);
 }

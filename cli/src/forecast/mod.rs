@@ -114,7 +114,7 @@ pub fn forecast_change(
             .into_iter()
             .chain(obstacles::spec_obstacles(&after))
             .collect(),
-        notes: slots.note.into_iter().chain(change_notes(old, &before, &after)).collect(),
+        notes: slots.notes.into_iter().chain(change_notes(old, &before, &after)).collect(),
         unchecked: slots.unchecked.into_iter().chain(unchecked).collect(),
         creates: false,
         bytes: slots.bytes,

@@ -1,16 +1,21 @@
-//! The slots that a change moves, and whether their data fits. With `spec.balance` they follow the
-//! load, and their sizes are measured. Pure.
+//! The slots that a change moves, and whether their data fits. The check is that of the operator.
+//! With `spec.balance` the slots follow the load, and their sizes are known beforehand. Pure.
 
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, part_of};
 use valkey_cluster_core::model::{Desired, Memory, Shard};
+use valkey_cluster_core::plan::algorithms::fitted_layout::fitted_layout;
 use valkey_cluster_core::plan::algorithms::load_balance::scaled_layout;
-use valkey_cluster_core::plan::algorithms::room::{Shortage, bytes_in_slots, would_not_fit};
+use valkey_cluster_core::plan::algorithms::room::{Room, Shortage, bytes_in_slots};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, balancing_moves, moves_between};
 
 use crate::layouts::{recorded_layout, slots_by_shard};
+
+/// What is unchecked if slots of equal size would fit, and others might not.
+const UNEVEN_SLOTS: &str =
+    "whether slots of very different sizes fit; the operator measures them before it moves any";
 
 /// Memory of the primary of each shard, as far as it is known.
 pub type Sizes = BTreeMap<Shard, Memory>;
@@ -31,11 +36,11 @@ pub(super) struct SlotForecast {
     pub(super) count: u16,
     /// Bytes in these slots and in all slots, if they are known.
     pub(super) bytes: Option<(u64, u64)>,
-    /// A remaining shard that could not hold its part of the data.
+    /// A shard that could not hold its part of the data.
     pub(super) shortage: Option<Shortage>,
-    /// Why the slots move as they do.
-    pub(super) note: Option<String>,
-    /// Why the load, which the operator would follow, is not known.
+    /// Why the slots move as they do, and what that costs.
+    pub(super) notes: Vec<String>,
+    /// What the operator would go by, and is not known here.
     pub(super) unchecked: Option<String>,
 }
 
@@ -44,9 +49,9 @@ pub fn may_move_slots(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
     old.spec.shards != new.spec.shards || (old.spec.balance.is_some() && new.spec.balance.is_none())
 }
 
-/// Whether the forecast of the change is better with the load.
+/// Whether the forecast of the change is better with the load and the sizes of the slots.
 pub fn needs_load(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
-    old.spec.shards != new.spec.shards && old.spec.balance.is_some() && new.spec.balance.is_some()
+    old.spec.balance.is_some() && may_move_slots(old, new)
 }
 
 /// Returns what the operator would do with the slots of `old`, whose spec is `before`.
@@ -73,20 +78,22 @@ pub(super) fn forecast_slots(
         && !drops_keys;
     let facts = usable_load(after, measured);
     let by_load = facts.ok().filter(|_| makes_layout);
-    let weighted = by_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
-    let slot_bytes = facts.ok().map(|facts| &facts.load.bytes);
+    let slot_bytes = measured.load.as_ref().and_then(|load| Some(&load.as_ref().ok()?.load.bytes));
     let bytes_of = |m: &SlotMove| {
         let (Some(size), Some(all)) = (sizes.get(&m.from), owners.get(&m.from)) else { return 0 };
         measured_bytes(slot_bytes, m, &owners, size)
             .unwrap_or_else(|| bytes_in_slots(size.data, &m.slots, all))
     };
-    let shortage_of = |moves: &[SlotMove]| {
-        would_not_fit(moves, bytes_of, |shard| sizes.get(&shard).copied())
-            .filter(|_| after.shards < before.shards && !drops_keys)
-    };
-    // If the layout by load would not fit, the operator tries even numbers of slots.
+    let room = room_after(old, (before, after), sizes);
+    let shortage_of = |moves: &[SlotMove]| room.shortage(moves, bytes_of).filter(|_| !drops_keys);
+    // The operator takes the first that fits: the layout by load, even numbers, or one by the sizes.
+    let weighted = by_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
     let weighted = weighted.filter(|moves| shortage_of(moves).is_none());
-    let moves = weighted.as_ref().unwrap_or(&first);
+    let fitted = slot_bytes.filter(|_| makes_layout && shortage_of(&first).is_some());
+    let fitted =
+        fitted.map(|bytes| moves_between(&owners, &fitted_layout(&owners, &room, |slot| bytes.of(slot))));
+    let moves = weighted.as_ref().or(fitted.as_ref()).unwrap_or(&first);
+    let shortage = shortage_of(moves);
     let note = match by_load.filter(|_| weighted.is_some()) {
         Some(facts) => {
             Some(format!("the slots are chosen by their {}, which may change until then", facts.load.by))
@@ -94,16 +101,35 @@ pub(super) fn forecast_slots(
         None => (ends_balance && before.shards == after.shards && !moves.is_empty())
             .then(|| "without spec.balance, the shards get even numbers of slots again".to_owned()),
     };
+    let evicts = room.may_evict() && shortage.is_none() && !moves.is_empty() && !drops_keys;
+    let eviction = evicts.then(|| "the cache is full with this number of shards, and evicts keys".to_owned());
+    let whole_source = |m: &SlotMove| sizes.get(&m.from).map_or(0, |source| source.data);
+    let depends_on_sizes =
+        slot_bytes.is_none() && !drops_keys && room.shortage(moves, whole_source).is_some();
+    let unknown_load = facts.err().filter(|_| makes_layout);
     SlotForecast {
         count: moves.iter().map(|m| m.slots.len()).sum(),
         bytes: moved_and_total_bytes(&owners, moves, sizes, slot_bytes).filter(|_| !drops_keys),
-        shortage: shortage_of(&first),
-        note,
-        unchecked: facts
-            .err()
-            .filter(|_| makes_layout)
-            .map(|why| format!("the load, so the numbers are those for even numbers of slots: {why}")),
+        shortage,
+        notes: note.into_iter().chain(eviction).collect(),
+        unchecked: unknown_load
+            .map(|why| format!("the load, so the numbers are those for even numbers of slots: {why}"))
+            .or_else(|| (depends_on_sizes && shortage.is_none()).then(|| UNEVEN_SLOTS.to_owned())),
     }
+}
+
+/// Returns the room of the cluster after the change. New shards are empty, and as large as the
+/// smallest present one.
+fn room_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Room {
+    let mut memory = sizes.clone();
+    if let Some(like) = sizes.values().min_by_key(|memory| memory.limit) {
+        memory.extend(
+            (before.shards..after.shards).map(|shard| (Shard(shard), Memory { used: 0, data: 0, ..*like })),
+        );
+    }
+    let ends_balance =
+        after.balance.is_none() && before.shards == after.shards && recorded_layout(old).is_some();
+    Room { memory, shards: after.shards, is_scale_in: after.shards < before.shards, ends_balance }
 }
 
 /// Returns the load if it is of the measure that the new spec has, or else why there is none.

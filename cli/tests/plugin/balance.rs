@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::SLOTS;
-use valkey_cluster_core::model::balance::{LOOKS, Load, LoadFacts, PerSlot, SlotSize};
+use valkey_cluster_core::model::balance::{LOOKS, Load, LoadFacts, PerSlot};
 
 use super::{expect, healthy, planned, sizes, style, titled};
 
@@ -75,7 +75,6 @@ fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
         room: owners.keys().map(|shard| (*shard, 1 << 30)).collect(),
         room_of_new_shard: 1 << 30,
         owners,
-        largest_slot: SlotSize { bytes: 64 << 20, keys: 100_000 },
         floor: 300 * MILLICORE,
     }
 }
@@ -129,7 +128,9 @@ fn a_forecast_has_the_layout_of_the_operator() {
     let (automatic, report) = (balanced_by("CPU", "Automatic"), balanced_by("CPU", "Report"));
     let (moving, recorded) = (with_record(automatic.clone(), false), with_record(report.clone(), true));
     let load = |cluster| Some(Ok(facts(cluster, &TENANTS)));
-    let cases: [(&str, &ValkeyCluster, &[&str], _); 10] = [
+    let mut large = facts(&recorded, &TENANTS);
+    large.load.bytes.extend([(685, 1 << 30), (1200, 1 << 30)]);
+    let cases: [(&str, &ValkeyCluster, &[&str], _); 11] = [
         ("by the load", &automatic, &["shards=4"], load(&automatic)),
         ("too much data", &automatic, &["shards=1"], load(&automatic)),
         ("unread load", &automatic, &["shards=4"], Some(best_answer(vec![Err(Unread::Denied)]))),
@@ -139,6 +140,7 @@ fn a_forecast_has_the_layout_of_the_operator() {
         ("Report with a layout", &recorded, &["shards=4"], load(&recorded)),
         ("in a round", &moving, &["config.timeout=5"], None),
         ("switched off", &recorded, &["balance=null"], None),
+        ("switched off with large slots", &recorded, &["balance=null"], Some(Ok(large))),
         ("switched on", &healthy(), &["shards=4", "balance.by=CPU"], None),
     ];
     let forecasts = cases.into_iter().flat_map(|(title, cluster, change, load)| {
@@ -148,14 +150,14 @@ fn a_forecast_has_the_layout_of_the_operator() {
 }
 
 #[test]
-fn only_scaling_with_balance_asks_the_operator() {
+fn only_moves_in_a_cluster_with_balance_ask_the_operator() {
     let (with, without) = (balanced_by("CPU", "Report"), healthy());
     let larger = |cluster: &ValkeyCluster| {
         let mut larger = cluster.clone();
         larger.spec.shards += 1;
         larger
     };
-    assert!(needs_load(&with, &larger(&with)));
+    assert!(needs_load(&with, &larger(&with)) && needs_load(&with, &without));
     assert!(!needs_load(&with, &with) && !needs_load(&without, &larger(&without)));
     assert!(may_move_slots(&with, &without) && !may_move_slots(&without, &with));
 }

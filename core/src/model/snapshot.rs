@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
-use super::balance::{BalanceRecord, Layout, LoadObservation};
+use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
 use super::data_layout::DataLayout;
 use super::desired::Desired;
@@ -126,6 +126,8 @@ pub struct ValkeyState {
     pub functions: Functions,
     /// The load of the slots. It is measured only with `spec.balance`.
     pub load: LoadObservation,
+    /// The sizes of the slots. They are measured while slots may have to move.
+    pub sizes: SizeObservation,
     /// Settings and users that were set on nodes and read back.
     pub applied: AppliedValues,
 }

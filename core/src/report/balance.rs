@@ -17,6 +17,7 @@ use crate::plan::algorithms::load_balance::{
 };
 use crate::plan::algorithms::slot_moves::{SlotMove, moves_between};
 use crate::plan::analysis::shards::balance_record;
+use crate::plan::analysis::slot_ownership::has_even_numbers;
 use crate::plan::analysis::statistics::why_not_measurable;
 
 const HOT_SLOT: &str = "HotSlot";
@@ -27,9 +28,11 @@ const NO_STATISTICS: &str = "NoStatistics";
 /// The least load of a shard that is still named, in percent of that of the busiest one.
 const SIMILAR_PERCENT: u64 = 80;
 
-/// Returns `status.balance` after this pass.
+/// Returns `status.balance` after this pass. After `spec.balance` is removed, it stays until the
+/// numbers of slots are even, so that a restarted operator knows why slots are to move.
 pub(super) fn balance_status(health: &Health<'_, '_>) -> Option<BalanceStatus> {
-    let record = newest_record(health)?;
+    let former = || health.view.snapshot.recorded.balance.as_ref().filter(|_| !has_even_numbers(health.view));
+    let record = newest_record(health).or_else(former)?;
     Some(BalanceStatus {
         layout: record.layout.values().map(ToString::to_string).collect(),
         planned_for: match record.purpose {

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use valkey_cluster_core::model::balance::{
-    BalanceSettings, LOOKS, Layout, Load, LoadFacts, Measure, PerSlot, SlotSize, covers_all_slots_once,
+    BalanceSettings, LOOKS, Layout, Load, LoadFacts, Measure, PerSlot, covers_all_slots_once,
 };
 use valkey_cluster_core::model::{SLOTS, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::load_balance::{Remedy, imbalance, round_layout, scaled_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{balancing_moves, layout_after, moves_between};
 
 const SHARDS: [u16; 8] = [1, 2, 3, 5, 12, 100, 500, 1000];
-const LARGEST: SlotSize = SlotSize { bytes: 1_000_000, keys: 1000 };
+const LARGE_BYTES: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
@@ -64,17 +64,16 @@ fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
         load: Load { by, weights, bytes, keys, owners: owners.clone(), looks },
         room: owners.keys().map(|shard| (*shard, u64::MAX)).collect(),
         room_of_new_shard: u64::MAX,
-        largest_slot: LARGEST,
         floor: 0,
         owners,
     }
 }
 
-/// Gives the shards little room, and makes some slots too large.
+/// Gives the shards little room, and makes some slots large.
 fn limit(facts: &mut LoadFacts, rng: &mut StdRng) {
     let mut size = |most: u64| if rng.random_bool(0.05) { most + 1 } else { rng.random_range(0..most / 500) };
-    facts.load.bytes = (0..SLOTS).map(|slot| (slot, size(LARGEST.bytes))).collect();
-    facts.load.keys = (0..SLOTS).map(|slot| (slot, size(LARGEST.keys))).collect();
+    facts.load.bytes = (0..SLOTS).map(|slot| (slot, size(LARGE_BYTES))).collect();
+    facts.load.keys = (0..SLOTS).map(|slot| (slot, size(1000))).collect();
     for room in facts.room.values_mut() {
         *room = [0, 1500, 10_000, 1_000_000][rng.random_range(0..4)];
     }
@@ -121,9 +120,6 @@ fn a_round_helps_within_the_limits_and_leaves_nothing_for_a_second_one() {
         assert!(after < before && u128::from(after) * 10 <= u128::from(before) * 9, "{name}");
         let arrived = arriving(&facts, &layout);
         assert!(arrived.iter().all(|(shard, bytes)| *bytes <= facts.room[shard]), "{name}");
-        let may_move =
-            |slot| facts.load.bytes.of(slot) <= LARGEST.bytes && facts.load.keys.of(slot) <= LARGEST.keys;
-        assert!(moves_between(&facts.owners, &layout).iter().all(|m| m.slots.iter().all(may_move)), "{name}");
         let room = facts.room.iter().map(|(shard, room)| (*shard, room - arrived[shard])).collect();
         assert_eq!(round_layout(&LoadFacts { owners: layout, room, ..facts }), None, "{name}");
     }

@@ -10,15 +10,6 @@ use super::record::Layout;
 use super::settings::BalanceSettings;
 use crate::model::ids::Shard;
 
-/// The size of a slot, or of the slots of one migration.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SlotSize {
-    /// Bytes of keys and values.
-    pub bytes: u64,
-    /// Number of keys.
-    pub keys: u64,
-}
-
 /// The load of a cluster with the limits for moving it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -33,8 +24,6 @@ pub struct LoadFacts {
     pub room: BTreeMap<Shard, u64>,
     /// The bytes that may move to a new shard.
     pub room_of_new_shard: u64,
-    /// The largest slot that moves because of its load.
-    pub largest_slot: SlotSize,
     /// The load of a shard below which no slot moves because of it, in the unit of the weights.
     pub floor: u64,
 }

@@ -42,15 +42,23 @@ impl PerSlot {
     }
 }
 
-impl FromIterator<(u16, u64)> for PerSlot {
-    fn from_iter<I: IntoIterator<Item = (u16, u64)>>(numbers: I) -> Self {
-        let mut all = vec![0; usize::from(SLOTS)];
+impl Extend<(u16, u64)> for PerSlot {
+    /// Replaces the numbers of these slots.
+    fn extend<I: IntoIterator<Item = (u16, u64)>>(&mut self, numbers: I) {
+        self.0.resize(usize::from(SLOTS), 0);
         for (slot, number) in numbers {
-            if let Some(place) = all.get_mut(usize::from(slot)) {
+            if let Some(place) = self.0.get_mut(usize::from(slot)) {
                 *place = number;
             }
         }
-        Self(all)
+    }
+}
+
+impl FromIterator<(u16, u64)> for PerSlot {
+    fn from_iter<I: IntoIterator<Item = (u16, u64)>>(numbers: I) -> Self {
+        let mut all = Self::default();
+        all.extend(numbers);
+        all
     }
 }
 

@@ -55,6 +55,16 @@ pub struct Reading {
     pub slots: Vec<SlotStats>,
 }
 
+impl Reading {
+    /// Divides its data among its slots, by their keys and the mean bytes of these.
+    pub(super) fn slot_bytes(&self, key_sizes: &PerSlot) -> Vec<(u16, u64)> {
+        let keys = self.slots.iter().map(|s| s.keys).fold(0, u64::saturating_add);
+        let usual = part_of(self.data, 1, keys);
+        let size = |slot| Some(key_sizes.of(slot)).filter(|size| *size > 0).unwrap_or(usual);
+        divide(self.data, self.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot)))).collect())
+    }
+}
+
 /// The readings of all primaries at one time.
 pub type Look = BTreeMap<Shard, Reading>;
 
@@ -109,7 +119,9 @@ impl LoadWindow {
         let look = look.filter(|look| covers_all_slots_once(&owners_in(look)));
         let before = std::mem::replace(&mut self.last, look);
         let Some((before, now)) = before.as_ref().zip(self.last.as_ref()) else { return self.begin_again() };
-        let bytes: PerSlot = now.values().flat_map(|reading| self.slot_bytes(reading)).collect();
+        let unsampled = PerSlot::default();
+        let key_sizes = self.key_sizes.as_ref().map_or(&unsampled, |(_, sizes)| sizes);
+        let bytes: PerSlot = now.values().flat_map(|reading| reading.slot_bytes(key_sizes)).collect();
         let Some(weights) = self.weights_between(before, now, &bytes) else { return self.begin_again() };
         let owners = owners_in(now);
         let keys = now.values().flat_map(|reading| &reading.slots).map(|s| (s.slot, s.keys)).collect();
@@ -133,16 +145,6 @@ impl LoadWindow {
         let count = u64::try_from(self.intervals.len()).unwrap_or(u64::MAX);
         let sum = |slot| self.intervals.iter().map(|weights| weights.of(slot)).fold(0, u64::saturating_add);
         (0..SLOTS).map(|slot| (slot, part_of(sum(slot), 1, count))).collect()
-    }
-
-    /// Divides the data of a node among its slots, by their keys and the size of these.
-    fn slot_bytes(&self, reading: &Reading) -> Vec<(u16, u64)> {
-        let keys = reading.slots.iter().map(|s| s.keys).fold(0, u64::saturating_add);
-        let usual = part_of(reading.data, 1, keys);
-        let size = |slot| self.key_sizes.as_ref().map(|(_, sizes)| sizes.of(slot)).filter(|size| *size > 0);
-        let shares =
-            reading.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot).unwrap_or(usual))));
-        divide(reading.data, shares.collect())
     }
 
     /// Returns the weights between two looks; `None` if these cannot be compared.

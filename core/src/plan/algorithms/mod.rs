@@ -1,6 +1,7 @@
 //! Pure algorithms: they read no cluster state and are tested by properties.
 
 pub mod even_spread;
+pub mod fitted_layout;
 pub mod load_balance;
 pub mod restore_layout;
 pub mod room;

@@ -1,5 +1,5 @@
-//! Computes whether shards have room for the slots that move to them, by the eviction policy and
-//! the TTLs that their nodes really have.
+//! The check that every change of the slot layout goes through: whether the shards have room for
+//! the slots that move to them, by the eviction policy and the TTLs that their nodes really have.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,22 @@ use crate::model::balance::Layout;
 use crate::model::memory_budget::percent_of;
 use crate::model::{Memory, Shard, Slots};
 
-/// Free memory that is needed for data that moves in, in percent of its size. Slots differ in size,
-/// and clients go on writing.
+/// Free memory that a scale-in, a round or the end of balancing needs for the data that moves in, in
+/// percent of its size. Sizes are estimates, and clients go on writing. More shards are the remedy
+/// for full ones, so a scale-out needs no such margin.
 const ROOM_PERCENT: u64 = 150;
+
+/// The share of `maxmemory` of all shards together from which a cache counts as full, in percent.
+const FULL_PERCENT: u64 = 95;
 
 /// A shard without room for the data that would move to it. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shortage {
     /// The shard.
     pub shard: Shard,
-    /// The room that the keys need which it may not evict.
+    /// The room that the keys need.
     pub needed: u64,
-    /// The room that it has under `maxmemory`, after evicting all that it may.
+    /// The room that it has under `maxmemory`.
     pub free: u64,
 }
 
@@ -39,27 +43,73 @@ pub fn first_shortage(
     })
 }
 
-/// Returns the first shard without room for the data of these moves, each of which has so many
-/// `bytes`. Shards whose memory is not known, and those without `maxmemory`, are not checked.
-pub fn would_not_fit(
-    moves: &[SlotMove],
-    bytes: impl Fn(&SlotMove) -> u64,
-    memory: impl Fn(Shard) -> Option<Memory>,
-) -> Option<Shortage> {
-    let mut arriving: BTreeMap<Shard, u64> = BTreeMap::new();
-    for m in moves {
-        let (Some(source), Some(target)) = (memory(m.from), memory(m.to)) else { continue };
-        *arriving.entry(m.to).or_default() += unevictable_bytes(bytes(m), &source, &target);
-    }
-    arriving.into_iter().find_map(|(shard, bytes)| {
-        let (needed, free) = (percent_of(bytes, ROOM_PERCENT), room_after_eviction(&memory(shard)?)?);
-        (free < needed).then_some(Shortage { shard, needed, free })
-    })
+/// The memory that a running cluster has for a new layout.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Room {
+    /// The memory of the primary of each shard. Shards that are missing here, and those without
+    /// `maxmemory`, are not checked.
+    pub memory: BTreeMap<Shard, Memory>,
+    /// The number of shards of the new layout.
+    pub shards: u16,
+    /// Whether that is fewer than now.
+    pub is_scale_in: bool,
+    /// Whether slots move only because `spec.balance` was removed.
+    pub ends_balance: bool,
 }
 
-/// Returns how many bytes may move to a node, whatever their TTLs are.
-pub fn bytes_that_fit(target: &Memory) -> u64 {
-    room_after_eviction(target).map_or(u64::MAX, |free| free / ROOM_PERCENT * 100)
+impl Room {
+    /// Returns the first shard that could not hold the slots which these moves bring. `bytes`
+    /// returns the size of a move. What a shard gives away does not count as room, so that the moves
+    /// fit in any order.
+    pub fn shortage(&self, moves: &[SlotMove], bytes: impl Fn(&SlotMove) -> u64) -> Option<Shortage> {
+        let may_evict = self.may_evict();
+        let mut arriving = Layout::new();
+        // By the first slot of each move.
+        let mut needs: BTreeMap<u16, u64> = BTreeMap::new();
+        for m in moves {
+            let ends = self.memory.get(&m.from).zip(self.memory.get(&m.to));
+            let Some(((source, target), first)) = ends.zip(m.slots.iter().next()) else { continue };
+            let all = bytes(m);
+            let lasting = unevictable_bytes(all, source, target);
+            let kept = if may_evict { lasting } else { all };
+            let uncertain = match (self.ends_balance, self.is_scale_in) {
+                (true, _) => all,
+                (false, true) => lasting,
+                (false, false) => 0,
+            };
+            needs.insert(first, kept.saturating_add(percent_of(uncertain, ROOM_PERCENT - 100)));
+            let slots = arriving.entry(m.to).or_default();
+            *slots = slots.or(&m.slots);
+        }
+        let size = |slots: &Slots| {
+            let parts = slots.ranges().iter().flat_map(|range| needs.range(range.first..=range.last));
+            parts.map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
+        };
+        first_shortage(&arriving, size, |shard| free_bytes(self.memory.get(&shard)?, may_evict))
+    }
+
+    /// Returns how many bytes a new layout may bring to a shard, with the full margin.
+    pub fn bytes_that_fit(&self, shard: Shard) -> u64 {
+        // A shard without a node yet is like an empty one of the smallest size.
+        let limit = || self.memory.values().map(|memory| memory.limit).filter(|limit| *limit > 0).min();
+        let unknown = || Memory { limit: limit().unwrap_or(0), ..Memory::default() };
+        let memory = self.memory.get(&shard).copied().unwrap_or_else(unknown);
+        free_bytes(&memory, self.may_evict()).map_or(u64::MAX, |free| free / ROOM_PERCENT * 100)
+    }
+
+    /// Whether keys may be evicted for the new layout: the data would fill these shards of a cache
+    /// in any layout, so that it evicts keys anyway. The end of balancing never evicts.
+    pub fn may_evict(&self) -> bool {
+        let (mut used, mut limit) = (0_u64, 0_u64);
+        for shard in (0..self.shards).map(Shard) {
+            let Some(memory) = self.memory.get(&shard).filter(|memory| is_cache(memory)) else {
+                return false;
+            };
+            (used, limit) = (used.saturating_add(memory.used), limit.saturating_add(memory.limit));
+        }
+        let leaving = self.memory.range(Shard(self.shards)..).map(|(_, memory)| memory.data);
+        !self.ends_balance && leaving.fold(used, u64::saturating_add) >= percent_of(limit, FULL_PERCENT)
+    }
 }
 
 /// Returns the bytes in some slots of a node with this much data, by its average slot.
@@ -69,13 +119,13 @@ pub fn bytes_in_slots(data: u64, some: &Slots, all: &Slots) -> u64 {
 
 /// Whether the target can take this many bytes of the source, evicting keys if it may.
 pub fn can_take(target: &Memory, bytes: u64, source: &Memory) -> bool {
-    room_after_eviction(target).is_none_or(|free| free >= unevictable_bytes(bytes, source, target))
+    free_bytes(target, true).is_none_or(|free| free >= unevictable_bytes(bytes, source, target))
 }
 
 /// Whether the target may have to evict keys while this many bytes arrive.
 pub fn may_evict_for(target: &Memory, bytes: u64) -> bool {
-    let is_cache = target.limit > 0 && (target.evicts || target.is_volatile);
-    is_cache && target.used.saturating_add(percent_of(bytes, ROOM_PERCENT)) > percent_of(target.limit, 90)
+    is_cache(target)
+        && target.used.saturating_add(percent_of(bytes, ROOM_PERCENT)) > percent_of(target.limit, 90)
 }
 
 /// Returns the part of these bytes of the source that the target may not evict.
@@ -87,8 +137,13 @@ fn unevictable_bytes(bytes: u64, source: &Memory, target: &Memory) -> u64 {
     }
 }
 
-/// Returns the room of a node after it has evicted all that it may; `None` without `maxmemory`.
-fn room_after_eviction(node: &Memory) -> Option<u64> {
-    let evictable = node.data - unevictable_bytes(node.data, node, node);
+fn is_cache(node: &Memory) -> bool {
+    node.limit > 0 && (node.evicts || node.is_volatile)
+}
+
+/// Returns the room of a node, after it has evicted all that it can if `may_evict`; `None` without
+/// `maxmemory`.
+fn free_bytes(node: &Memory, may_evict: bool) -> Option<u64> {
+    let evictable = if may_evict { node.data - unevictable_bytes(node.data, node, node) } else { 0 };
     (node.limit > 0).then(|| node.limit.saturating_sub(node.used.saturating_sub(evictable)))
 }

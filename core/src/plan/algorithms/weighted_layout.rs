@@ -74,14 +74,12 @@ struct Shards<'f> {
 
 impl<'f> Shards<'f> {
     fn new(facts: &'f LoadFacts, draft: &Draft) -> Self {
-        let (load, largest) = (&facts.load, facts.largest_slot);
+        let load = &facts.load;
         let mean = load.mean(draft.layout.len());
-        let may_move =
-            |slot: &u16| load.bytes.of(*slot) <= largest.bytes && load.keys.of(*slot) <= largest.keys;
         let most_light = percent_of(mean, HEAVY_PERCENT);
         let is_heavy = |slot: &u16| load.weights.of(*slot) > most_light;
         let state = |(shard, slots): (&Shard, &Slots)| {
-            let (heavy, light): (Vec<u16>, Vec<u16>) = slots.iter().filter(may_move).partition(is_heavy);
+            let (heavy, light): (Vec<u16>, Vec<u16>) = slots.iter().partition(is_heavy);
             let state = ShardState {
                 load: load.weights.sum(slots),
                 room: draft.room.get(shard).copied().unwrap_or(0),

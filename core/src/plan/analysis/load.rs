@@ -1,10 +1,9 @@
 //! The measured load of the cluster with the limits for moving it.
 
+use crate::model::Shard;
 use crate::model::balance::{LoadFacts, Measure, covers_all_slots_once};
-use crate::model::{Memory, Shard};
-use crate::plan::algorithms::room::bytes_that_fit;
+use crate::plan::analysis::layout_check::room_for;
 use crate::plan::analysis::slot_ownership::owners_after_migration;
-use crate::plan::analysis::slot_sizes::{migration_bytes, migration_size};
 use crate::resources::quantity::parse_thousandths;
 use crate::view::ClusterView;
 
@@ -27,13 +26,15 @@ pub fn load_facts(v: &ClusterView<'_>) -> Option<LoadFacts> {
     }
     let memory = |shard: &Shard| v.primary(*shard).and_then(|(_, node)| node.memory);
     let maxmemory = owners.keys().filter_map(memory).map(|m| m.limit).filter(|limit| *limit > 0).min();
-    let most_data = owners.keys().filter_map(memory).map(|m| m.data).max().unwrap_or(0);
+    let room = room_for(v, v.snapshot.desired.shards);
     Some(LoadFacts {
         settings,
         load: load.clone(),
-        room: owners.keys().map(|shard| (*shard, memory(shard).as_ref().map_or(0, bytes_that_fit))).collect(),
-        room_of_new_shard: bytes_that_fit(&Memory { limit: maxmemory.unwrap_or(0), ..Memory::default() }),
-        largest_slot: migration_size(migration_bytes(v, v.all_members(), most_data)),
+        room: owners
+            .keys()
+            .map(|shard| (*shard, memory(shard).map_or(0, |_| room.bytes_that_fit(*shard))))
+            .collect(),
+        room_of_new_shard: room.bytes_that_fit(Shard(u16::MAX)),
         floor: match settings.by {
             Measure::Cpu => usable_millicores(v) * 1_000_000 / 100 * CPU_FLOOR_PERCENT,
             Measure::Traffic => TRAFFIC_FLOOR,

@@ -123,10 +123,11 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
     let (s, shard) = (v.snapshot, m.pod.shard);
     let node = m.node().filter(|node| node.keys == 0 && s.desired.wants(shard))?;
-    let is_too_old =
-        s.recorded.formation_complete && s.is_outdated(m.pod) && slot_ownership::is_too_old(v, node);
-    let reason = if is_too_old {
+    let is_outdated = s.recorded.formation_complete && s.is_outdated(m.pod);
+    let reason = if is_outdated && slot_ownership::is_too_old(v, node) {
         "it has an outdated spec and cannot read the keys that its shard will get"
+    } else if is_outdated && slot_ownership::checked_moves(v).is_err_and(|short| short.shard == shard) {
+        "it has an outdated spec and no room for the keys that its shard will get"
     } else if v.replacement_reason(m) == Some(Reason::Evacuate) && s.has_schedulable_worker() {
         // A shard without slots has no Ready Pod, so its disruption budget allows no eviction.
         "it is empty, and its worker is draining"

@@ -9,6 +9,7 @@ pub(crate) mod failover_candidates;
 pub mod faults;
 pub mod forks;
 pub mod formation;
+pub(crate) mod layout_check;
 pub mod load;
 pub(crate) mod members;
 pub(crate) mod missing_primaries;

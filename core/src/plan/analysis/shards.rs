@@ -1,12 +1,9 @@
 //! Shards: which have slots, which should have slots, and how many there will be.
 
-use std::collections::BTreeMap;
-
 use crate::model::balance::{BalanceRecord, Layout};
-use crate::model::{BlockReason, Blocked, Memory, NodeReport, Role, Shard, Slots};
-use crate::plan::algorithms::room::{Shortage, would_not_fit};
+use crate::model::{NodeReport, Role, Shard, Slots};
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves, moves_between};
-use crate::plan::analysis::slot_sizes::bytes_in;
+use crate::plan::analysis::layout_check::scale_in_shortage;
 use crate::plan::placement::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
 
@@ -48,50 +45,10 @@ pub(crate) fn count_shards_with_slots(v: &ClusterView<'_>) -> u16 {
 /// Returns how many shards there should be: as many as the spec asks for, or as many as there are
 /// while fewer could not hold the data.
 pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
-    match scale_in_refusal(v) {
+    match scale_in_shortage(v) {
         Some(_) => count_shards_with_slots(v).max(v.snapshot.desired.shards),
         None => v.snapshot.desired.shards,
     }
-}
-
-/// Returns why the number of shards cannot be reduced: a remaining shard has no room for its part
-/// of the data.
-pub(crate) fn scale_in_refusal(v: &ClusterView<'_>) -> Option<Blocked> {
-    refusal_of_moves(v, |owners| moves_for_shards(v, owners, v.snapshot.desired.shards))
-}
-
-/// Whether the scale-in would be refused if the status had this layout.
-pub(crate) fn refuses_layout(v: &ClusterView<'_>, layout: &Layout) -> bool {
-    layout.len() == usize::from(v.snapshot.desired.shards)
-        && refusal_of_moves(v, |owners| moves_between(owners, layout)).is_some()
-}
-
-fn refusal_of_moves(v: &ClusterView<'_>, moves_from: impl Fn(&Layout) -> Vec<SlotMove>) -> Option<Blocked> {
-    let (wanted, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
-    if v.snapshot.desired.purge || served <= wanted {
-        return None;
-    }
-    let mut owners: BTreeMap<Shard, Slots> = BTreeMap::new();
-    let mut taken = Slots::none();
-    for (shard, (_, node)) in v.shards().filter_map(|(shard, _)| Some((shard, v.primary(shard)?))) {
-        // Both ends report the slots of a migration that has just ended.
-        owners.insert(shard, node.slots().minus(&taken));
-        taken = taken.or(node.slots());
-    }
-    // A shard whose primary does not reply counts as full.
-    let silent = Memory { limit: 1, used: 1, ..Memory::default() };
-    let memory = |shard| match v.primary(shard) {
-        Some((_, node)) => node.memory,
-        None => has_slots(v, shard).then_some(silent),
-    };
-    let moves = moves_from(&owners);
-    let bytes = |m: &SlotMove| v.primary(m.from).map_or(0, |(_, node)| bytes_in(v, node, &m.slots));
-    let Shortage { shard, needed, free } = would_not_fit(&moves, bytes, memory)?;
-    let message = format!(
-        "spec.shards {wanted}: shard {shard} needs {needed} bytes of free memory for keys that it may not evict, and has \
-         {free} bytes under maxmemory; raise the memory limits, delete keys, or set spec.shards back to {served}"
-    );
-    Some(Blocked::new(BlockReason::WouldNotFit, None, message))
 }
 
 /// Returns `status.balance`, unless `spec.balance` was removed.
@@ -102,6 +59,13 @@ pub(crate) fn balance_record<'a>(v: &ClusterView<'a>) -> Option<&'a BalanceRecor
 /// Returns the recorded layout, if it is for this number of shards.
 pub(crate) fn recorded_layout<'a>(v: &ClusterView<'a>, shards: u16) -> Option<&'a Layout> {
     balance_record(v).map(|record| &record.layout).filter(|layout| layout.len() == usize::from(shards))
+}
+
+/// Whether slots move to this number of shards only after the status has a layout for it.
+pub(crate) fn awaits_layout_for(v: &ClusterView<'_>, shards: u16) -> bool {
+    let keeps_layout = |is_automatic| is_automatic || balance_record(v).is_some();
+    v.snapshot.desired.balance.is_some_and(|settings| keeps_layout(settings.is_automatic))
+        && recorded_layout(v, shards).is_none()
 }
 
 /// Returns the moves from these owners to the recorded layout for this number of shards, or else to

@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::balance::{BalanceRecord, Layout};
+use crate::model::balance::Layout;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, Shard, SlotRange, Slots};
-use crate::plan::algorithms::slot_moves::SlotMove;
+use crate::plan::algorithms::room::Shortage;
+use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves};
+use crate::plan::analysis::layout_check::{room_for, shortage};
 use crate::plan::analysis::purge::is_purge_pending;
 use crate::plan::analysis::shards::{self, count_shards_with_slots, has_slots};
-use crate::plan::analysis::slot_sizes::{
-    bytes_in, data_of, first_slots_within, has_room, migration_bytes, most_bytes_in,
-};
-use crate::plan::analysis::statistics::awaits_first_figures;
+use crate::plan::analysis::slot_sizes::{awaits_sizes, bytes_in};
 use crate::view::{ClusterView, Member};
 
 /// Whether slots are on their way to or from a member of this shard. A hand-over would end the slot
@@ -130,29 +129,47 @@ pub fn bytes_left(v: &ClusterView<'_>) -> u64 {
     open.chain(wanted).filter_map(|(from, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
 }
 
-/// Returns all slot moves that are needed, except those from and to shards with two slot owners,
-/// which are merged first. There are none while keys have to be purged or shards are closed.
-///
-/// A round does without the moves that no longer fit: nothing depends on them.
+/// Returns all slot moves that are needed. There are none if their layout does not fit.
 pub(crate) fn wanted_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
-    if is_purge_pending(v) || v.snapshot.recorded.restore.is_some() {
-        return Vec::new();
-    }
-    let split = |shard| shards::duplicate_owners(v, shard).next().is_some();
-    let Some(owners) = owners_after_migration(v) else { return Vec::new() };
-    let wanted = shards::wanted_shards(v);
-    let is_round = shards::recorded_layout(v, wanted).is_some()
-        && shards::balance_record(v).is_some_and(BalanceRecord::is_running_round);
-    let mut moves = shards::moves_for_shards(v, &owners, wanted);
-    moves.retain(|m| !split(m.from) && !split(m.to) && (!is_round || still_fits(v, m)));
-    leave_a_slot(&mut moves, &owners, wanted);
-    moves
+    checked_moves(v).unwrap_or_default()
 }
 
-fn still_fits(v: &ClusterView<'_>, m: &SlotMove) -> bool {
-    let Some(((from, source), (to, target))) = v.primary(m.from).zip(v.primary(m.to)) else { return true };
-    let next = first_slots_within(v, source, &m.slots, migration_bytes(v, [from, to], data_of(source)));
-    has_room(target, source, bytes_in(v, source, &m.slots).max(most_bytes_in(v, source, &next)))
+/// Returns the moves to the wanted layout, except those from and to shards with two slot owners,
+/// which are merged first. There are none while keys have to be purged or shards are closed.
+///
+/// A recorded layout does without the moves that no longer fit, unless they empty a shard that
+/// leaves or bring a shard its first slots. Until a layout is recorded and the sizes are measured,
+/// nothing is checked, and [`next_moves`] has no move.
+///
+/// # Errors
+/// If a shard could not hold its slots.
+pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shortage> {
+    if is_purge_pending(v) || v.snapshot.recorded.restore.is_some() {
+        return Ok(Vec::new());
+    }
+    let Some(owners) = owners_after_migration(v) else { return Ok(Vec::new()) };
+    let split = |shard| shards::duplicate_owners(v, shard).next().is_some();
+    let wanted = shards::wanted_shards(v);
+    let mut moves = shards::moves_for_shards(v, &owners, wanted);
+    moves.retain(|m| !split(m.from) && !split(m.to));
+    if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, wanted) {
+        let (room, is_recorded) = (room_for(v, wanted), shards::recorded_layout(v, wanted).is_some());
+        let is_optional = |m: &SlotMove| is_recorded && m.from.0 < wanted && owners.contains_key(&m.to);
+        while let Some(short) = shortage(v, &room, &moves) {
+            let dropped = moves.iter().rposition(|m| m.to == short.shard && is_optional(m)).ok_or(short)?;
+            moves.remove(dropped);
+        }
+    }
+    leave_a_slot(&mut moves, &owners, wanted);
+    Ok(moves)
+}
+
+/// Whether each shard of the spec, and no other, owns an even share of the slots.
+pub(crate) fn has_even_numbers(v: &ClusterView<'_>) -> bool {
+    let is_even = |owners: Layout| balancing_moves(&owners, v.snapshot.desired.shards).is_empty();
+    v.owned_slots().is_all()
+        && running_migrations(v).is_empty()
+        && owners_after_migration(v).is_some_and(is_even)
 }
 
 /// Keeps one slot on each shard below `wanted` that is to give all its slots away, until it has
@@ -169,11 +186,9 @@ fn leave_a_slot(moves: &mut Vec<SlotMove>, owners: &Layout, wanted: u16) {
 
 /// Whether slots may move only after the status has a layout for the wanted number of shards.
 pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
-    let Some(settings) = v.snapshot.desired.balance else { return false };
-    match shards::balance_record(v) {
-        Some(_) => shards::recorded_layout(v, shards::wanted_shards(v)).is_none(),
-        None => settings.is_automatic && !wanted_moves(v).is_empty(),
-    }
+    v.snapshot.desired.balance.is_some()
+        && shards::awaits_layout_for(v, shards::wanted_shards(v))
+        && (shards::balance_record(v).is_some() || !wanted_moves(v).is_empty())
 }
 
 /// Returns those of the [`wanted_moves`] that may begin now.
@@ -181,15 +196,11 @@ pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
 /// A layout can make one shard both a source and a target. It is only one of them at a time,
 /// because no guard paces what arrives during its fork.
 pub(crate) fn next_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
-    let follows_layout = shards::balance_record(v).is_some();
-    // A layout moves large slots, of which one migration would take too many without their sizes.
-    if awaits_layout(v) || (follows_layout && awaits_first_figures(v)) {
+    if awaits_layout(v) || awaits_sizes(v) {
         return Vec::new();
     }
     let mut moves = wanted_moves(v);
-    if follows_layout {
-        // A move that waits for room must not hold back the one that makes it.
-        moves.sort_by_cached_key(|m| !still_fits(v, m));
+    if shards::balance_record(v).is_some() {
         let running = running_migrations(v).into_iter().map(|(from, to, _)| (from, to));
         let (mut sources, mut targets): (BTreeSet<Shard>, BTreeSet<Shard>) = running.unzip();
         moves.retain(|m| {

@@ -1,7 +1,6 @@
-//! The sizes of slots, and of one migration. With `spec.balance` they are measured. Otherwise each
-//! slot counts as the average one of its node.
+//! The sizes of slots, and of one migration.
 
-use crate::model::balance::{SlotSize, part_of};
+use crate::model::balance::{PerSlot, part_of};
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::{NodeReport, Slots};
 use crate::plan::algorithms::room::{bytes_in_slots, can_take};
@@ -25,6 +24,14 @@ const JOB_KEYS: u64 = 100_000;
 /// See [`JOB_KEYS`]; in bytes.
 const KEYS_BYTES: u64 = 128 << 20;
 
+/// How long slots wait for their sizes, in milliseconds. After that they move if the worst case fits.
+const MEASURING_MS: i64 = 30_000;
+
+/// Whether the sizes of some slots are still being measured.
+pub(crate) fn awaits_sizes(v: &ClusterView<'_>) -> bool {
+    v.snapshot.valkey.sizes.incomplete_since.is_some_and(|since| v.snapshot.now.since(since) < MEASURING_MS)
+}
+
 /// Returns the bytes for which a migration is worth its fork. `data` is that of the source.
 fn bytes_worth_a_fork(data: u64) -> u64 {
     (data / JOB_SHARE).max(JOB_BYTES)
@@ -43,8 +50,8 @@ pub(crate) fn migration_bytes<'m, 'a: 'm>(
     budgets.map(|budget| budget.migration).min().unwrap_or(without_limit).min(bytes_worth_a_fork(data))
 }
 
-/// Like [`migration_bytes`], for the only source of a target. It may use the shares of other
-/// sources in the replica buffer of the target, unless the longer fork would delay its writers.
+/// Like [`migration_bytes`], for a source that has the target to itself. It may use the shares of
+/// other sources in the replica buffer of the target, unless the longer fork would delay its writers.
 pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>, target: &Member<'a>) -> u64 {
     let Some((node, there)) = source.node().zip(target.node()) else { return 0 };
     let usual = migration_bytes(v, [source, target], data_of(node));
@@ -54,42 +61,51 @@ pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>,
     if is_unpaced && has_room(there, node, larger) { larger } else { usual }
 }
 
-/// Returns the size of a migration of this many bytes.
-pub(crate) fn migration_size(bytes: u64) -> SlotSize {
-    SlotSize { bytes, keys: JOB_KEYS * (bytes / KEYS_BYTES).max(1) }
-}
-
-/// Returns the bytes in some slots of a node.
+/// Returns the estimated bytes in some slots of a node: their measured share of the data that it has
+/// now.
 pub(crate) fn bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) -> u64 {
-    let measured =
-        v.snapshot.valkey.load.latest.as_ref().map(|load| (&load.bytes, load.bytes.sum(node.slots())));
-    match measured.filter(|(_, all)| *all > 0) {
-        Some((bytes, all)) => part_of(data_of(node), bytes.sum(slots), all),
-        None => bytes_in_slots(data_of(node), slots, node.slots()),
+    let measured = &v.snapshot.valkey.sizes.latest.bytes;
+    match measured.sum(node.slots()) {
+        0 => bytes_in_slots(data_of(node), slots, node.slots()),
+        all => part_of(data_of(node), measured.sum(slots), all),
     }
 }
 
-/// Like [`bytes_in`], and no less than in average slots: clients may have filled them since the
-/// last look.
+/// Like [`bytes_in`], but slots that are not measured may have all the data of their node.
 pub(crate) fn most_bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) -> u64 {
-    bytes_in(v, node, slots).max(bytes_in_slots(data_of(node), slots, node.slots()))
+    if v.snapshot.valkey.sizes.latest.covers(node) { bytes_in(v, node, slots) } else { data_of(node) }
+}
+
+/// Returns the estimated bytes of each slot whose owner replies.
+pub(crate) fn bytes_of_slots(v: &ClusterView<'_>) -> PerSlot {
+    let (measured, mut bytes) = (&v.snapshot.valkey.sizes.latest.bytes, PerSlot::default());
+    for (_, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
+        let (share, all) = shares_of(measured, node);
+        bytes.extend(node.slots().iter().map(|slot| (slot, part_of(data_of(node), share(slot), all))));
+    }
+    bytes
+}
+
+/// Returns the share of each slot of a node, and their sum. Without figures they are equal.
+fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64) {
+    let sum = measured.sum(node.slots());
+    let all = if sum == 0 { node.slots().len().into() } else { sum };
+    (move |slot| if sum == 0 { 1 } else { measured.of(slot) }, all)
 }
 
 /// Returns the first of these slots of a node that make a migration of this many bytes; at least
 /// one.
 pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots, bytes: u64) -> Slots {
-    let (most, owned) = (migration_size(bytes), u64::from(node.slots().len()).max(1));
-    let by = |limit: u64, amount: u64| limit.saturating_mul(owned).checked_div(amount).unwrap_or(owned);
-    let average_slots = by(most.bytes, data_of(node)).min(by(most.keys, node.keys)).clamp(1, owned);
-    let mut size = SlotSize { bytes: 0, keys: 0 };
-    let fits = |(before, slot): &(u64, u16)| {
-        if let Some(load) = &v.snapshot.valkey.load.latest {
-            size.bytes = size.bytes.saturating_add(load.bytes.of(*slot));
-            size.keys = size.keys.saturating_add(load.keys.of(*slot));
-        }
-        *before == 0 || (size.bytes <= most.bytes && size.keys <= most.keys)
+    let sizes = &v.snapshot.valkey.sizes.latest;
+    let within = |most: u64, amount: u64, measured: &PerSlot| {
+        let (share, all) = shares_of(measured, node);
+        let allowed = if amount == 0 { u64::MAX } else { part_of(all, most, amount) };
+        let take = |left: &mut u64, slot| left.checked_sub(share(slot)).map(|rest| *left = rest);
+        slots.iter().scan(allowed, take).count()
     };
-    (0..average_slots).zip(slots.iter()).take_while(fits).map(|(_, slot)| slot).collect()
+    let keys = JOB_KEYS * (bytes / KEYS_BYTES).max(1);
+    let count = within(bytes, data_of(node), &sizes.bytes).min(within(keys, node.keys, &sizes.keys));
+    slots.iter().take(count.max(1)).collect()
 }
 
 /// Whether the target can take this many bytes of the source now. Clients may have filled it since

@@ -53,7 +53,7 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
     })
 }
 
-/// Whether the weights and sizes of the slots are not known yet, and are worth a wait.
+/// Whether the weights of the slots are not known yet, and are worth a wait.
 pub(crate) fn awaits_first_figures(v: &ClusterView<'_>) -> bool {
     let load = &v.snapshot.valkey.load;
     load.latest.is_none()

@@ -4,9 +4,11 @@
 use crate::model::balance::{BalanceRecord, Layout, LayoutPurpose, covers_all_slots_once};
 use crate::model::{Plan, Shard, Stage};
 use crate::plan::algorithms::load_balance::{Remedy, imbalance, scaled_layout};
-use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves, layout_after};
+use crate::plan::algorithms::slot_moves::moves_between;
+use crate::plan::analysis::layout_check::{layout_by_sizes, room_for, shortage};
 use crate::plan::analysis::load::load_facts;
-use crate::plan::analysis::slot_ownership::{awaits_layout, owners_after_migration, slots_left};
+use crate::plan::analysis::slot_ownership::{awaits_layout, checked_moves, owners_after_migration};
+use crate::plan::analysis::slot_sizes::awaits_sizes;
 use crate::plan::analysis::statistics::awaits_first_figures;
 use crate::plan::analysis::{formation, purge, shards};
 use crate::view::ClusterView;
@@ -38,36 +40,29 @@ fn are_owners_guessed(v: &ClusterView<'_>) -> bool {
     shards.filter(|shard| shards::has_slots(v, *shard) && v.primary(*shard).is_none()).count() > 1
 }
 
-/// Returns the layout for the wanted number of shards. Without weights it has even numbers of
-/// slots.
+/// Returns the layout for the wanted number of shards: by the load if that is known and fits, and
+/// otherwise by the sizes alone.
 fn layout_for_scaling(v: &ClusterView<'_>) -> Option<Layout> {
-    let wanted = shards::wanted_shards(v);
-    if let Some(facts) = load_facts(v) {
-        // Slots may have grown since the last look. A layout that is refused would be replaced and
-        // made again in every pass.
-        let weighted =
-            Some(scaled_layout(&facts, wanted)).filter(|layout| !shards::refuses_layout(v, layout));
-        return weighted.or_else(|| layout_by_numbers(&facts.owners, wanted, |_| true));
+    let facts = load_facts(v);
+    if awaits_sizes(v) || (facts.is_none() && awaits_first_figures(v)) {
+        return None;
     }
-    let owners = owners_after_migration(v).filter(|_| !awaits_first_figures(v))?;
-    // After a round, a shard with few slots may be a full one.
-    let may_be_full =
-        |m: &SlotMove| shards::balance_record(v).is_some() && owners.contains_key(&m.to) && m.from.0 < wanted;
-    layout_by_numbers(&owners, wanted, |m| !may_be_full(m))
-}
-
-/// Returns the owners after those moves towards even numbers of slots that are allowed.
-fn layout_by_numbers(owners: &Layout, shards: u16, is_allowed: impl Fn(&SlotMove) -> bool) -> Option<Layout> {
-    let moves: Vec<SlotMove> = balancing_moves(owners, shards).into_iter().filter(is_allowed).collect();
-    Some(layout_after(owners, &moves)).filter(covers_all_slots_once)
+    let (owners, room) = (owners_after_migration(v)?, room_for(v, shards::wanted_shards(v)));
+    let fits = |layout: &Layout| shortage(v, &room, &moves_between(&owners, layout)).is_none();
+    let weighted = facts.map(|facts| scaled_layout(&facts, room.shards)).filter(fits);
+    Some(weighted.unwrap_or_else(|| layout_by_sizes(v, &room, &owners))).filter(covers_all_slots_once)
 }
 
 /// Returns the owners if no slot is left to move, and all nodes agree on them.
 fn settled_owners(v: &ClusterView<'_>) -> Option<Layout> {
     let is_split = v.shards().any(|(shard, _)| shards::duplicate_owners(v, shard).next().is_some());
     let is_moving = v.responding().any(|(_, node)| node.is_moving_slots());
-    owners_after_migration(v)
-        .filter(|_| !is_split && !is_moving && slots_left(v) == 0 && formation::is_complete(v))
+    owners_after_migration(v).filter(|_| {
+        !is_split
+            && !is_moving
+            && checked_moves(v).is_ok_and(|moves| moves.is_empty())
+            && formation::is_complete(v)
+    })
 }
 
 /// Returns the layout of a round that may start. The limits also hold it back while there is any

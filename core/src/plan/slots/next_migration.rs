@@ -2,17 +2,18 @@
 //! failure.
 
 use crate::model::backoff::doubled_delay;
+use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{
     BlockReason, Blocked, MigrationState, NodeReport, NodeStep, Plan, Proposal, Reason, SlotMigration, Slots,
-    Stage, Target, Waiting,
+    Stage, Step, Target, Waiting,
 };
 use crate::plan::algorithms::room::may_evict_for;
 use crate::plan::analysis::forks::{self, GuardPurpose};
 use crate::plan::analysis::modules;
-use crate::plan::analysis::slot_ownership::can_import_from;
+use crate::plan::analysis::slot_ownership::{can_import_from, running_migrations};
 use crate::plan::analysis::slot_sizes::{
-    data_of, first_slots_within, has_room, migration_bytes, most_bytes_in, only_migration_bytes,
+    bytes_in, data_of, first_slots_within, has_room, migration_bytes, most_bytes_in, only_migration_bytes,
 };
 use crate::view::{ClusterView, Member};
 
@@ -59,11 +60,14 @@ pub(crate) fn propose_migrations(
     }
     let failures = failures_in_a_row(node, &to);
     let usual = migration_bytes(v, [m.source, m.target], data_of(node));
-    let is_alone = m.is_only_one && failures.is_empty() && !there.runs_slot_migration();
+    // Under a memory limit, sources take turns with large migrations: each one costs a fork.
+    let takes_turns = m.target.pod.memory_limit.is_some();
+    let is_alone = failures.is_empty() && (takes_turns || (m.is_only_one && !there.runs_slot_migration()));
     let bytes =
         if is_alone { only_migration_bytes(v, m.source, m.target) } else { usual >> failures.len().min(8) };
     let next = first_slots_within(v, node, m.slots, bytes);
-    if !has_room(there, node, most_bytes_in(v, node, &next)) {
+    let size = bytes_in(v, node, &next);
+    if !has_room(there, node, size) {
         plan.blocked.push(no_room_problem(&to));
         return 0;
     }
@@ -81,6 +85,10 @@ pub(crate) fn propose_migrations(
     if !there.open_slots.is_empty() {
         return 0;
     }
+    let arriving = if takes_turns { bytes_from_others(v, plan, &on, &to) } else { 0 };
+    if arriving > 0 && arriving.saturating_add(size) > usual.saturating_mul(MIGRATIONS_IN_BUFFER) {
+        return 0;
+    }
     let most = match failures.first() {
         None => most,
         // The next attempt is under way.
@@ -92,9 +100,9 @@ pub(crate) fn propose_migrations(
             usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to))
         }
     };
-    plan.steps.extend(
-        forks::guard_step(v, m.source, GuardPurpose::Migration(bytes), Reason::Scale).filter(|_| most > 0),
-    );
+    // A single slot can be larger than a migration should be.
+    let purpose = GuardPurpose::Migration(bytes.max(size));
+    plan.steps.extend(forks::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| most > 0));
     let (mut begun, mut left) = (0, m.slots.clone());
     while begun < most && !left.is_empty() {
         let slots = first_slots_within(v, node, &left, bytes);
@@ -107,6 +115,18 @@ pub(crate) fn propose_migrations(
         begun += 1;
     }
     begun
+}
+
+/// Returns the bytes that other shards are sending to this target, or begin to send in this plan.
+/// They all pass through its replica buffer.
+fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: &Target) -> u64 {
+    let proposed = plan.steps.iter().filter_map(|p| {
+        let Step::Node(NodeStep::MigrateSlots { on, to, slots }) = &p.step else { return None };
+        Some((on.shard, to.shard, slots.clone()))
+    });
+    let all = running_migrations(v).into_iter().chain(proposed);
+    let others = all.filter(|(from, to, _)| *to == target.shard && *from != source.shard);
+    others.filter_map(|(from, _, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
 }
 
 /// Whether the slots move key by key: an end is older than Valkey 9.0, or the target may have to
@@ -169,6 +189,17 @@ fn failed_migration_problem(
     let theirs = theirs.filter(|theirs| !theirs.is_empty() && *theirs != words);
     let theirs = theirs.map(|theirs| format!(" (the target says: {theirs})")).unwrap_or_default();
     let message = format!("Slot migration from {} to {} failed: {words}{theirs}", on.pod, to.pod);
-    let code = if times < REPEATED { BlockReason::MigrationFailed } else { BlockReason::SlotsStuck };
-    Blocked::new(code, Some(on.shard), message)
+    if times < REPEATED {
+        return Blocked::new(BlockReason::MigrationFailed, Some(on.shard), message);
+    }
+    let remedy = if message.contains("OOM") || message.contains("memory") {
+        "raise the memory limits, or delete keys".to_owned()
+    } else {
+        format!(
+            "allow connections from {} to the client port of {} (NetworkPolicy), and if their logs show a full buffer, \
+             raise the memory limits or write less until the slots have moved",
+            on.pod, to.pod
+        )
+    };
+    Blocked::new(BlockReason::SlotsStuck, Some(on.shard), format!("{message}; {remedy}"))
 }

@@ -1,11 +1,14 @@
 //! Balances the slots: follows the recorded layout. Without one it moves as few slots as possible,
 //! so that the numbers of slots of all wanted shards differ by at most one.
 //!
-//! This covers scaling out, too: a new shard owns no slots yet.
+//! This covers scaling out, too: a new shard owns no slots yet. If the new layout does not
+//! fit, the present one stays.
 
 use super::migrate;
-use crate::model::Plan;
-use crate::plan::analysis::slot_ownership::next_moves;
+use crate::model::{Plan, Stage};
+use crate::plan::analysis::layout_check::{layout_refusal, scale_in_shortage};
+use crate::plan::analysis::slot_ownership::{checked_moves, next_moves};
+use crate::plan::analysis::slot_sizes::awaits_sizes;
 use crate::view::ClusterView;
 
 pub(crate) fn rebalance_slots(v: &ClusterView<'_>) -> Plan {
@@ -14,6 +17,17 @@ pub(crate) fn rebalance_slots(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     migrate::report_slots_left(v, &mut plan);
+    match checked_moves(v) {
+        Err(shortage) => plan.blocked.push(layout_refusal(v, shortage)),
+        Ok(moves) if awaits_sizes(v) && (!moves.is_empty() || scale_in_shortage(v).is_some()) => {
+            plan.wait(
+                None,
+                Stage::MovingSlots,
+                "Measuring the sizes of the slots before they move".to_owned(),
+            );
+        }
+        Ok(_) => {}
+    }
     let (even, _): (Vec<_>, Vec<_>) =
         next_moves(v).into_iter().partition(|m| v.snapshot.desired.wants(m.from));
     migrate::propose_moves(v, &even, "balance the slots over the shards", &mut plan);

@@ -6,8 +6,9 @@
 
 use super::migrate;
 use crate::model::Plan;
-use crate::plan::analysis::shards::scale_in_refusal;
+use crate::plan::analysis::layout_check::{scale_in_refusal, scale_in_shortage};
 use crate::plan::analysis::slot_ownership;
+use crate::plan::analysis::slot_sizes::awaits_sizes;
 use crate::view::ClusterView;
 
 pub(crate) fn empty_unwanted_shards(v: &ClusterView<'_>) -> Plan {
@@ -15,7 +16,8 @@ pub(crate) fn empty_unwanted_shards(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    plan.blocked.extend(scale_in_refusal(v));
+    plan.blocked
+        .extend(scale_in_shortage(v).filter(|_| !awaits_sizes(v)).map(|short| scale_in_refusal(v, short)));
     let wanted = slot_ownership::next_moves(v);
     let (leaving, _): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|m| !v.snapshot.desired.wants(m.from));
     migrate::propose_moves(v, &leaving, "its shard is no longer wanted", &mut plan);

@@ -13,7 +13,7 @@ use super::base::{NOW, State, acquaint, ip, listed, member, node_id, one_more, p
 use super::certificates::tls;
 use super::functions::functions;
 use super::host_names::names;
-use super::load::{balance, layout, load};
+use super::load::{balance, layout, load, sizes};
 use super::memory::{change_lines_about, past, refused};
 use super::modules::spec_modules;
 use super::nodes::{node, silence};
@@ -40,6 +40,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         }
         ["functions", whose, rest @ ..] => functions(s, whose, rest),
         ["balance", rest @ ..] => rest.iter().try_for_each(|w| balance(s, w)),
+        ["sizes", what, rest @ ..] => sizes(s, what, rest),
         ["load", what, rest @ ..] => load(s, what, rest),
         ["layout", purpose, rest @ ..] => layout(s, purpose, rest),
         ["names", state] => names(s, state),

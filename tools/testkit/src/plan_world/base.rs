@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
+use valkey_cluster_core::model::balance::{SizeObservation, SlotSizes};
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     FullSyncs, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed, OpenSlots, Peer,
     Peers, Phase, Pod, PodName, PodUid, ReplicationLink, Revision, Role, SecretState, Shard, Slots, Snapshot,
-    Version, Worker, WorkerName, WriteState, valkey_config,
+    ValkeyState, Version, Worker, WorkerName, WriteState, valkey_config,
 };
 use valkey_cluster_core::plan::configuration::users;
 use valkey_cluster_core::view::history::record_snapshot;
@@ -79,6 +80,13 @@ fn empty(shards: u16, replicas: u16) -> Snapshot {
             credentials_known: true,
             system_users: Some(accounts("old")),
             ..SecretState::default()
+        },
+        valkey: ValkeyState {
+            sizes: SizeObservation {
+                latest: SlotSizes { measured: Slots::all(), ..SlotSizes::default() }.into(),
+                incomplete_since: None,
+            },
+            ..ValkeyState::default()
         },
         ..Snapshot::default()
     }

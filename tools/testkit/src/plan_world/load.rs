@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use valkey_cluster_core::model::balance::{
     BalanceRecord, BalanceSettings, LOOKS, Layout, LayoutPurpose, Load, LoadObservation, Measure, PerSlot,
-    covers_all_slots_once,
+    SizeObservation, covers_all_slots_once,
 };
 use valkey_cluster_core::model::valkey_config::SLOT_STATISTICS;
 use valkey_cluster_core::model::{Observed, SLOTS, Shard, Slots, Snapshot};
@@ -45,6 +45,9 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
         s.valkey.load = LoadObservation { since: s.now.plus_ms(-parse::<i64>(ms)?), latest: None };
         return Ok(());
     }
+    if matches!(what, "bytes" | "keys") {
+        sizes(s, what, words)?;
+    }
     let (by, owners) = (s.desired.balance.ok_or("only spec.balance measures")?.by, owners(s));
     let none = PerSlot::default;
     let empty =
@@ -63,6 +66,21 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
             let mean = load.mean(load.owners.len());
             let looks = load.looks.iter_mut().take(parse(count)?);
             looks.flat_map(|look| look.values_mut()).for_each(|of_shard| *of_shard = mean);
+        }
+        _ => return Err("unknown line".to_owned()),
+    }
+    Ok(())
+}
+
+/// Changes the measured sizes of the slots. Without such a line, those of a node are equal.
+pub(super) fn sizes(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
+    let sizes = Arc::make_mut(&mut s.valkey.sizes.latest);
+    match (what, words) {
+        ("bytes", _) => sizes.bytes = changed(&sizes.bytes, words)?,
+        ("keys", _) => sizes.keys = changed(&sizes.keys, words)?,
+        ("unknown", [ms]) => {
+            let incomplete_since = Some(s.now.plus_ms(-parse::<i64>(ms)?));
+            s.valkey.sizes = SizeObservation { incomplete_since, ..SizeObservation::default() };
         }
         _ => return Err("unknown line".to_owned()),
     }

@@ -63,6 +63,7 @@
 //! balance by=Traffic             # spec.balance, with statistics on all nodes; mode=Report,
 //!                                # tolerance=<percent>, window=<s>, cpu=<limit of the Pods>, off
 //! load weights 0-99=10 7=500     # of each slot, in five looks at the present owners; bytes, keys
+//! sizes bytes 0-99=10 7=500      # of each slot, also without spec.balance; keys, unknown <ms>
 //! load looks 4                   # only so many looks; calm <n>: in so many the load was even
 //! load unknown 5000              # no weights yet, so many ms after the first look
 //! layout Load 0-9,20 10-19 ...   # status.balance, by shard; Scaling, reached=<ms ago>

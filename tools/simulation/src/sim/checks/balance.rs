@@ -2,10 +2,11 @@
 //! cluster causes no writes.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
-use valkey_cluster_operator::model::balance::{BalanceRecord, Measure};
-use valkey_cluster_operator::model::valkey_config::SLOT_STATISTICS;
+use valkey_cluster_operator::model::balance::{BalanceRecord, Measure, part_of};
+use valkey_cluster_operator::model::valkey_config::{MAXMEMORY, SLOT_STATISTICS};
 use valkey_cluster_operator::model::{BlockReason, Blocked, Plan, SLOTS, Shard, Slots};
 
+use crate::sim::run::random_rounds::LARGE_SKEW_PERCENT;
 use crate::sim::run::tally;
 use crate::sim::state::demand::WORK;
 use crate::sim::ticks;
@@ -31,6 +32,19 @@ impl World {
         let node = self.valkey.nodes.values().find(|n| n.crashes_with_statistics() && n.has_statistics())?;
         (!self.resource.desired.config.contains_key(SLOT_STATISTICS))
             .then(|| format!("{} has statistics, which crash Valkey {}", node.id, node.version))
+    }
+
+    /// Returns an error if a primary owns slots with more data than its `maxmemory`: a cache evicts
+    /// keys then, and a store refuses writes. Runs with a large skew write only what their layout
+    /// holds, so that only a move can cause this.
+    pub(crate) fn overfilled_shard(&self) -> Option<String> {
+        let load = self.valkey.load.filter(|load| load.skew_percent >= LARGE_SKEW_PERCENT)?;
+        self.valkey.nodes.values().filter(|node| node.leads()).find_map(|node| {
+            let all = node.capacity() * load.filled_percent / 100 * u64::from(self.first_shards);
+            let own = part_of(all, load.data_share(&node.slots), load.data_share(&Slots::all()));
+            let harm = if node.evicts() { "evicts keys" } else { "refuses writes" };
+            (own > node.size(MAXMEMORY)).then(|| format!("{} {harm}: its slots have {own} bytes", node.id))
+        })
     }
 
     /// Returns an error if a node does not have the statistics exactly when the spec needs them.

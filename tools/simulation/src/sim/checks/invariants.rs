@@ -51,7 +51,9 @@ impl World {
         if let Some(why) = self.locked_out() {
             return Some(why);
         }
-        if let Some(why) = self.low_timeout().or_else(|| self.harmful_statistics()) {
+        if let Some(why) =
+            self.low_timeout().or_else(|| self.harmful_statistics()).or_else(|| self.overfilled_shard())
+        {
             return Some(why);
         }
         if let Some(why) = self.lies().or_else(|| self.stale_primary()) {

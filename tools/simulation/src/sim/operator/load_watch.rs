@@ -1,8 +1,11 @@
-//! Measures the load beside the passes, with the operator's own window of looks.
+//! Measures the load and the sizes of the slots, with the operator's own window and survey.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use valkey_cluster_operator::model::balance::{LoadObservation, LoadWindow, Look};
+use valkey_cluster_operator::model::balance::{
+    LoadObservation, LoadWindow, Look, PerSlot, Reading, SizeObservation, SizeSurvey,
+};
 use valkey_cluster_operator::model::{Observed, Pod, Snapshot};
 
 use crate::sim::run::tally;
@@ -35,6 +38,22 @@ impl World {
         LoadObservation { since: watch.since, latest: watch.window.load() }
     }
 
+    /// Measures the sizes that are due, and returns what this pass knows of them. Under a load that
+    /// takes until the next pass.
+    pub(super) fn measure_sizes(&self, s: &Snapshot, operator: &mut Operator) -> Option<SizeObservation> {
+        if !SizeSurvey::is_needed(s) {
+            operator.sizes = None;
+            return None;
+        }
+        let survey = operator.sizes.get_or_insert_default();
+        let earlier = self.valkey.load.map(|_| survey.observe(s));
+        for reading in survey.take_due(s).into_iter().filter_map(|ip| self.read_primary(ip)) {
+            // All values have one size, so the numbers of keys decide.
+            survey.record(&reading, &PerSlot::default());
+        }
+        earlier.or_else(|| Some(survey.observe(s)))
+    }
+
     /// Takes the looks that are due.
     pub(crate) fn look_at_load(&mut self) {
         for number in 0..self.operators.len() {
@@ -57,10 +76,11 @@ impl World {
 
     /// Returns the counters at the addresses of the last pass, if each of them replies.
     fn read_primaries(&self, watch: &LoadWatch) -> Option<Look> {
-        let read = |ip| {
-            let node = self.heard(ip).filter(|n| n.cluster == 0 && self.system_secret.opens(&n.users))?;
-            Some(self.valkey.reading(node, self.now))
-        };
-        watch.primaries.iter().map(|(shard, ip)| Some((*shard, read(*ip)?))).collect()
+        watch.primaries.iter().map(|(shard, ip)| Some((*shard, self.read_primary(*ip)?))).collect()
+    }
+
+    fn read_primary(&self, ip: IpAddr) -> Option<Reading> {
+        let node = self.heard(ip).filter(|n| n.cluster == 0 && self.system_secret.opens(&n.users))?;
+        Some(self.valkey.reading(node, self.now))
     }
 }

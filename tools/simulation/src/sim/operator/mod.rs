@@ -59,6 +59,9 @@ impl World {
         if operator.load.is_some() {
             Arc::make_mut(&mut snapshot).valkey.load = load;
         }
+        if let Some(sizes) = self.measure_sizes(&snapshot, &mut operator) {
+            Arc::make_mut(&mut snapshot).valkey.sizes = sizes;
+        }
         operator.history.record_observation(&snapshot);
         let plan = self.mutant.plan(&snapshot, &operator.history.failures);
         self.same_facts_same_plan(&snapshot, &operator.history.failures, &plan);

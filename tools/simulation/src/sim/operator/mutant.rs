@@ -2,7 +2,9 @@
 //! nodes.
 
 use std::fmt;
+use std::sync::Arc;
 
+use valkey_cluster_operator::model::balance::PerSlot;
 use valkey_cluster_operator::model::{Desired, FailureBackoff, ObservationHistory, Plan, Snapshot};
 use valkey_cluster_operator::plan;
 use valkey_cluster_operator::report::{recorded_state, report};
@@ -38,6 +40,8 @@ pub const FAIL_SAFE: &str = "the guard that fails safe";
 pub const EVICTIONS: &str = "the disruption budgets";
 /// The protection that replaces a primary that was deposed while it ran.
 pub const DEPOSED: &str = "the memory of deposed primaries";
+/// The protection that checks a layout with measured sizes, instead of average slots.
+pub const SIZES: &str = "the measured sizes of slots";
 
 /// The limits that can be omitted.
 pub const ADMISSIONS: &[&str] = &[BUDGET, CHANGES, BACK_OFF, PAUSE, WARNING];
@@ -104,6 +108,11 @@ impl Mutant {
                 let mut warned = s();
                 warned.recorded.known_faults = recorded_state(&status).known_faults;
                 as_if(warned)
+            }
+            Mutant::Protection(SIZES) if snapshot.desired.balance.is_none() => {
+                let mut average = s();
+                Arc::make_mut(&mut average.valkey.sizes.latest).bytes = PerSlot::default();
+                as_if(average)
             }
             Mutant::Protection(DEPOSED) => {
                 let mut forgetful = s();

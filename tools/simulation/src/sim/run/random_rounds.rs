@@ -18,10 +18,16 @@ use crate::sim::state::start::Start;
 /// The first seed of these runs. The lower ones are those of the other random runs.
 pub const FIRST_SEED: u64 = 1_000_000_000;
 
-/// Returns the script of a seed.
+/// The least skew of the runs whose data may fit only in a balanced layout, in percent.
+pub const LARGE_SKEW_PERCENT: u64 = 60;
+
+/// Returns the script of a seed. Every fourth one removes `spec.balance` from an uneven cluster.
 pub fn script_with_rounds(seed: u64) -> Script {
     let rng = &mut StdRng::seed_from_u64(seed);
     let start = random_start(rng, seed);
+    if seed % 4 == 3 {
+        return balance_removed(rng, &start);
+    }
     let mut events = vec![
         (When::At(0), Action::Demand(random_demand(rng))),
         (When::At(rng.random_range(0..FULL_AT)), Action::Balance(Some(random_settings(rng, &start)))),
@@ -52,6 +58,32 @@ pub fn script_with_rounds(seed: u64) -> Script {
     let shifted = |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
     events.extend(faults.into_iter().map(|(when, action)| (shifted(when), action)));
     Script { start, events, gentle: rng.random_bool(0.8), peace }
+}
+
+/// Returns a run in which a round spreads large slots, the data grows, often beyond what even
+/// numbers of slots hold, and `spec.balance` is removed. It ends with a remedy that the status names.
+fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
+    let skew_percent = rng.random_range(LARGE_SKEW_PERCENT..=80);
+    // Shard 0 has all large slots, and begins at 85 % of its room.
+    let first_fill = 8500 / (u64::from(start.shards) * skew_percent + 100 - skew_percent);
+    let load =
+        Load { filled_percent: first_fill, skew_percent, writes: 0, has_old_pods: false, ..random_load(rng) };
+    let start = Start { load: Some(Load { copy_mib: load.limit_mib, ..load }), ..*start };
+    let balance = Action::Balance(Some(short_window(Measure::Memory, true)));
+    let mut events = vec![
+        (When::At(FULL_AT), balance.clone()),
+        (When::Round(300), Action::Fill(rng.random_range(first_fill..=70))),
+        (When::Round(400), Action::Balance(None)),
+    ];
+    let at = When::Round(400 + rng.random_range(0..20));
+    match rng.random_range(0..4) {
+        0 | 1 => events.push((at, Action::RestartOperator)),
+        2 if start.replicas > 0 => events.push((at, Action::Delete(Who::Primary(0)))),
+        _ => {}
+    }
+    let remedy = if rng.random_bool(0.5) { balance } else { Action::Fill(first_fill / 2) };
+    events.push((When::Round(700), remedy));
+    Script { start, events, gentle: true, peace: 1 }
 }
 
 fn random_start(rng: &mut StdRng, seed: u64) -> Start {

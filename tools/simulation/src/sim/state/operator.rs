@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use valkey_cluster_operator::model::balance::{BalanceSettings, LoadWindow};
+use valkey_cluster_operator::model::balance::{BalanceSettings, LoadWindow, SizeSurvey};
 use valkey_cluster_operator::model::{Moment, NodeId, Pod, PodName, Shard, Snapshot, Worker, WorkerName};
 use valkey_cluster_operator::state::history::PassHistory;
 
@@ -22,6 +22,8 @@ pub(crate) struct Operator {
     pub past: VecDeque<Arc<Snapshot>>,
     /// The measurement of the load, with `spec.balance`.
     pub load: Option<LoadWatch>,
+    /// The measurement of the sizes of the slots, while slots may have to move.
+    pub sizes: Option<SizeSurvey>,
 }
 
 /// The looks of an operator at the load.

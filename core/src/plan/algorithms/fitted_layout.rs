@@ -1,0 +1,50 @@
+//! Makes a layout for another number of shards when even numbers of slots would not fit.
+
+use std::collections::BTreeMap;
+
+use super::room::Room;
+use super::slot_moves::{SlotMove, balancing_moves, layout_after};
+use crate::model::balance::Layout;
+use crate::model::{Shard, Slots};
+
+/// Returns a layout for the shards of `room` that is as near to even numbers of slots as their
+/// memory allows. `bytes` returns the size of a slot.
+///
+/// Shards that leave give all their slots away, and each new shard gets at least one. The result
+/// may therefore still not fit, and needs the check of [`Room::shortage`].
+pub fn fitted_layout(owners: &Layout, room: &Room, bytes: impl Fn(u16) -> u64) -> Layout {
+    let mut left: BTreeMap<Shard, u64> =
+        (0..room.shards).map(Shard).map(|s| (s, room.bytes_that_fit(s))).collect();
+    let mut even = balancing_moves(owners, room.shards);
+    even.sort_by_key(|m| m.from.0 < room.shards);
+    let mut moves: Vec<SlotMove> = Vec::new();
+    for SlotMove { from, mut to, mut slots } in even {
+        let must_leave = from.0 >= room.shards;
+        let mut least = usize::from(!owners.contains_key(&to) && moves.iter().all(|m| m.to != to));
+        while !slots.is_empty() {
+            let run = take_run(&slots, least, left.entry(to).or_default(), &bytes);
+            slots = slots.minus(&run);
+            moves.extend((!run.is_empty()).then_some(SlotMove { from, to, slots: run }));
+            let roomiest = left.iter().rev().max_by_key(|(_, bytes)| **bytes).filter(|_| must_leave);
+            let Some((next, _)) = roomiest else { break };
+            // Once no shard has room for the next slot, the rest stays together.
+            least = if left.values().all(|bytes| *bytes == 0) { usize::MAX } else { 1 };
+            to = *next;
+        }
+    }
+    layout_after(owners, &moves)
+}
+
+/// Returns the first slots that fit into `room` bytes, but at least `least` of them, and deducts
+/// their size.
+fn take_run(slots: &Slots, least: usize, room: &mut u64, bytes: impl Fn(u16) -> u64) -> Slots {
+    let fits = |(before, slot): &(usize, u16)| {
+        let size = bytes(*slot);
+        let is_taken = size <= *room || *before < least;
+        if is_taken {
+            *room = room.saturating_sub(size);
+        }
+        is_taken
+    };
+    slots.iter().enumerate().take_while(fits).map(|(_, slot)| slot).collect()
+}

@@ -1,0 +1,117 @@
+//! Applies the check of [`Room`] to the cluster, with the measured sizes, and words its refusals.
+
+use crate::model::balance::Layout;
+use crate::model::{BlockReason, Blocked, Memory, Shard, Slots};
+use crate::plan::algorithms::fitted_layout::fitted_layout;
+use crate::plan::algorithms::room::{Room, Shortage};
+use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves, layout_after, moves_between};
+use crate::plan::analysis::shards::{
+    awaits_layout_for, balance_record, count_shards_with_slots, has_slots, moves_for_shards,
+    primary_or_designated,
+};
+use crate::plan::analysis::slot_sizes::{bytes_of_slots, most_bytes_in};
+use crate::view::ClusterView;
+
+/// Returns the room of the cluster for a layout with so many shards.
+pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
+    let s = v.snapshot;
+    let is_scale_in = shards < count_shards_with_slots(v) && !s.desired.purge;
+    // A scale-in ends in the deletion of Pods, so it does not begin on a guess.
+    let full = Memory { limit: 1, used: 1, ..Memory::default() };
+    let memory = |shard: Shard| match primary_or_designated(v, shard) {
+        Some((_, node)) => node.memory,
+        None => (is_scale_in && has_slots(v, shard)).then_some(full),
+    };
+    let former_layout = s.recorded.balance.as_ref().filter(|_| s.desired.balance.is_none());
+    Room {
+        memory: v.shards().filter_map(|(shard, _)| Some((shard, memory(shard)?))).collect(),
+        shards,
+        is_scale_in,
+        ends_balance: former_layout.is_some_and(|record| record.layout.len() == usize::from(shards)),
+    }
+}
+
+/// Returns the first shard that could not hold the slots which these moves bring.
+pub(crate) fn shortage(v: &ClusterView<'_>, room: &Room, moves: &[SlotMove]) -> Option<Shortage> {
+    room.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| most_bytes_in(v, node, &m.slots)))
+}
+
+/// Returns the layout for the shards of `room` that ignores the load: even numbers of slots if they
+/// fit, and otherwise as near to these as the sizes allow.
+pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, room: &Room, owners: &Layout) -> Layout {
+    let even = balancing_moves(owners, room.shards);
+    if shortage(v, room, &even).is_none() {
+        return layout_after(owners, &even);
+    }
+    let bytes = bytes_of_slots(v);
+    fitted_layout(owners, room, |slot| bytes.of(slot))
+}
+
+/// Returns why the number of shards cannot be reduced: a remaining shard has no room for its part
+/// of the data.
+pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {
+    let wanted = v.snapshot.desired.shards;
+    if v.snapshot.desired.purge || count_shards_with_slots(v) <= wanted {
+        return None;
+    }
+    let (room, owners) = (room_for(v, wanted), present_owners(v));
+    let moves = if awaits_layout_for(v, wanted) {
+        moves_between(&owners, &layout_by_sizes(v, &room, &owners))
+    } else {
+        moves_for_shards(v, &owners, wanted)
+    };
+    shortage(v, &room, &moves)
+}
+
+/// Returns the slots of the primaries that reply.
+fn present_owners(v: &ClusterView<'_>) -> Layout {
+    let (mut owners, mut taken) = (Layout::new(), Slots::none());
+    for (shard, (_, node)) in v.shards().filter_map(|(shard, _)| Some((shard, v.primary(shard)?))) {
+        // Both ends report the slots of a migration that has just ended.
+        owners.insert(shard, node.slots().minus(&taken));
+        taken = taken.or(node.slots());
+    }
+    owners
+}
+
+/// Returns the report of a scale-in that does not fit.
+pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
+    let (wanted, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
+    let remedy = format!("raise the memory limits, delete keys, or set spec.shards back to {served}");
+    refusal(v, &format!("spec.shards {wanted}"), shortage, &remedy)
+}
+
+/// Returns the report of any other layout that does not fit.
+pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
+    let (what, remedy) = match (balance_record(v), &v.snapshot.recorded.balance) {
+        (Some(_), _) => {
+            ("The layout in status.balance does not fit", "raise the memory limits, or delete keys")
+        }
+        (None, Some(_)) => (
+            "Without spec.balance the shards get even numbers of slots, which do not fit",
+            "set spec.balance again, raise the memory limits, or delete keys",
+        ),
+        (None, None) => (
+            "Even numbers of slots do not fit",
+            "set spec.balance to {by: Memory, mode: Automatic}, raise the memory limits, or delete keys",
+        ),
+    };
+    refusal(v, what, shortage, remedy)
+}
+
+fn refusal(
+    v: &ClusterView<'_>,
+    what: &str,
+    Shortage { shard, needed, free }: Shortage,
+    remedy: &str,
+) -> Blocked {
+    let unmeasured = match v.snapshot.valkey.sizes.incomplete_since {
+        Some(_) => " (the worst case: measuring the slots fails, and the log of the operator says why)",
+        None => "",
+    };
+    let message = format!(
+        "{what}: shard {shard} needs {needed} bytes of free memory for the keys that would move to it{unmeasured}, and \
+         has {free} bytes under maxmemory; {remedy}"
+    );
+    Blocked::new(BlockReason::WouldNotFit, None, message)
+}

@@ -1,0 +1,70 @@
+//! Measures the sizes of the slots beside the passes, so that no failover waits for them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use tokio::task::JoinSet;
+
+use crate::model::Snapshot;
+use crate::model::balance::{PerSlot, Reading, SizeObservation, SizeSurvey};
+use crate::util::parallel;
+use crate::valkey::load::read_sizes;
+use crate::valkey::protocol::error::ValkeyError;
+use crate::valkey::{ConnectOptions, Connector};
+
+/// Primaries that are read at the same time.
+const PARALLEL: usize = 8;
+
+/// The counters of a primary, and the mean bytes of a few keys of each of its slots.
+type Sample = (Reading, Vec<(u16, u64)>);
+
+/// The sizes of the slots of one cluster. Dropping it ends a measurement that is under way.
+#[derive(Debug, Default)]
+pub struct SizeWatch {
+    survey: SizeSurvey,
+    /// At most one task.
+    running: JoinSet<Vec<Result<Sample, ValkeyError>>>,
+}
+
+impl SizeWatch {
+    /// Returns what is known so far, and starts to measure the primaries that are due. `port` is
+    /// their client port.
+    pub fn renew(
+        &mut self,
+        s: &Snapshot,
+        connector: &Arc<dyn Connector>,
+        port: u16,
+        access: &ConnectOptions,
+    ) -> SizeObservation {
+        for sample in self.running.try_join_next().and_then(Result::ok).unwrap_or_default() {
+            match sample {
+                Ok((reading, sizes)) => self.survey.record(&reading, &PerSlot::from_iter(sizes)),
+                Err(why) => tracing::warn!(%why, "failed to measure the sizes of the slots"),
+            }
+        }
+        let due = if self.running.is_empty() { self.survey.take_due(s) } else { Vec::new() };
+        if !due.is_empty() {
+            let primaries = due.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
+            self.running.spawn(measure(primaries, Arc::clone(connector), access.clone()));
+        }
+        self.survey.observe(s)
+    }
+}
+
+async fn measure(
+    primaries: Vec<SocketAddr>,
+    connector: Arc<dyn Connector>,
+    access: ConnectOptions,
+) -> Vec<Result<Sample, ValkeyError>> {
+    let reads = primaries.iter().map(|at| read_primary(connector.as_ref(), *at, &access).boxed());
+    parallel::join_limited(reads.collect(), PARALLEL).await
+}
+
+async fn read_primary(
+    connector: &dyn Connector,
+    at: SocketAddr,
+    access: &ConnectOptions,
+) -> Result<Sample, ValkeyError> {
+    read_sizes(connector.connect(at, access).await?.as_ref()).await
+}
