@@ -261,7 +261,9 @@ fn changed_shards(step: &Step) -> Vec<Shard> {
     match command {
         // A summary contains these settings.
         NodeStep::Configure { .. } | NodeStep::UpdateReplicationPassword { .. } => Vec::new(),
-        NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. } => {
+        NodeStep::MigrateSlots { on, to, .. }
+        | NodeStep::MigrateSlotsByKey { on, to, .. }
+        | NodeStep::RollBackSlots { on, to, .. } => {
             vec![on.shard, to.shard]
         }
         _ => step.member().map(|(_, shard)| shard).into_iter().collect(),

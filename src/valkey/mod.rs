@@ -10,6 +10,7 @@ pub mod connection;
 pub mod fork_guard;
 pub mod fred;
 pub mod functions;
+pub mod held_burst;
 pub mod load;
 pub mod monitor;
 pub mod pause;

@@ -4,8 +4,9 @@
 //! Only short runs that can show the damage are tried, so that each search takes a few of them.
 
 use simulation::sim::operator::mutant::Mutant::{self, Protection};
-use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, PACING, SIZES};
+use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, PACING, ROLLBACK, SIZES};
 use simulation::sim::run::random::random_script;
+use simulation::sim::run::random_recoveries::{self, script_with_recovery};
 use simulation::sim::run::random_rounds::{FIRST_SEED, LARGE_SKEW_PERCENT, script_with_rounds};
 use simulation::sim::run::run_script_with;
 use simulation::sim::run::script::{Action, Script, When, Who};
@@ -130,5 +131,17 @@ fn a_cache_that_loses_its_balance_evicts_keys_unless_its_slots_are_measured() {
         |script: &Script| failure(script, Protection(SIZES)).is_some_and(|why| why.contains("evicts keys"));
     let script = suited.take(RUNS).find(evicts).expect("no run evicts keys");
     println!("without measured sizes, run {} evicts keys", script.start.seed);
+    assert_eq!(failure(&script, Mutant::None), None);
+}
+
+#[test]
+fn a_slot_that_cannot_finish_stays_open_unless_it_is_rolled_back() {
+    let recoveries = (random_recoveries::FIRST_SEED..).map(script_with_recovery);
+    let mut suited = recoveries.filter(|script| script.to_string().contains("large key")).take(RUNS);
+    let failure = |script: &Script, mutant| run_script_with(script, Trace::default(), mutant).failure;
+    let stalls =
+        |script: &Script| failure(script, Protection(ROLLBACK)).is_some_and(|why| why.contains("stays open"));
+    let script = suited.find(stalls).expect("no run leaves a slot open");
+    println!("without rollbacks, run {} leaves a slot open", script.start.seed);
     assert_eq!(failure(&script, Mutant::None), None);
 }

@@ -12,6 +12,7 @@ use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::plan::Outcome;
 use super::progress::Progress;
+use super::stalls::Stalls;
 use super::step::{NodeStep, Step, StepKind};
 
 /// How long a forced failover may run without being visible, in milliseconds. A second attempt
@@ -74,6 +75,8 @@ pub struct ObservationHistory {
     pub pod_names: BTreeMap<PodName, Moment>,
     /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
     pub copies: CopyHistory,
+    /// Key-by-key migrations that keep failing.
+    pub stalls: Stalls,
     /// Pod → the guard of its forks, running or recently ended.
     pub guards: BTreeMap<PodUid, GuardState>,
     /// Nodes that were on a worker when it was lost, until they are known to have ended.
@@ -186,6 +189,7 @@ impl ObservationHistory {
         if step.kind() == StepKind::CreatePod && !step.is_prestart() {
             self.record_creation(outcome, now);
         }
+        self.stalls.record(step, outcome, now);
         let begun = match outcome {
             Outcome::Done => true,
             Outcome::Failed(_) => matches!(step, Step::Node(NodeStep::HandOver { .. })),

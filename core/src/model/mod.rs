@@ -34,6 +34,7 @@ pub mod setting_values;
 pub mod slot_migration;
 pub mod slots;
 pub mod snapshot;
+pub mod stalls;
 pub mod step;
 pub mod tls_mode;
 pub mod transfer;

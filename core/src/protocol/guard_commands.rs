@@ -11,6 +11,9 @@ pub type Burst = Vec<Vec<String>>;
 /// The sections of `INFO` that a [`Reading`] is made from.
 pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "replication", "stats"];
 
+/// The field of `INFO` with [`Reading::sent`].
+pub const SENT: &str = "total_net_repl_output_bytes";
+
 /// Start of the names of the keys that the dead man's switch of a replica waits for. None exists.
 pub const SWITCH_KEYS: &str = "valkey-operator:switch:";
 
@@ -22,6 +25,7 @@ pub fn reading_of(primary: &Info, at_ms: u64) -> Reading {
     Reading {
         sample: primary.fork_sample(at_ms),
         syncs: primary.full_syncs(),
+        sent: primary.count(SENT),
         is_primary: primary.get("role") == Some("master"),
         paused_ms: primary.count("paused_timeout_milliseconds"),
         ..Reading::default()
@@ -67,10 +71,12 @@ pub fn mark(is_guarded: bool) -> Burst {
 /// Returns the operator's dead man's switch: it ends the copy and frees the writers, unless its
 /// connection is closed in time. Replicas that are in sync reconnect while writes are paused.
 pub fn operator_switch() -> Burst {
-    let end_copy = format!(
-        "CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}; CLIENT UNPAUSE"
-    );
-    [fuse(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), burst(&end_copy)].concat()
+    let end_copy =
+        burst(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));
+    // The first lift may release a pause that the guard has queued behind the writers.
+    let free_writers = [lift(), burst(&format!("{WAIT} 10")), lift()].concat();
+    [fuse(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), end_copy, free_writers]
+        .concat()
 }
 
 /// Returns the dead man's switch of a backup that reads as this user. The pause then runs out. A

@@ -218,6 +218,10 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
             let what = format!("from shard {} to shard {}", on.shard, to.shard);
             (5, "SlotsMigrating", "Migrating slots", what)
         }
+        NodeStep::RollBackSlots { on, to, .. } => {
+            let what = format!("from shard {} to shard {}", on.shard, to.shard);
+            (5, "SlotsRolledBack", "Rolled back the stalled migration", what)
+        }
         NodeStep::Forget { id, .. } | NodeStep::ForgetLostPrimary { id, .. } => {
             (6, "StaleNodeForgotten", "Forgot", format!("node {id}"))
         }

@@ -35,7 +35,7 @@ pub(super) fn reason_of(kind: StepKind) -> Option<StatusReason> {
         | StepKind::PublishCertificates => StatusReason::ApplyFailed,
         StepKind::MarkFormed => StatusReason::StatusFailed,
         StepKind::RotatePasswords | StepKind::DropPreviousPassword => StatusReason::PasswordsFailed,
-        StepKind::MigrateSlotsByKey => StatusReason::SlotsStuck,
+        StepKind::MigrateSlotsByKey | StepKind::RollBackSlots => StatusReason::SlotsStuck,
         StepKind::GuardFork => StatusReason::WouldNotFit,
         StepKind::SwitchTlsMode => StatusReason::SwitchFailed,
         _ => return None,

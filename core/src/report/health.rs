@@ -9,7 +9,7 @@ use crate::model::{Observed, Phase, Plan, SLOTS, Shard, Slots, Stage, StepResult
 use crate::plan::analysis::load::load_facts;
 use crate::plan::analysis::slot_ownership::awaits_layout;
 use crate::plan::analysis::users::UserRules;
-use crate::plan::analysis::{formation, members, shards};
+use crate::plan::analysis::{formation, layout_check, members, shards};
 use crate::view::{ClusterView, Member};
 
 /// Health of the cluster.
@@ -82,7 +82,7 @@ impl<'v, 'a> Health<'v, 'a> {
     pub(super) fn is_in_round(&self) -> bool {
         let mut records = self.plan.balance_record.iter().chain(shards::balance_record(self.view));
         records.any(BalanceRecord::is_running_round)
-            && shards::wanted_shards(self.view) == self.view.snapshot.desired.shards
+            && layout_check::wanted_shards(self.view) == self.view.snapshot.desired.shards
             && !awaits_layout(self.view)
     }
 

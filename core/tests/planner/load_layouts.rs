@@ -10,7 +10,7 @@ use valkey_cluster_core::model::balance::{
 };
 use valkey_cluster_core::model::{SLOTS, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::load_balance::{Remedy, imbalance, round_layout, scaled_layout};
-use valkey_cluster_core::plan::algorithms::slot_moves::{balancing_moves, layout_after, moves_between};
+use valkey_cluster_core::plan::algorithms::slot_moves::{balancing_moves, layout_after};
 
 const SHARDS: [u16; 8] = [1, 2, 3, 5, 12, 100, 500, 1000];
 const LARGE_BYTES: u64 = 1_000_000;

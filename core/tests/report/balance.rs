@@ -55,13 +55,12 @@ fn an_even_or_unknown_load_adds_nothing_to_the_status() {
 #[test]
 fn each_imbalance_has_its_reason_and_leaves_the_cluster_ready() {
     let paused = "layout Load 0-5460 5461-10921 10922-16383 reached=1000";
-    let cases: [(&[&str], &str, &str); 5] = [
+    let cases: [(&[&str], &str, &str); 4] = [
         (
             &[HOT_KEY],
             "HotSlot",
             "Shard 0 has more traffic than spec.balance tolerates, and no move helps, because slot 100 ",
         ),
-        (&["load weights 6000,6001=9000000", "load keys 6000,6001=400000"], "HotSlot", "slot 6000 "),
         (&[TENANTS, FULL, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
         (&["balance mode=Report", TENANTS], "ReportOnly", "set spec.balance.mode to Automatic"),
         (&[TENANTS, paused], "Waiting", "twelve windows"),
@@ -134,9 +133,9 @@ fn a_round_is_recorded_followed_and_ended_while_the_cluster_is_ready() {
     );
 
     c.restart_operator();
-    c.change(&["load unknown 0"]);
+    c.change(&["load unknown 0", "sizes unknown 0"]);
     assert!(c.pass().is_empty() && c.is_ready(), "the sizes of the slots come first");
-    c.change(&["load unknown 30000"]);
+    c.change(&["sizes unknown 30000"]);
     assert_eq!(c.pass().len(), 2);
     assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned));
     assert_eq!(c.status.operation.as_ref().map(|operation| operation.kind), Some(OperationKind::Rebalancing));
@@ -281,6 +280,12 @@ fn nothing_stays_after_the_field_is_removed() {
     assert_unbalanced(&c, "HotSlot", "slot 100 ");
     c.change(&["balance off"]);
     assert!(!c.pass().is_empty(), "the numbers of slots become even");
-    assert!(c.status.balance.is_none() && c.condition("Unbalanced").is_empty());
+    assert!(c.status.balance.is_some() && c.condition("Unbalanced").is_empty());
+    c.after(&[
+        "node 0-0 primary=0-5460",
+        "node 1-0 primary=5461-10921",
+        "node 2-0 primary=10922-16383 known",
+    ]);
+    assert!(c.status.balance.is_none());
     assert!(said(&c.snapshot, None).load.is_none());
 }

@@ -425,8 +425,8 @@ pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
     }
 }
 
-/// Checks that a hand-over may start: replica and primary list each other in these roles, no slot
-/// is open, and the cluster bus delivers without delay, both between them and from the replica to
+/// Checks that a hand-over may start: replica and primary list each other in these roles, both have
+/// the same open slots, and the cluster bus delivers without delay, both between them and from the replica to
 /// the voters.
 pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), String> {
     if replica.own.primary.as_ref() != Some(&primary.own.id) {
@@ -451,7 +451,11 @@ pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), S
     if !primary.reaches(listed) {
         return Err("its primary does not reach it on the cluster bus: its vote would be lost".to_owned());
     }
-    if primary.own.open_slots.is_empty() { Ok(()) } else { Err("its primary has open slots".to_owned()) }
+    let open = |facts: &NodeFacts| facts.own.open_slots.iter().map(|open| open.slot).collect::<Slots>();
+    if open(primary) == open(replica) {
+        return Ok(());
+    }
+    Err("its primary has open slots that differ from its own".to_owned())
 }
 
 /// Returns how many bytes the replica lacks of what its primary had written a moment before. During

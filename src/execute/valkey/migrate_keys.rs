@@ -1,9 +1,9 @@
 //! Migrates slots key by key, where a node is older than Valkey 9.0 and has no slot migrations, or
 //! where keys are in several databases.
 //!
-//! Nothing is ever undone: what an earlier pass or an earlier operator has left half done is
-//! completed. After a crash or a failover in between, that loses nothing (measured with Valkey
-//! 8.0.1 and 9.1.2).
+//! What an earlier pass or an earlier operator has left half done is completed, unless it has
+//! stalled and is [rolled back](roll_back). After a crash or a failover in between, that loses nothing
+//! (measured with Valkey 8.0.1 and 9.1.2).
 //!
 //! Each call works for a limited time and leaves the rest to the next pass. It leaves all of it as
 //! soon as the connection to a member is lost, because the next pass looks for dead nodes. Slots
@@ -11,6 +11,8 @@
 
 mod batches;
 mod lanes;
+mod preflight;
+mod roll_back;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -93,10 +95,21 @@ struct MigrationPath<'a> {
     key_bytes: u64,
 }
 
-/// A node, and the connection of this pass to it.
+/// A node, the connection of this pass to it, and what it reported when the step began.
 struct MigrationEndpoint<'a> {
     at: &'a Target,
     node: Arc<dyn Connection>,
+    facts: guard::NodeFacts,
+}
+
+/// The slots of a step that the source still owns.
+#[derive(Default)]
+struct SlotsLeft {
+    /// Those that both nodes have open towards each other.
+    open: Vec<u16>,
+    /// Those that only one has open, or that refer to a former primary. Their keys may be on both.
+    half_open: Vec<u16>,
+    closed: Vec<u16>,
 }
 
 impl ValkeyExecutor {
@@ -111,35 +124,67 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Finishes the open slots, and then opens one group after another.
-    async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, turn: &Turn) -> Done {
+    /// Reads both nodes, and returns them with the slots that the source still owns; `None` if all
+    /// have moved.
+    async fn migration_path<'a>(
+        &self,
+        on: &'a Target,
+        to: &'a Target,
+        slots: &Slots,
+    ) -> Result<Option<(MigrationPath<'a>, SlotsLeft)>, StepError> {
         let (node, source) = self.facts(on).await?;
         let (there, target) = self.facts(to).await?;
-        let Some(left) =
+        let Some(slots) =
             guard::check_migrate_by_key(&source, &target, slots).map_err(|why| stale_error(on, &why))?
         else {
-            return Ok(());
+            return Ok(None);
         };
-        self.copy_all_libraries(to, there.as_ref(), &target, on, node.as_ref()).await?;
+        let mut left = SlotsLeft::default();
+        for slot in slots.iter() {
+            match (has_open(&source, slot, &to.node), has_open(&target, slot, &on.node)) {
+                (true, true) => left.open.push(slot),
+                _ if is_open(&source, slot) || is_open(&target, slot) => left.half_open.push(slot),
+                _ => left.closed.push(slot),
+            }
+        }
         let memory = commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
         let path = MigrationPath {
-            on: MigrationEndpoint { at: on, node },
-            to: MigrationEndpoint { at: to, node: there },
             lanes: lanes::lanes_to_each(source.others.len() + 1),
             key_bytes: memory.count("used_memory_dataset") / source.keys.max(1),
+            on: MigrationEndpoint { at: on, node, facts: source },
+            to: MigrationEndpoint { at: to, node: there, facts: target },
         };
-        let is_open = |slot: &u16| has_open(&source, *slot, &to.node) && has_open(&target, *slot, &on.node);
-        let (mut open, mut closed): (Vec<u16>, Vec<u16>) = left.iter().partition(is_open);
+        Ok(Some((path, left)))
+    }
+
+    /// Finishes the open slots, and then opens one group after another.
+    async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, turn: &Turn) -> Done {
+        let Some((path, left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
+        self.copy_all_libraries(to, path.to.node.as_ref(), &path.to.facts, on, path.on.node.as_ref()).await?;
+        let SlotsLeft { mut open, half_open, mut closed } = left;
+        for group in half_open.chunks(path.lanes) {
+            self.open_slots(&path, group).await?;
+        }
+        open.extend(half_open);
+        let mut has_advanced = !open.is_empty();
         while !open.is_empty() && turn.is_within(WORK_LIMIT) {
             let group = path.take_group(&mut open).await?;
             self.move_and_close(&path, group, turn).await?;
         }
+        let allowed = path.shortest_node_timeout().await?.min(self.large_key_limit);
+        let mut obstacle = None;
         while !closed.is_empty() && turn.is_within(OPEN_LIMIT) {
             let group = path.take_group(&mut closed).await?;
-            self.open_slots(&path, &group).await?;
-            self.move_and_close(&path, group, turn).await?;
+            let movable = path.movable_slots(&group, allowed).await?;
+            obstacle = obstacle.or(movable.obstacle);
+            if !movable.slots.is_empty() {
+                self.open_slots(&path, &movable.slots).await?;
+                self.move_and_close(&path, movable.slots, turn).await?;
+                has_advanced = true;
+            }
         }
-        Ok(())
+        // A failure would delay the slots that can still move.
+        obstacle.filter(|_| !has_advanced).map_or(Ok(()), |why| Err(StepError::Failed(why)))
     }
 
     /// Opens the slots on the target first, then on the source. From then on the source redirects
@@ -182,7 +227,7 @@ impl ValkeyExecutor {
     /// Sends these keys, listed by slot, one portion after another. Large keys wait until no others
     /// are left.
     async fn send(&self, path: &MigrationPath<'_>, database: u32, slots: Vec<Vec<Key>>, turn: &Turn) -> Done {
-        let MigrationPath { on: MigrationEndpoint { at, node }, to, .. } = path;
+        let MigrationPath { on: MigrationEndpoint { at, node, .. }, to, .. } = path;
         let (mut has_sent, mut large) = (false, None);
         for portion in batches::into_portions(slots) {
             let keys: Vec<&Key> = portion.iter().flatten().collect();
@@ -210,19 +255,10 @@ impl ValkeyExecutor {
     /// for longer than `cluster-node-timeout` is marked as failed. Its replica would then take over
     /// with the earlier value of the key (measured with Valkey 8.1.1), so the transfer must end
     /// before.
-    async fn send_alone(
-        &self,
-        MigrationPath { on, to, .. }: &MigrationPath<'_>,
-        database: u32,
-        key: &[u8],
-        bytes: u64,
-    ) -> Done {
-        let stands = Duration::from_millis(bytes.saturating_mul(1000) / BYTES_A_SECOND);
-        let mut patience = Duration::MAX;
-        for end in [on, to] {
-            patience =
-                patience.min(node_timeout(end.node.as_ref()).await.map_err(|e| refusal_error(end.at, &e))?);
-        }
+    async fn send_alone(&self, path: &MigrationPath<'_>, database: u32, key: &[u8], bytes: u64) -> Done {
+        let MigrationPath { on, to, .. } = path;
+        let stands = transfer_time(bytes);
+        let patience = path.shortest_node_timeout().await?;
         let allowed = patience.min(self.large_key_limit);
         if stands > allowed {
             return Err(StepError::Failed(too_large(on.at, key, bytes, stands, allowed)));
@@ -275,6 +311,16 @@ struct Left {
 }
 
 impl MigrationPath<'_> {
+    /// Returns how long both nodes can be blocked before one of them is suspected.
+    async fn shortest_node_timeout(&self) -> Result<Duration, StepError> {
+        let mut shortest = Duration::MAX;
+        for end in [&self.on, &self.to] {
+            let timeout = node_timeout(end.node.as_ref()).await;
+            shortest = shortest.min(timeout.map_err(|e| refusal_error(end.at, &e))?);
+        }
+        Ok(shortest)
+    }
+
     /// Removes the first of these slots, as many as make a group, and returns them.
     async fn take_group(&self, slots: &mut Vec<u16>) -> Result<Vec<u16>, StepError> {
         let next = slots.get(..self.lanes).unwrap_or(slots);
@@ -316,6 +362,11 @@ async fn node_timeout(node: &dyn Connection) -> Result<Duration, ValkeyError> {
     ms.map(Duration::from_millis).ok_or_else(missing)
 }
 
+/// Returns how long a key of this many bytes blocks both nodes.
+fn transfer_time(bytes: u64) -> Duration {
+    Duration::from_millis(bytes.saturating_mul(1000) / BYTES_A_SECOND)
+}
+
 fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, allowed: Duration) -> String {
     let name = String::from_utf8_lossy(key.get(..SHOWN).unwrap_or(key));
     format!(
@@ -325,6 +376,10 @@ fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, allowed: Dur
         on.pod,
         (stands.as_millis() * 3 / 2).max(NODE_TIMEOUT_MS.into())
     )
+}
+
+fn is_open(facts: &guard::NodeFacts, slot: u16) -> bool {
+    facts.own.open_slots.iter().any(|open| open.slot == slot)
 }
 
 /// Whether this node has the slot open towards the other.

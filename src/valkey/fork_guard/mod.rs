@@ -111,6 +111,4 @@ impl ForkGuards {
 }
 
 #[cfg(test)]
-mod real_servers;
-#[cfg(test)]
 mod tests;

@@ -83,6 +83,7 @@ impl World {
             | Action::Fill(_)
             | Action::RestartOperator
             | Action::FreezeGuards(_)
+            | Action::LargeKey(_)
             | Action::RefuseLayouts(_)
             | Action::Transfer(_)
             | Action::Memory(_)

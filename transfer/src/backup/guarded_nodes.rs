@@ -15,7 +15,7 @@ use valkey_cluster_core::model::fork_guard::{Action, ForkGuard, Order, Owner, Re
 use valkey_cluster_core::model::pacing::ForkLimits;
 use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::client_list::queued_bytes_in;
-use valkey_cluster_core::protocol::guard_commands::{self, Burst, SECTIONS, SWITCH_KEYS};
+use valkey_cluster_core::protocol::guard_commands::{self, Burst, SECTIONS, SENT, SWITCH_KEYS};
 
 use crate::error::{Error, Result};
 use crate::node::{Access, Connection, slot_of};
@@ -142,7 +142,7 @@ impl GuardedNodes {
         if let Some(replica) = &mut self.replica {
             let info = replica.info(&SECTIONS)?;
             reading.sample = reading.sample.with_fork_of(&info.fork_sample(at_ms));
-            reading.syncs = info.full_syncs();
+            (reading.syncs, reading.sent) = (info.full_syncs(), info.count(SENT));
         }
         if reading.syncs.is_forked && !self.is_requested {
             return Err(Error::Interrupted("it has forked for another copy".to_owned()));

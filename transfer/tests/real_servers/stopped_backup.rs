@@ -65,7 +65,9 @@ fn survives(program: &str, replicas: u16, signal: &str) {
         wait_until("the node forks", is_forked);
         let (forks, at_fork) = (count(node, "total_forks"), writes());
         // For longer than the fuse of the switch, which the guard has to renew.
-        wait_until("the copy advances", || count(node, "current_save_keys_processed") > 5);
+        wait_until("the copy has run for 5 s", || {
+            is_forked() && count(node, "rdb_current_bgsave_time_sec") >= 5
+        });
         assert!(count(node, "total_forks") == forks && writes() > at_fork);
         assert!(
             Command::new("kill")

@@ -8,11 +8,13 @@ mod load;
 mod record;
 mod settings;
 mod sizes;
+mod survey;
 mod window;
 
 pub use facts::LoadFacts;
 pub use load::{Load, LoadObservation, PerSlot, part_of};
 pub use record::{BalanceRecord, Layout, LayoutPurpose, covers_all_slots_once};
 pub use settings::{BalanceSettings, LOOKS, Measure};
-pub use sizes::{SizeObservation, SizeSurvey, SlotSizes};
+pub use sizes::{SizeObservation, SlotSizes};
+pub use survey::SizeSurvey;
 pub use window::{CommandTime, LoadWindow, Look, Reading, SlotStats};

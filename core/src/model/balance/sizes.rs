@@ -1,19 +1,9 @@
-//! The measured sizes of the slots, and when they are measured: whenever slots may have to move,
-//! with or without `spec.balance`. A cluster at rest is not asked.
+//! The measured sizes of the slots.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::load::PerSlot;
-use super::window::Reading;
-use crate::model::{Moment, NodeReport, Pod, SLOTS, Slots, Snapshot};
-
-/// The age in milliseconds from which sizes are measured again. That takes five commands for each
-/// slot.
-const REFRESH_MS: i64 = 30_000;
-
-/// The time between two attempts to measure slots whose size is unknown, in milliseconds.
-const RETRY_MS: i64 = 1000;
+use crate::model::{Moment, NodeReport, Slots};
 
 /// The size of each slot. It belongs to the slot, and stays valid when that moves.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -40,76 +30,4 @@ pub struct SizeObservation {
     pub latest: Arc<SlotSizes>,
     /// Since when a primary that replies has slots which are still being measured.
     pub incomplete_since: Option<Moment>,
-}
-
-/// The measurement of the sizes during one change of the layout.
-#[derive(Clone, Debug, Default)]
-pub struct SizeSurvey {
-    seen: SizeObservation,
-    /// When any primary was last asked.
-    asked_at: Option<Moment>,
-    /// When all primaries were last asked.
-    refreshed_at: Option<Moment>,
-}
-
-impl SizeSurvey {
-    /// Whether the cluster has keys, and slots that are not where the spec or the recorded layout
-    /// wants them. A primary that does not reply is no reason to measure.
-    pub fn is_needed(s: &Snapshot) -> bool {
-        let shards = s.desired.shards.max(1);
-        let layout = s.desired.balance.and(s.recorded.balance.as_ref()).map(|record| &record.layout);
-        let is_in_place = |(pod, node): (&Pod, &NodeReport)| match layout {
-            Some(layout) => {
-                layout.len() == usize::from(shards) && layout.get(&pod.shard) == Some(node.slots())
-            }
-            None => {
-                let even = SLOTS / shards..=SLOTS.div_ceil(shards);
-                s.desired.wants(pod.shard) && even.contains(&node.slots().len())
-            }
-        };
-        let served = s.recorded.shards_with_slots.len();
-        s.recorded.formation_complete
-            && s.recorded.restore.is_none()
-            && slot_owners(s).any(|(_, node)| node.keys > 0)
-            && ((served > 0 && served != usize::from(shards)) || !slot_owners(s).all(is_in_place))
-    }
-
-    /// Returns the primaries that are to be measured now, and notes that they are.
-    pub fn take_due(&mut self, s: &Snapshot) -> Vec<IpAddr> {
-        let has_passed = |at: Option<Moment>, ms| at.is_none_or(|at| s.now.since(at) >= ms);
-        if !has_passed(self.asked_at, RETRY_MS) {
-            return Vec::new();
-        }
-        let refreshes = has_passed(self.refreshed_at, REFRESH_MS);
-        let due = slot_owners(s).filter(|(_, node)| refreshes || !self.seen.latest.covers(node));
-        let due: Vec<IpAddr> = due.filter_map(|(pod, _)| pod.ip).collect();
-        if !due.is_empty() {
-            self.asked_at = Some(s.now);
-        }
-        if refreshes {
-            self.refreshed_at = Some(s.now);
-        }
-        due
-    }
-
-    /// Records the slots of one primary. `key_sizes` has the mean bytes of a few keys of each.
-    pub fn record(&mut self, reading: &Reading, key_sizes: &PerSlot) {
-        let sizes = Arc::make_mut(&mut self.seen.latest);
-        sizes.measured = sizes.measured.or(&reading.slots.iter().map(|stats| stats.slot).collect());
-        sizes.bytes.extend(reading.slot_bytes(key_sizes));
-        sizes.keys.extend(reading.slots.iter().map(|stats| (stats.slot, stats.keys)));
-    }
-
-    /// Returns what is known for the pass with this snapshot.
-    pub fn observe(&mut self, s: &Snapshot) -> SizeObservation {
-        let is_complete = slot_owners(s).all(|(_, node)| self.seen.latest.covers(node));
-        self.seen.incomplete_since = (!is_complete).then(|| self.seen.incomplete_since.unwrap_or(s.now));
-        self.seen.clone()
-    }
-}
-
-fn slot_owners(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
-    let nodes =
-        s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)));
-    nodes.filter(|(_, node)| !node.slots().is_empty())
 }

@@ -29,6 +29,8 @@ pub struct Reading {
     pub sample: ForkSample,
     /// The full syncs of the node that forks.
     pub syncs: FullSyncs,
+    /// Bytes that it has sent to replicas and readers of snapshots so far.
+    pub sent: u64,
     /// Whether the node whose writers are paced is still a primary.
     pub is_primary: bool,
     /// Remaining time of its pause, in milliseconds. Valkey 8.0 does not report it.

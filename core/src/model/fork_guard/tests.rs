@@ -74,20 +74,22 @@ fn a_long_pause_is_lifted_only_if_the_node_has_the_mark() {
     );
 }
 
-/// Returns when a backup under fast writers is given up, if its copy takes this long.
-fn backup_fails_at_ms(copy: u64, copy_ms: u64) -> Option<u64> {
+/// Returns when a backup under fast writers is given up, if its copy takes this long. The child of a
+/// shard with few, large keys never `reports` its progress.
+fn backup_fails_at_ms(copy: u64, copy_ms: u64, reports: bool) -> Option<u64> {
     let limits = ForkLimits { memory: copy / 65 * 100, replica_buffer: copy / 5, copy, cautious: false };
     let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync_except: None }, false);
     let (mut at_ms, mut changes) = (0, 0);
     while at_ms < copy_ms {
-        let mut reading = full(at_ms, Some(at_ms * 100 / copy_ms));
+        let mut reading = full(at_ms, Some(if reports { at_ms * 100 / copy_ms } else { 0 }));
+        reading.sent = copy / copy_ms * at_ms;
         (reading.sample.allocated, reading.sample.changes) = (copy, changes);
         reading.sample.child.iter_mut().for_each(|child| child.copied = 1 + changes * 8192);
         for action in guard.next_actions(&reading) {
             match action {
                 Action::Sleep(ms) => at_ms += ms,
                 Action::Admit { admit_ms, .. } => {
-                    (at_ms, changes) = (at_ms + admit_ms, changes + 20 * admit_ms)
+                    (at_ms, changes) = (at_ms + admit_ms, changes + 20 * admit_ms);
                 }
                 _ => {}
             }
@@ -103,8 +105,10 @@ fn backup_fails_at_ms(copy: u64, copy_ms: u64) -> Option<u64> {
 #[test]
 fn slow_storage_fails_a_backup_of_any_size_within_a_minute_and_fast_storage_never() {
     for copy in [120 * MIB, 30 << 30] {
-        let at_ms = backup_fails_at_ms(copy, copy / 1000).unwrap();
+        let at_ms = backup_fails_at_ms(copy, copy / 1000, true).unwrap();
         assert!((30_000..60_000).contains(&at_ms), "{at_ms}");
-        assert_eq!(backup_fails_at_ms(copy, copy / 30_000), None);
+        for reports in [true, false] {
+            assert_eq!(backup_fails_at_ms(copy, copy / 30_000, reports), None);
+        }
     }
 }

@@ -47,6 +47,8 @@ pub(super) struct Writers {
     admitted: (u64, u64),
     /// When the running child was first seen.
     forked_at_ms: Option<u64>,
+    /// [`Reading::sent`] when the guard began.
+    first_sent: Option<u64>,
     delayed_ms: u64,
     /// The delay that the progress of the copy justifies, in milliseconds.
     earned_ms: u64,
@@ -72,6 +74,7 @@ impl Writers {
             asks_for_queues: false,
             admitted: (0, 0),
             forked_at_ms: None,
+            first_sent: None,
             delayed_ms: 0,
             earned_ms: 0,
         }
@@ -158,7 +161,9 @@ impl Writers {
         let child = now.sample.child;
         self.forked_at_ms = child.map(|_| self.forked_at_ms.unwrap_or(now.sample.at_ms));
         let copied = child.map_or(0, |child| limits.copy / 100 * child.percent_done.min(100));
-        self.earned_ms = self.earned_ms.max(copied / SLOWEST_STORAGE);
+        // A child reports only after 1024 keys, which may be gigabytes.
+        let sent = now.sent.saturating_sub(*self.first_sent.get_or_insert(now.sent));
+        self.earned_ms = self.earned_ms.max(copied.max(sent) / SLOWEST_STORAGE);
         let usual_ms = match self.owner {
             Owner::Operator => LONGEST_PAUSE_MS,
             Owner::Backup => self.reader_pause_ms(limits),

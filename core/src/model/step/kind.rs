@@ -67,6 +67,7 @@ step_kinds! {
     Node(NodeStep) {
         MigrateSlots = "Migrate", "Migrates whole slots";
         MigrateSlotsByKey = "Carry", "Migrates slots key by key";
+        RollBackSlots = "RollBackSlots", "Returns the keys of a stalled migration to its source";
         ClaimImportedSlots = "Inherit", "Ends a migration whose source is dead";
         ClearMigrationState = "Close", "Ends a migration that only replicas list";
         SwitchTlsMode = "Switch", "Switches nodes between plain text and TLS";

@@ -74,6 +74,7 @@ impl Step {
                     | NodeStep::GuardFork { sync_except: Some(_), .. }
                     | NodeStep::MigrateSlots { .. }
                     | NodeStep::MigrateSlotsByKey { .. }
+                    | NodeStep::RollBackSlots { .. }
                     | NodeStep::ClearMigrationState { .. }
             )
         )

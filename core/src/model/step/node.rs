@@ -36,6 +36,17 @@ pub enum NodeStep {
         /// The slots.
         slots: Slots,
     },
+    /// Returns the keys of partly migrated slots to their owner, and ends their migration.
+    RollBackSlots {
+        /// The owner.
+        on: Target,
+        /// The target of the migration.
+        to: Target,
+        /// The slots.
+        slots: Slots,
+        /// A slot stays open if the target has more bytes of it.
+        most_bytes: u64,
+    },
     /// Assigns slots to the target of their key-by-key migration, because the source and all its
     /// replicas are dead.
     ///
@@ -272,6 +283,7 @@ impl NodeStep {
             | Self::Library { on, .. }
             | Self::MigrateSlots { on, .. }
             | Self::MigrateSlotsByKey { on, .. }
+            | Self::RollBackSlots { on, .. }
             | Self::ClearMigrationState { on, .. }
             | Self::ClaimImportedSlots { on, .. }
             | Self::EnableReplication { on }
@@ -301,6 +313,7 @@ impl NodeStep {
     pub(super) fn activity(&self) -> &'static str {
         match self {
             Self::MigrateSlots { .. } | Self::MigrateSlotsByKey { .. } => "Migrating slots from",
+            Self::RollBackSlots { .. } => "Rolling back a slot migration from",
             Self::ClearMigrationState { .. } | Self::ClaimImportedSlots { .. } => {
                 "Ending a slot migration on"
             }
@@ -339,6 +352,7 @@ impl NodeStep {
             Self::Forget { id, .. } => format!("forget {id}"),
             Self::MigrateSlots { on, to, .. } => format!("migrate {} to {}", on.uid, to.uid),
             Self::MigrateSlotsByKey { on, to, .. } => format!("migrate keys {} to {}", on.uid, to.uid),
+            Self::RollBackSlots { on, to, .. } => format!("roll back {} to {}", on.uid, to.uid),
             Self::ClearMigrationState { on, .. } => format!("close on {}", on.uid),
             Self::ClaimImportedSlots { on, from, .. } => format!("claim on {} from {from}", on.uid),
             Self::ForceFailover { dead, .. } => format!("promote for {dead}"),
@@ -377,6 +391,9 @@ impl fmt::Display for NodeStep {
             Self::MigrateSlots { on, to, slots } => write!(f, "migrate {} to {} {slots}", on.pod, to.pod),
             Self::MigrateSlotsByKey { on, to, slots } => {
                 write!(f, "migrate by key {} to {} {slots}", on.pod, to.pod)
+            }
+            Self::RollBackSlots { on, to, slots, .. } => {
+                write!(f, "roll back {} to {} {slots}", on.pod, to.pod)
             }
             Self::ClaimImportedSlots { on, from, slots, .. } => {
                 write!(f, "claim imported {slots} on {} from {from}", on.pod)

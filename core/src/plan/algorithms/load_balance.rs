@@ -31,7 +31,7 @@ pub enum Remedy {
     Round(Layout),
     /// A round would help if other shards had room for its slots.
     NoRoom,
-    /// No move helps, because its heaviest slots are too hot or too large.
+    /// No move helps, because its heaviest slots are too hot.
     HotSlot,
 }
 

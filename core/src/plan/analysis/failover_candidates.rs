@@ -4,7 +4,7 @@
 //! writes for its whole timeout (measured on Valkey 8.0.1, 8.1.1 and 9.1.2). It is therefore sent
 //! only to a replica that will win:
 //!
-//! - It is in sync.
+//! - It is in sync, and knows the partly migrated slots of the primary.
 //! - A majority of the slot owners, and every slot owner that replies, lists it as a replica of
 //!   this primary.
 //! - It has working links to and from a majority of the slot owners, because it requests each vote
@@ -56,6 +56,7 @@ pub(crate) fn electable_replicas<'v, 'a>(
     let would_win = |m: &&Member<'a>| {
         let Some(node) = m.node() else { return false };
         !has_stalled_link(m)
+            && node.open_slots.all() == primary.open_slots.all()
             && can_win_election(v, node, primary)
             && has_met_followers(v.members(m.pod.shard), node, primary)
             && host_names::is_known_by_name(v, node)

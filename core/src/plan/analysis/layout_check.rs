@@ -47,6 +47,15 @@ pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, room: &Room, owners: &Layout)
     fitted_layout(owners, room, |slot| bytes.of(slot))
 }
 
+/// Returns how many shards there should be: as many as the spec asks for, or as many as there are
+/// while fewer could not hold the data.
+pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
+    match scale_in_shortage(v) {
+        Some(_) => count_shards_with_slots(v).max(v.snapshot.desired.shards),
+        None => v.snapshot.desired.shards,
+    }
+}
+
 /// Returns why the number of shards cannot be reduced: a remaining shard has no room for its part
 /// of the data.
 pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {

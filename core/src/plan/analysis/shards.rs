@@ -3,7 +3,6 @@
 use crate::model::balance::{BalanceRecord, Layout};
 use crate::model::{NodeReport, Role, Shard, Slots};
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves, moves_between};
-use crate::plan::analysis::layout_check::scale_in_shortage;
 use crate::plan::placement::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
 
@@ -39,15 +38,6 @@ pub(crate) fn count_shards_with_slots(v: &ClusterView<'_>) -> u16 {
     match seen.max(v.snapshot.recorded.shards_with_slots.last().map_or(0, |s| s.0.saturating_add(1))) {
         0 => v.snapshot.desired.shards,
         have => have,
-    }
-}
-
-/// Returns how many shards there should be: as many as the spec asks for, or as many as there are
-/// while fewer could not hold the data.
-pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
-    match scale_in_shortage(v) {
-        Some(_) => count_shards_with_slots(v).max(v.snapshot.desired.shards),
-        None => v.snapshot.desired.shards,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, Shard, SlotRange, Slots};
 use crate::plan::algorithms::room::Shortage;
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves};
-use crate::plan::analysis::layout_check::{room_for, shortage};
+use crate::plan::analysis::layout_check::{room_for, shortage, wanted_shards};
 use crate::plan::analysis::purge::is_purge_pending;
 use crate::plan::analysis::shards::{self, count_shards_with_slots, has_slots};
 use crate::plan::analysis::slot_sizes::{awaits_sizes, bytes_in};
@@ -15,8 +15,12 @@ use crate::view::{ClusterView, Member};
 
 /// Whether slots are on their way to or from a member of this shard. A hand-over would end the slot
 /// migration: its slots stay where they were, and all of it is repeated (measured).
+///
+/// Partly migrated slots that have stalled do not count. Replicas know them, and take them over.
 pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
-    v.members(shard).iter().filter_map(Member::node).any(NodeReport::is_moving_slots)
+    let has_stalled = v.snapshot.history.stalls.involve(shard);
+    let advances = |node: &NodeReport| node.runs_slot_migration() || (node.is_moving_slots() && !has_stalled);
+    v.members(shard).iter().filter_map(Member::node).any(advances)
 }
 
 /// Returns the slots of each shard when all running migrations have ended.
@@ -92,7 +96,7 @@ pub(crate) fn can_import_from(target: &NodeReport, source: &NodeReport) -> bool 
 }
 
 /// Whether the target has the version and the modules for all keys that the source may have.
-fn can_read_all_keys(target: &NodeReport, source: &NodeReport) -> bool {
+pub(crate) fn can_read_all_keys(target: &NodeReport, source: &NodeReport) -> bool {
     can_import_from(target, source) && target.modules.first_missing(&source.modules).is_none()
 }
 
@@ -149,7 +153,7 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
     }
     let Some(owners) = owners_after_migration(v) else { return Ok(Vec::new()) };
     let split = |shard| shards::duplicate_owners(v, shard).next().is_some();
-    let wanted = shards::wanted_shards(v);
+    let wanted = wanted_shards(v);
     let mut moves = shards::moves_for_shards(v, &owners, wanted);
     moves.retain(|m| !split(m.from) && !split(m.to));
     if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, wanted) {
@@ -187,7 +191,7 @@ fn leave_a_slot(moves: &mut Vec<SlotMove>, owners: &Layout, wanted: u16) {
 /// Whether slots may move only after the status has a layout for the wanted number of shards.
 pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.balance.is_some()
-        && shards::awaits_layout_for(v, shards::wanted_shards(v))
+        && shards::awaits_layout_for(v, wanted_shards(v))
         && (shards::balance_record(v).is_some() || !wanted_moves(v).is_empty())
 }
 

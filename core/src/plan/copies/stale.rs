@@ -11,7 +11,7 @@
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::forks;
-use crate::plan::analysis::shards::wanted_shards;
+use crate::plan::analysis::layout_check::wanted_shards;
 use crate::view::member::may_skip_writes;
 use crate::view::{ClusterView, Member};
 

@@ -86,7 +86,8 @@ struct Limits<'v, 'a> {
     switching_tls: bool,
     /// The shards whose stopping or podless primary hands over now.
     leaving: BTreeSet<Shard>,
-    /// The sources and targets of the slot migrations that begin.
+    /// The sources and targets of the slot migrations that begin. One that is delayed after a
+    /// failure does not count, because it may never succeed.
     migrating: BTreeSet<Shard>,
     /// The settings, by Pod, whose original value could not be recorded.
     unrecorded_settings: BTreeSet<(PodUid, String)>,
@@ -103,6 +104,7 @@ impl<'v, 'a> Limits<'v, 'a> {
         is_waiting: bool,
     ) -> Self {
         let held_back = |p: &Proposal| attempts.held_back(&p.step, view.snapshot.now).is_some();
+        let due = steps.iter().filter(|p| !held_back(p));
         let switches_tls = |p: &Proposal| {
             matches!(p.step, Step::Node(NodeStep::SwitchTlsMode { .. })) && p.why == Reason::Settings
         };
@@ -113,7 +115,7 @@ impl<'v, 'a> Limits<'v, 'a> {
             halted: steps.iter().any(|p| p.step.lane() == ExecutionLane::First && held_back(p)),
             switching_tls: steps.iter().any(switches_tls),
             leaving: shards_with_leaving_primary(steps),
-            migrating: steps.iter().filter_map(|p| migration_shards(&p.step)).flatten().collect(),
+            migrating: due.filter_map(|p| migration_shards(&p.step)).flatten().collect(),
             unrecorded_settings: unrecorded_settings(steps, view, attempts),
             unguarded: steps.iter().filter_map(|p| guarded_pod(&p.step).filter(|_| held_back(p))).collect(),
             disruptions: DisruptionLimits::new(view, steps),
@@ -218,12 +220,14 @@ fn without_duplicates(steps: Vec<Proposal>) -> Vec<Proposal> {
     steps.into_iter().zip(first).filter_map(|(p, first)| first.then_some(p)).collect()
 }
 
-/// Returns the source and the target shard of a slot migration that begins.
+/// Returns the source and the target shard of a slot migration that begins, or is rolled back.
 fn migration_shards(step: &Step) -> Option<[Shard; 2]> {
     match step {
-        Step::Node(NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. }) => {
-            Some([on.shard, to.shard])
-        }
+        Step::Node(
+            NodeStep::MigrateSlots { on, to, .. }
+            | NodeStep::MigrateSlotsByKey { on, to, .. }
+            | NodeStep::RollBackSlots { on, to, .. },
+        ) => Some([on.shard, to.shard]),
         _ => None,
     }
 }

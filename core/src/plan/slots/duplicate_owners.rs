@@ -3,8 +3,8 @@
 //! The node with the newest epoch leads. The slots of the other one are migrated to it with their
 //! keys, before the shards are balanced.
 
-use super::migrate;
 use super::next_migration::{self, Move};
+use super::open_slots;
 use crate::model::{Plan, Reason, Slots, Stage, Waiting};
 use crate::plan::analysis::shards::duplicate_owners;
 use crate::view::ClusterView;
@@ -14,8 +14,8 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    migrate::resume_key_migration(v, &mut plan);
-    migrate::clear_stale_migration_state(v, &mut plan);
+    open_slots::resume_key_migration(v, &mut plan);
+    open_slots::clear_stale_migration_state(v, &mut plan);
     let twice = slots_claimed_twice(v);
     plan.waiting.extend((!twice.is_empty()).then(|| Waiting {
         shard: None,

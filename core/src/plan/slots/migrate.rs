@@ -7,17 +7,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::next_migration::{self, Move, waiting_for_newer_target};
-use crate::model::{
-    MigrationState, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Target,
-    Waiting, valkey_config,
-};
+use super::next_migration::{self, Move};
+use super::open_slots::stale_slots;
+use crate::model::{MigrationState, NodeReport, Plan, Reason, Role, Shard, Stage, Waiting, valkey_config};
 use crate::plan::algorithms::slot_moves::SlotMove;
 use crate::plan::analysis::members;
 use crate::plan::analysis::outside;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::shards::primary_or_designated;
-use crate::plan::analysis::slot_ownership::{can_import_from, slots_left};
+use crate::plan::analysis::slot_ownership::slots_left;
 use crate::plan::analysis::users::admits_clients;
 use crate::view::member::is_in_sync_with;
 use crate::view::{ClusterView, Member};
@@ -78,84 +76,6 @@ fn ready_target<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard, plan: &mut Plan) -
         return None;
     }
     primary_or_designated(v, shard).map(|(target, _)| target)
-}
-
-/// Finishes partly migrated slots towards their target, whatever is wanted now: nothing else
-/// preserves all keys. If the target has failed over meanwhile, they go to its new primary.
-pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
-    for ((on, to), slots) in open_slots_by_pair(v) {
-        let (source, target) =
-            (v.by_id(&on.node).and_then(Member::node), v.by_id(&to.node).and_then(Member::node));
-        if source.zip(target).is_some_and(|(source, target)| !can_import_from(target, source)) {
-            plan.waiting.push(waiting_for_newer_target(&on, &to));
-            continue;
-        }
-        let note = "partly migrated slots are completed first";
-        plan.steps.push(Proposal::new(NodeStep::MigrateSlotsByKey { on, to, slots }, Reason::Scale, note));
-    }
-}
-
-/// Returns the partly migrated slots by their source and their target.
-fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> {
-    let mut reported = Vec::new();
-    // A replica reports what its primary has.
-    for (m, n) in v.responding().filter(|(m, _)| m.link().is_none()) {
-        for (id, slots) in &n.open_slots.outgoing {
-            reported.push((m.target(), present_target(v, id), slots.and(n.slots())));
-        }
-        // Only the target reports these slots. Their owner is the source.
-        for slots in n.open_slots.incoming.values().filter(|_| may_lead_its_shard(v, m)) {
-            let owned = v.responding().map(|(owner, node)| (owner, slots.and(node.slots())));
-            reported.extend(owned.map(|(owner, slots)| (owner.target(), m.target(), slots)));
-        }
-    }
-    let mut pairs: BTreeMap<(Target, Target), Slots> = BTreeMap::new();
-    for (on, to, slots) in reported {
-        if let (Some(on), Some(to)) = (on, to)
-            && !slots.is_empty()
-            && on.node != to.node
-        {
-            let all = pairs.entry((on, to)).or_default();
-            *all = all.or(&slots);
-        }
-    }
-    pairs
-}
-
-/// Returns the node that takes the slots which were on their way to this one: itself, or the
-/// primary that has replaced it.
-fn present_target(v: &ClusterView<'_>, id: &NodeId) -> Option<Target> {
-    let member = v.by_id(id)?;
-    v.primary(member.pod.shard).map_or(member, |(primary, _)| primary).target()
-}
-
-/// Whether no other member is the primary of its shard.
-fn may_lead_its_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    v.primary(m.pod.shard).is_none_or(|(primary, _)| primary.pod.uid == m.pod.uid)
-}
-
-/// Clears the slots that only replicas still report as partly migrated: nothing is on its way, and
-/// no node accepts slots from a replica.
-pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) {
-    for (on, slots) in stale_slots(v) {
-        let note = "only its replicas still report these slots as partly migrated";
-        plan.steps.push(Proposal::new(NodeStep::ClearMigrationState { on, slots }, Reason::Repair, note));
-    }
-}
-
-fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
-    let primaries = v.responding().filter(|(m, _)| m.link().is_none());
-    let under_way = primaries.fold(Slots::none(), |all, (_, n)| all.or(&n.open_slots.all()));
-    let mut out = BTreeMap::new();
-    for (m, n) in v.responding().filter(|(_, n)| !n.open_slots.is_empty()) {
-        let primary = m.link().and_then(|(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
-        let slots = n.open_slots.all().minus(&under_way);
-        if let Some(on) = primary.and_then(Member::target).filter(|_| !slots.is_empty()) {
-            let all: &mut Slots = out.entry(on).or_insert_with(Slots::none);
-            *all = all.or(&slots);
-        }
-    }
-    out
 }
 
 /// Reports how many slots are still to be moved, as progress for the user.

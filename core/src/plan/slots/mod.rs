@@ -4,6 +4,7 @@ pub(crate) mod balance_load;
 pub(crate) mod duplicate_owners;
 pub mod migrate;
 mod next_migration;
+pub(crate) mod open_slots;
 pub mod purge_keys;
 pub(crate) mod rebalance;
 pub(crate) mod restore;

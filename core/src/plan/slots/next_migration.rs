@@ -58,7 +58,8 @@ pub(crate) fn propose_migrations(
     if !modules::check_target(v, m.source, m.target, plan) {
         return 0;
     }
-    let failures = failures_in_a_row(node, &to);
+    let is_backing_up = v.snapshot.kubernetes.transfers.is_backing_up();
+    let failures = failures_in_a_row(node, &to, is_backing_up);
     let usual = migration_bytes(v, [m.source, m.target], data_of(node));
     // Under a memory limit, sources take turns with large migrations: each one costs a fork.
     let takes_turns = m.target.pod.memory_limit.is_some();
@@ -74,6 +75,11 @@ pub(crate) fn propose_migrations(
     if is_by_key(node, there, most_bytes_in(v, node, m.slots)) {
         // Valkey refuses to open slots while a slot migration runs.
         if node.runs_slot_migration() || there.runs_slot_migration() {
+            return 0;
+        }
+        // Another attempt would stop the backup.
+        if is_backing_up && let Some(failure) = v.snapshot.history.stalls.between(on.shard, to.shard) {
+            plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
             return 0;
         }
         let slots = if there.memory.is_some_and(|memory| memory.limit > 0) { next } else { m.slots.clone() };
@@ -97,7 +103,8 @@ pub(crate) fn propose_migrations(
             plan.blocked.push(failed_migration_problem(last, failures.len(), there, &on, &to));
             let doublings = u32::try_from(failures.len() - 1).unwrap_or(u32::MAX);
             let pause_ms = doubled_delay(PAUSE_MS, doublings, LONGEST_PAUSE_MS);
-            usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to))
+            let leaves_backup_alone = is_backing_up && failures.len() >= REPEATED;
+            usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to) && !leaves_backup_alone)
         }
     };
     // A single slot can be larger than a migration should be.
@@ -163,14 +170,14 @@ fn is_exporting_to(node: &NodeReport, to: &Target) -> bool {
 }
 
 /// Returns the last migrations to this target as far as they failed, the newest first; none if that
-/// was long ago.
-fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target) -> Vec<&'n SlotMigration> {
+/// was long ago, unless a backup may have delayed the next attempt.
+fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target, is_backing_up: bool) -> Vec<&'n SlotMigration> {
     let ended = |j: &&SlotMigration| {
         !j.incoming && j.other.as_ref() == Some(&to.node) && j.state != MigrationState::Running
     };
     let row: Vec<_> =
         node.slot_migrations.iter().filter(ended).take_while(|j| j.state == MigrationState::Failed).collect();
-    if row.first().is_some_and(|last| last.age_ms <= REPORTED_MS) { row } else { Vec::new() }
+    if row.first().is_some_and(|last| last.age_ms <= REPORTED_MS || is_backing_up) { row } else { Vec::new() }
 }
 
 /// Returns the report of a failed migration. The source often knows only that the target has closed

@@ -18,7 +18,7 @@ const LISTED_KEYS: usize = 1000;
 const BURST_KEYS: usize = 200;
 
 /// Most bytes in one burst, by `MEMORY USAGE`. A larger key is sent alone.
-const BURST_BYTES: u64 = 2 << 20;
+pub(super) const BURST_BYTES: u64 = 2 << 20;
 
 /// Most slots in one burst. Each takes its own `MIGRATE` and gets its share of the time.
 const BURST_SLOTS: usize = 8;

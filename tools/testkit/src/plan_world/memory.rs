@@ -4,16 +4,17 @@ use valkey_cluster_core::model::full_sync::{GuardState, MeasuredSync, SyncAttemp
 use valkey_cluster_core::model::history::RoleChange;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::{
-    Moment, NodeId, ObservationHistory, Observed, Peer, PodName, PodUid, Shard, Snapshot, WorkerName, acl,
+    Moment, NodeId, NodeStep, ObservationHistory, Observed, Outcome, Peer, PodName, PodUid, Shard, Slots,
+    Snapshot, Target, WorkerName, acl,
 };
 
-use super::base::{NOW, node_id};
+use super::base::{NOW, ip, node_id, pod_name};
 use super::words::{Done, parse, place};
 
 /// Changes the cluster memory: `lost`, `refused w1 [<ms ago>]`, `home 1-0 w2`,
 /// `headless <ms ago>`, `flight
 /// <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`, `name <pod> <ms ago>`, `sync
-/// <bytes> <ms>`, `deposed 1-0`, `behind 1-1`, `failures 1-0 <count> <ms ago>`, `guard 1-0
+/// <bytes> <ms>`, `stalled 0-0 1-0`, `deposed 1-0`, `behind 1-1`, `failures 1-0 <count> <ms ago>`, `guard 1-0
 /// <state>`, `unacknowledged 1-0`.
 pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
     let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
@@ -43,6 +44,7 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
         ["sync", bytes, ms] => {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
         }
+        ["stalled", source, target] => stall(s, place(source)?, place(target)?),
         ["deposed", at] => drop(s.history.copies.silent_owners.insert(id_at(at)?)),
         ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),
         ["failures", at, count, text] => {
@@ -98,5 +100,20 @@ pub(super) fn change_lines_about(s: &mut Snapshot, (shard, index): (Shard, u16),
         {
             change(p);
         }
+    }
+}
+
+/// Records that the key-by-key migration between these members has failed for a minute.
+fn stall(s: &mut Snapshot, source: (Shard, u16), target: (Shard, u16)) {
+    let end = |(shard, index)| Target {
+        pod: pod_name(shard, index),
+        uid: PodUid::new(format!("u{shard}-{index}")),
+        shard,
+        node: node_id(shard, index),
+        ip: ip(shard, index),
+    };
+    let step = NodeStep::MigrateSlotsByKey { on: end(source), to: end(target), slots: Slots::none() }.into();
+    for at in [NOW - 60_000, NOW] {
+        s.history.stalls.record(&step, &Outcome::Failed("a key is too large".to_owned()), Moment(at));
     }
 }

@@ -3,3 +3,5 @@
 mod databases;
 mod interrupt;
 mod kinds;
+mod preflight;
+mod roll_back;

@@ -38,7 +38,8 @@ impl World {
     /// keys then, and a store refuses writes. Runs with a large skew write only what their layout
     /// holds, so that only a move can cause this.
     pub(crate) fn overfilled_shard(&self) -> Option<String> {
-        let load = self.valkey.load.filter(|load| load.skew_percent >= LARGE_SKEW_PERCENT)?;
+        let has_data = !self.transfers.is_restore_owed;
+        let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;
         self.valkey.nodes.values().filter(|node| node.leads()).find_map(|node| {
             let all = node.capacity() * load.filled_percent / 100 * u64::from(self.first_shards);
             let own = part_of(all, load.data_share(&node.slots), load.data_share(&Slots::all()));

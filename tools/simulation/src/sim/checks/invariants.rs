@@ -56,7 +56,7 @@ impl World {
         {
             return Some(why);
         }
-        if let Some(why) = self.lies().or_else(|| self.stale_primary()) {
+        if let Some(why) = self.lies().or_else(|| self.stale_primary()).or_else(|| self.stalled_slot()) {
             return Some(why);
         }
         if self.resource.whole { self.owners() } else { None }

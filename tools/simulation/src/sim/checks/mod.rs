@@ -5,4 +5,5 @@ pub(crate) mod copies;
 pub(crate) mod invariants;
 pub(crate) mod overlaps;
 mod slot_moves;
+mod stalls;
 pub(crate) mod status;

@@ -156,6 +156,12 @@ impl World {
                     self.valkey.migrate_by_key(&on.node, &to.node, &left, now, rng).map_err(No::Failed)?;
                 }
             }
+            NodeStep::RollBackSlots { on, to, slots, .. } => {
+                let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
+                if let Some(left) = guard::check_migrate_by_key(&source, &target, slots).map_err(stale)? {
+                    self.valkey.roll_back(&on.node, &to.node, &left);
+                }
+            }
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {
                 self.claim_imported_slots(on, from, *at, slots)?;
             }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use valkey_cluster_operator::model::balance::PerSlot;
+use valkey_cluster_operator::model::stalls::Stalls;
 use valkey_cluster_operator::model::{Desired, FailureBackoff, ObservationHistory, Plan, Snapshot};
 use valkey_cluster_operator::plan;
 use valkey_cluster_operator::report::{recorded_state, report};
@@ -42,6 +43,8 @@ pub const EVICTIONS: &str = "the disruption budgets";
 pub const DEPOSED: &str = "the memory of deposed primaries";
 /// The protection that checks a layout with measured sizes, instead of average slots.
 pub const SIZES: &str = "the measured sizes of slots";
+/// The protection that rolls a stalled migration back, and lets hand-overs pass it.
+pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
 /// The limits that can be omitted.
 pub const ADMISSIONS: &[&str] = &[BUDGET, CHANGES, BACK_OFF, PAUSE, WARNING];
@@ -113,6 +116,10 @@ impl Mutant {
                 let mut average = s();
                 Arc::make_mut(&mut average.valkey.sizes.latest).bytes = PerSlot::default();
                 as_if(average)
+            }
+            Mutant::Protection(ROLLBACK) => {
+                let past = ObservationHistory { stalls: Stalls::default(), ..s().history };
+                as_if(Snapshot { history: past, ..s() })
             }
             Mutant::Protection(DEPOSED) => {
                 let mut forgetful = s();

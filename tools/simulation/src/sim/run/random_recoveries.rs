@@ -5,6 +5,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
+use crate::sim::clients::written_slots;
 use crate::sim::run::script::Script;
 
 /// The first seed of these runs.
@@ -14,8 +15,9 @@ pub const FIRST_SEED: u64 = 2_000_000_000;
 type Story = fn(&mut StdRng) -> (u16, String);
 
 /// The seeds take these in turn.
-const STORIES: [Story; 9] = [
+const STORIES: [Story; 10] = [
     scaled_cluster_loses_two_shards,
+    slot_cannot_finish,
     balanced_cluster_is_restored,
     backup_is_too_large,
     refill_is_disturbed,
@@ -32,6 +34,8 @@ pub fn script_with_recovery(seed: u64) -> Script {
     let turn = usize::try_from(seed.saturating_sub(FIRST_SEED)).unwrap_or(0) % STORIES.len();
     let (replicas, version) = (pick(rng, &[0, 0, 1]), pick(rng, &["8.1.1", "9.1.2", "9.1.2"]));
     let (shards, lines) = STORIES[turn](rng);
+    // Only slots that move key by key can stall halfway.
+    let version = if lines.contains("large key") { "8.1.1" } else { version };
     let text = format!("cluster {shards}x{replicas} workers 3 seed {seed} version {version}\n{lines}");
     let mut script: Script = text.parse().expect("each story is a script");
     // A story is short, and makes no sense without one of its events.
@@ -62,6 +66,18 @@ fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
          quiet kill shard {first}\nat 0 kill shard {second}"
     );
     (2, lines)
+}
+
+/// A backup and an upgrade have to pass a slot that stalls, and the scaling ends when its key is gone.
+fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
+    let (before, after) = pick(rng, &[(1, 2), (2, 1), (2, 3)]);
+    let slot = written_slots().last().expect("clients write");
+    let work = pick(rng, &["back up", "image valkey:10", "restart the operator", "delete primary 0"]);
+    let (at, upset) = (rng.random_range(21..60), upset(rng));
+    let lines = format!(
+        "at 19 large key {slot}\nat 20 shards {after}\n{upset}\nat {at} {work}\nat 180 large key off"
+    );
+    (before, lines)
 }
 
 /// The data fits only into an uneven layout, which the restore has to find without a remedy.

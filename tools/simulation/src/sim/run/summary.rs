@@ -31,6 +31,7 @@ const COUNTED: &[StepKind] = &[
 const NAMED: &[StepKind] = &[
     StepKind::MigrateSlots,
     StepKind::MigrateSlotsByKey,
+    StepKind::RollBackSlots,
     StepKind::ClaimImportedSlots,
     StepKind::RestoreSlots,
     StepKind::SwitchTlsMode,

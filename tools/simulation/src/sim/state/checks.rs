@@ -27,6 +27,8 @@ pub(crate) struct Watch {
     /// Since when a node without slots runs with a low node timeout. A pass with old facts can
     /// cause that, and the next one corrects it.
     pub hasty_since: Option<i64>,
+    /// Since when the slot with the large key is open.
+    pub open_since: Option<i64>,
     /// Operations that must not run at the same time.
     pub turns: Turns,
     /// Blocked steps that the status does not mention.

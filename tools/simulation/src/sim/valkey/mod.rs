@@ -217,6 +217,8 @@ pub struct Valkey {
     pub(crate) left_behind: Vec<NodeId>,
     /// Slot migrations, the newest first.
     pub(crate) transfers: Vec<Transfer>,
+    /// The slot with a key that cannot move key by key.
+    pub(crate) large_key: Option<u16>,
     /// Addresses on workers without power, where connections time out.
     pub(crate) dark: BTreeSet<IpAddr>,
     /// The memory limit and the data, if the run has them.

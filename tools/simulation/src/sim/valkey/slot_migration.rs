@@ -180,18 +180,22 @@ impl Valkey {
                 self.set_slot(on, slot, Some(&(true, to.clone())));
             }
             for &slot in group {
-                let Some(value) = self.nodes[on].data.get(&slot).copied() else {
+                if self.large_key == Some(slot) {
+                    self.move_key(slot, on, to);
+                    said = Err("the key is too large to move".into());
+                    continue;
+                }
+                if !self.nodes[on].data.contains_key(&slot) {
                     self.set_slot(on, slot, None);
                     self.set_slot(to, slot, None);
                     closed.push(SlotRange { first: slot, last: slot });
                     continue;
-                };
+                }
                 done += 1;
                 if refuses {
                     said = Err("DUMP payload version or checksum are wrong".into());
                 } else if open.contains(&slot) && rng.random_bool(0.7) {
-                    self.get_mut(on).data.remove(&slot);
-                    self.get_mut(to).data.insert(slot, value);
+                    self.move_key(slot, on, to);
                 }
             }
             if done > 3 || said.is_err() {
@@ -212,6 +216,28 @@ impl Valkey {
         }
         self.announce(to, now, rng);
         said
+    }
+
+    /// Moves the counter of a slot, if the node has it.
+    fn move_key(&mut self, slot: u16, from: &NodeId, to: &NodeId) {
+        if let Some(value) = self.get_mut(from).data.remove(&slot) {
+            self.get_mut(to).data.insert(slot, value);
+        }
+    }
+
+    /// Returns the keys of open slots to their source, and closes them. Like the operator, it deletes
+    /// the keys from the target only when the replicas of the source have them.
+    pub(crate) fn roll_back(&mut self, on: &NodeId, to: &NodeId, slots: &Slots) {
+        for slot in slots.iter() {
+            if let Some(value) = self.get_mut(to).data.remove(&slot) {
+                let has_them = |n: &&mut Node| n.id == *on || (n.of.as_ref() == Some(on) && n.repl.up);
+                for node in self.nodes.values_mut().filter(has_them) {
+                    node.data.entry(slot).or_insert(value);
+                }
+            }
+            self.set_slot(on, slot, None);
+            self.set_slot(to, slot, None);
+        }
     }
 
     /// `CLUSTER SETSLOT`: applied first by the replicas, then by the node itself.

@@ -10,7 +10,7 @@ use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
 use tokio::runtime::{Builder, Runtime};
 use valkey_cluster_transfer::{Access, Connection as Client};
 
-use super::*;
+use super::super::*;
 use crate::model::pacing::ForkLimits;
 use crate::model::valkey_config::{SYNC_DELAY, SYNCS_WAIT};
 use crate::model::{NodeId, PodName, Shard};
@@ -93,7 +93,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
-    let rights = Vec::from_iter(user_rights(OPERATOR_USER)).join(" ");
+    let rights = user_rights(OPERATOR_USER).collect::<Vec<_>>().join(" ");
     let lines = format!(
         "user {OPERATOR_USER} on >password {rights}\n{SYNC_DELAY} {SYNCS_WAIT}\nrdb-key-save-delay 5000"
     );
@@ -119,13 +119,13 @@ fn survives(program: &str, fault: Fault) {
     std::io::Read::read_exact(&mut replica, &mut [0; 5]).unwrap();
     replica.write_all(b"PSYNC ? -1\r\n").unwrap();
     std::thread::spawn(move || std::io::copy(&mut replica, &mut std::io::sink()));
-    let mut writer = Client::open(&server.addr().to_string(), &Access::default()).unwrap();
-    let write = move || {
-        while writer.call(&["INCR", "count"]).is_ok() {
+    let mut counter = Client::open(&server.addr().to_string(), &Access::default()).unwrap();
+    let count_up = move || {
+        while counter.call(&["INCR", "count"]).is_ok() {
             std::thread::sleep(Duration::from_millis(1));
         }
     };
-    std::thread::spawn(write);
+    std::thread::spawn(count_up);
     // The number of writes, and whether the node was still forked after them.
     let mut state = || {
         let writes: u64 = client.call(&["GET", "count"]).unwrap().text().parse().unwrap();
@@ -168,7 +168,7 @@ fn survives(program: &str, fault: Fault) {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-fn writers_are_never_free_in_the_fork_of_a_guard_that_has_stopped() {
+fn writers_are_never_free_in_the_fork_of_a_stopped_guard_on_real_servers() {
     std::thread::scope(|scope| {
         for program in real_programs() {
             scope.spawn(move || {

@@ -1,5 +1,7 @@
 //! Tests guards against a scripted primary that records their commands.
 
+mod real_servers;
+
 use std::net::IpAddr;
 
 use super::*;

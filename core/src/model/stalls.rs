@@ -1,0 +1,57 @@
+//! Key-by-key migrations that keep failing.
+
+use std::collections::BTreeMap;
+
+use super::ids::{Moment, Shard};
+use super::plan::{Outcome, StepFailure};
+use super::step::{NodeStep, Step};
+
+/// For how many milliseconds the attempts must have failed until a migration counts as stalled. A
+/// single timeout is no reason for a rollback, which clients notice.
+const STALLED_MS: i64 = 3000;
+
+/// The failures since the last success of each migration, by its source and its target shard.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Stalls(BTreeMap<(Shard, Shard), Failures>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Failures {
+    first_at: Moment,
+    last_at: Moment,
+    last: StepFailure,
+}
+
+impl Stalls {
+    /// Records the outcome of a step.
+    pub fn record(&mut self, step: &Step, outcome: &Outcome, now: Moment) {
+        match (step, outcome) {
+            (Step::Node(NodeStep::MigrateSlotsByKey { on, to, .. }), Outcome::Done) => {
+                self.0.remove(&(on.shard, to.shard));
+            }
+            (
+                Step::Node(
+                    NodeStep::MigrateSlotsByKey { on, to, .. } | NodeStep::RollBackSlots { on, to, .. },
+                ),
+                Outcome::Failed(error),
+            ) => {
+                let shards = (on.shard, to.shard);
+                let first_at = self.0.get(&shards).map_or(now, |failures| failures.first_at);
+                self.0
+                    .insert(shards, Failures { first_at, last_at: now, last: StepFailure::new(step, error) });
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the last failure of the migration between these shards, if it has stalled.
+    pub fn between(&self, source: Shard, target: Shard) -> Option<&StepFailure> {
+        let failures = self.0.get(&(source, target))?;
+        (failures.last_at.since(failures.first_at) >= STALLED_MS).then_some(&failures.last)
+    }
+
+    /// Whether a migration from or to this shard has stalled.
+    pub fn involve(&self, shard: Shard) -> bool {
+        let mut own = self.0.keys().filter(|(source, target)| *source == shard || *target == shard);
+        own.any(|(source, target)| self.between(*source, *target).is_some())
+    }
+}

@@ -1,0 +1,105 @@
+//! Partly migrated slots: they are finished, rolled back, or cleared from replicas.
+
+use std::collections::BTreeMap;
+
+use super::next_migration::waiting_for_newer_target;
+use crate::model::{NodeId, NodeStep, Plan, Proposal, Reason, Slots, Target};
+use crate::plan::analysis::forks::running_guard;
+use crate::plan::analysis::slot_ownership::{can_import_from, can_read_all_keys};
+use crate::view::{ClusterView, Member};
+
+/// The most bytes of one slot that return to its source. The operator holds them in memory, and the
+/// source is blocked while it loads them.
+const ROLLBACK_BYTES: u64 = 64 << 20;
+
+/// Divisor of the memory limit of the source for the same. It holds them twice for a moment.
+const ROLLBACK_SHARE: u64 = 8;
+
+/// Finishes partly migrated slots towards their target, whatever is wanted now. If the target has
+/// failed over meanwhile, they go to its new primary. Slots that cannot be finished are rolled back.
+pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
+    for ((on, to), slots) in open_slots_by_pair(v) {
+        let (source, target) = (v.by_id(&on.node), v.by_id(&to.node));
+        let nodes = source.and_then(Member::node).zip(target.and_then(Member::node));
+        let can_finish = nodes.is_none_or(|(source, target)| can_import_from(target, source));
+        if can_finish {
+            let step = NodeStep::MigrateSlotsByKey { on: on.clone(), to: to.clone(), slots: slots.clone() };
+            plan.steps.push(Proposal::new(step, Reason::Scale, "partly migrated slots are completed first"));
+        } else {
+            plan.waiting.push(waiting_for_newer_target(&on, &to));
+        }
+        let has_stalled = !can_finish || v.snapshot.history.stalls.between(on.shard, to.shard).is_some();
+        // A rollback lifts the pause of the target, which the guard of a fork relies on.
+        let can_return = nodes.is_some_and(|(source, target)| can_read_all_keys(source, target))
+            && target.is_some_and(|target| running_guard(v, target).is_none());
+        if has_stalled && can_return {
+            let limit = source.and_then(|source| source.pod.memory_limit).unwrap_or(u64::MAX);
+            let most_bytes = ROLLBACK_BYTES.min(limit / ROLLBACK_SHARE);
+            let step = NodeStep::RollBackSlots { on, to, slots, most_bytes };
+            plan.steps.push(Proposal::new(step, Reason::Scale, "their migration has stalled"));
+        }
+    }
+}
+
+/// Returns the partly migrated slots by their source and their target.
+fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> {
+    let mut reported = Vec::new();
+    // A replica reports what its primary has.
+    for (m, n) in v.responding().filter(|(m, _)| m.link().is_none()) {
+        for (id, slots) in &n.open_slots.outgoing {
+            reported.push((m.target(), present_target(v, id), slots.and(n.slots())));
+        }
+        // Only the target reports these slots. Their owner is the source.
+        for slots in n.open_slots.incoming.values().filter(|_| may_lead_its_shard(v, m)) {
+            let owned = v.responding().map(|(owner, node)| (owner, slots.and(node.slots())));
+            reported.extend(owned.map(|(owner, slots)| (owner.target(), m.target(), slots)));
+        }
+    }
+    let mut pairs: BTreeMap<(Target, Target), Slots> = BTreeMap::new();
+    for (on, to, slots) in reported {
+        if let (Some(on), Some(to)) = (on, to)
+            && !slots.is_empty()
+            && on.node != to.node
+        {
+            let all = pairs.entry((on, to)).or_default();
+            *all = all.or(&slots);
+        }
+    }
+    pairs
+}
+
+/// Returns the node that takes the slots which were on their way to this one: itself, or the
+/// primary that has replaced it.
+fn present_target(v: &ClusterView<'_>, id: &NodeId) -> Option<Target> {
+    let member = v.by_id(id)?;
+    v.primary(member.pod.shard).map_or(member, |(primary, _)| primary).target()
+}
+
+/// Whether no other member is the primary of its shard.
+fn may_lead_its_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    v.primary(m.pod.shard).is_none_or(|(primary, _)| primary.pod.uid == m.pod.uid)
+}
+
+/// Clears the slots that only replicas still report as partly migrated: nothing is on its way, and
+/// no node accepts slots from a replica.
+pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) {
+    for (on, slots) in stale_slots(v) {
+        let note = "only its replicas still report these slots as partly migrated";
+        plan.steps.push(Proposal::new(NodeStep::ClearMigrationState { on, slots }, Reason::Repair, note));
+    }
+}
+
+pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
+    let primaries = v.responding().filter(|(m, _)| m.link().is_none());
+    let under_way = primaries.fold(Slots::none(), |all, (_, n)| all.or(&n.open_slots.all()));
+    let mut out = BTreeMap::new();
+    for (m, n) in v.responding().filter(|(_, n)| !n.open_slots.is_empty()) {
+        let primary = m.link().and_then(|(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
+        let slots = n.open_slots.all().minus(&under_way);
+        if let Some(on) = primary.and_then(Member::target).filter(|_| !slots.is_empty()) {
+            let all: &mut Slots = out.entry(on).or_insert_with(Slots::none);
+            *all = all.or(&slots);
+        }
+    }
+    out
+}

@@ -1,0 +1,84 @@
+//! Measures the keys of slots before they are opened. An open slot that cannot be finished holds
+//! back hand-overs and backups, whereas one that was never opened only stays where it is.
+
+use std::time::Duration;
+
+use super::{MigrationPath, batches, too_large, transfer_time};
+use crate::execute::valkey::outcome::{StepError, refusal_error};
+use crate::valkey::commands::{self, Key};
+
+/// Most keys of a group that are measured, in each database. Listing them blocks the source.
+const MEASURED_KEYS: usize = 100_000;
+
+/// Keys that are measured in one burst.
+const BURST_KEYS: usize = 1000;
+
+/// What was measured of one slot.
+#[derive(Clone, Default)]
+struct SlotContent {
+    bytes: u64,
+    largest_key: Key,
+    largest_bytes: u64,
+}
+
+/// The slots of a group that can be finished.
+pub(super) struct Movable {
+    pub slots: Vec<u16>,
+    /// Why another slot of the group has to stay, and what a user can do.
+    pub obstacle: Option<String>,
+}
+
+impl MigrationPath<'_> {
+    /// Returns those of these slots whose keys fit into the target, and of which each moves within
+    /// `allowed`.
+    pub(super) async fn movable_slots(&self, group: &[u16], allowed: Duration) -> Result<Movable, StepError> {
+        let contents = self.measure(group).await?;
+        let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;
+        let memory = info.map_err(|e| refusal_error(self.to.at, &e))?.memory();
+        let bounded = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
+        let mut free = bounded.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
+        let mut movable = Movable { slots: Vec::new(), obstacle: None };
+        for (slot, SlotContent { bytes, largest_key, largest_bytes }) in group.iter().zip(contents) {
+            let stands = transfer_time(largest_bytes);
+            if largest_bytes > batches::BURST_BYTES && stands > allowed {
+                movable.obstacle = Some(too_large(self.on.at, &largest_key, largest_bytes, stands, allowed));
+            } else if bytes > free {
+                movable.obstacle = Some(format!(
+                    "{}: slot {slot} is not migrated, because its keys do not fit under the maxmemory of shard {}. \
+                     Raise spec.resources.limits.memory, or delete keys",
+                    self.on.at.pod, self.to.at.shard
+                ));
+            } else {
+                free -= bytes;
+                movable.slots.push(*slot);
+            }
+        }
+        Ok(movable)
+    }
+
+    async fn measure(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
+        let (node, refused) = (self.on.node.as_ref(), |e| refusal_error(self.on.at, &e));
+        let mut contents = vec![SlotContent::default(); group.len()];
+        let mut next = Some(0);
+        while let Some(database) = next {
+            let each = MEASURED_KEYS / group.len().max(1);
+            let listed = commands::keys_in_slots(node, database, group, each).await.map_err(refused)?;
+            next = listed.databases.range(database + 1..).next().copied();
+            let by_slot = listed.keys.iter().enumerate();
+            let (places, keys): (Vec<usize>, Vec<&Key>) =
+                by_slot.flat_map(|(place, keys)| keys.iter().map(move |key| (place, key))).unzip();
+            let mut sizes = Vec::with_capacity(keys.len());
+            for burst in keys.chunks(BURST_KEYS) {
+                sizes.extend(commands::memory_usage(node, database, burst).await.map_err(refused)?);
+            }
+            for ((place, key), bytes) in places.into_iter().zip(keys).zip(sizes) {
+                let Some(content) = contents.get_mut(place) else { continue };
+                content.bytes += bytes;
+                if bytes > content.largest_bytes {
+                    (content.largest_key, content.largest_bytes) = (key.clone(), bytes);
+                }
+            }
+        }
+        Ok(contents)
+    }
+}

@@ -1,0 +1,262 @@
+//! Returns partly migrated slots to their source. See docs/contribute/design/slot-migration.md.
+//!
+//! A source refuses every write to a key that has left it, until the slot is closed. From then on it
+//! would answer nil for these keys. So it closes the slot and restores all of them in one go.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use super::{MigrationPath, WORK_LIMIT};
+use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error};
+use crate::execute::valkey::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor};
+use crate::model::Slots;
+use crate::model::valkey_config::MAXMEMORY;
+use crate::valkey::commands::{self, Key, SlotState};
+use crate::valkey::connection::Connection;
+use crate::valkey::held_burst::run_in_one_go;
+use crate::valkey::pause;
+use crate::valkey::protocol::client_list::client_field;
+use crate::valkey::protocol::error::ValkeyError;
+
+/// Permissions that the operator's user has only during a rollback.
+const RIGHTS: [&str; 7] =
+    ["asking", "watch", "dump", "pexpiretime", "unlink", "client|unblock", "client|no-evict"];
+
+/// Most keys of one slot that are returned. The source is blocked while it restores them.
+const MOST_KEYS: usize = 100_000;
+
+/// How long writes to the target wait at most while its keys are read, in milliseconds.
+const PAUSE_MS: u64 = 3000;
+
+/// Time limit for the replies to a burst with all keys of a slot.
+const BURST_REPLY: Duration = Duration::from_secs(10);
+
+/// How long the closed slot of the target is relied on. If the operator freezes for longer, its
+/// successor may have reopened it.
+const CLOSED_FOR: Duration = Duration::from_secs(3);
+
+/// A key that has moved to the target.
+struct MovedKey {
+    database: String,
+    name: Key,
+    /// Unix time in milliseconds; 0 if it does not expire.
+    expires_at: String,
+    /// The value, serialized by `DUMP`.
+    payload: Vec<u8>,
+}
+
+impl ValkeyExecutor {
+    /// Returns those of these slots to the source that are still open, until the time is over.
+    /// `most_bytes` limits the keys of one slot.
+    pub(in crate::execute::valkey) async fn roll_back_slots(
+        &self,
+        on: &Target,
+        to: &Target,
+        slots: &Slots,
+        most_bytes: u64,
+    ) -> Done {
+        let Some((path, mut left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
+        if self.guards.suspend(&to.uid).await.is_some() {
+            return Err(stale_error(to, "its writers are paced for a fork"));
+        }
+        left.half_open.append(&mut left.open);
+        let begun = Instant::now();
+        self.set_rollback_rights(&path, '+').await?;
+        let mut done = Ok(());
+        for slot in left.half_open.into_iter().take_while(|_| begun.elapsed() < WORK_LIMIT) {
+            done = done.and(self.roll_back_slot(&path, slot, most_bytes).await);
+        }
+        done.and(self.set_rollback_rights(&path, '-').await)
+    }
+
+    async fn set_rollback_rights(&self, path: &MigrationPath<'_>, sign: char) -> Done {
+        let user = self.access.username.as_deref().unwrap_or("default");
+        let rules = RIGHTS.map(|right| format!("{sign}{right}"));
+        for end in [&path.on, &path.to] {
+            let set =
+                commands::acl_setuser(end.node.as_ref(), user, &rules.each_ref().map(String::as_str)).await;
+            set.map_err(|e| refusal_error(end.at, &e))?;
+        }
+        Ok(())
+    }
+
+    async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Done {
+        let MigrationPath { on, to, .. } = path;
+        self.open_slots(path, &[slot]).await?;
+        check_size(path, slot, most_bytes).await?;
+        let (reader, carrier) =
+            (self.patient_connection(to.at).await?, self.patient_connection(on.at).await?);
+        let returned = return_keys(path, slot, reader.as_ref(), carrier).await;
+        if returned.is_err() {
+            // The target may be closed, and may have the only copies of its keys.
+            let lifted = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.at, &e));
+            self.open_slots(path, &[slot]).await.and(lifted)?;
+        }
+        let keys = returned.map_err(|e| refusal_error(on.at, &e))?;
+        drop(reader);
+        let carrier = self.patient_connection(to.at).await?;
+        delete_copies(path, slot, &keys, carrier).await.map_err(|e| refusal_error(to.at, &e))
+    }
+
+    async fn patient_connection(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
+        let limits = CommandTimeouts { reply: BURST_REPLY, long_reply: BURST_REPLY, ..self.access.limits };
+        let access = ConnectOptions { limits, ..self.access.clone() };
+        let addr = SocketAddr::new(at.ip, self.ports.client);
+        self.connector.connect(addr, &access).await.map_err(|e| refusal_error(at, &e))
+    }
+}
+
+/// Checks that the keys on the target are few enough to return in one go.
+async fn check_size(MigrationPath { to, .. }: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Done {
+    let (node, refused) = (to.node.as_ref(), |e| refusal_error(to.at, &e));
+    let keys = keys_of(node, slot).await.map_err(refused)?;
+    let mut bytes = 0;
+    for portion in keys.chunks(1000) {
+        let sizes = portion.iter().flat_map(|(database, key)| {
+            [words(&["SELECT", database]), words(&["ASKING"]), vec![b"MEMORY", b"USAGE", key.as_slice()]]
+        });
+        let replies = node.call_many_bytes(&sizes.chain([words(&["SELECT", "0"])]).collect::<Vec<_>>()).await;
+        for size in replies.into_iter().skip(2).step_by(3) {
+            // A key that is gone has no size.
+            bytes += size.map_err(refused)?.int().map_or(0, i64::unsigned_abs);
+        }
+    }
+    if bytes <= most_bytes && keys.len() <= MOST_KEYS {
+        return Ok(());
+    }
+    Err(StepError::Failed(format!(
+        "slot {slot} stays open, because {} has more than {most_bytes} bytes or {MOST_KEYS} keys of it already",
+        to.at.pod
+    )))
+}
+
+/// Copies the keys of the slot from the target to the source, and closes it on both. `reader` is a
+/// connection to the target, and `carrier` one to the source.
+async fn return_keys(
+    path: &MigrationPath<'_>,
+    slot: u16,
+    reader: &dyn Connection,
+    carrier: Box<dyn Connection>,
+) -> Result<Vec<MovedKey>, ValkeyError> {
+    let source = path.on.node.as_ref();
+    check_accepts_writes(source).await?;
+    let settings = commands::config_get(source, &[MAXMEMORY]).await?;
+    let maxmemory = settings.get(MAXMEMORY).map_or("0", String::as_str);
+    pause::pause_writes(reader, PAUSE_MS).await?;
+    let keys = dump_and_watch(reader, slot).await?;
+
+    let number = slot.to_string();
+    let close = words(&["CLUSTER", "SETSLOT", &number, "STABLE"]);
+    // Clients may have filled the memory that the keys have left.
+    let mut burst = vec![close.clone(), words(&["CONFIG", "SET", MAXMEMORY, "0"])];
+    for MovedKey { database, name, expires_at, payload } in &keys {
+        burst.push(words(&["SELECT", database]));
+        burst.push(vec![b"RESTORE-ASKING", name, expires_at.as_bytes(), payload, b"ABSTTL"]);
+    }
+    // The second `SETSLOT` waits until the replicas have the keys.
+    burst.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close]);
+    let mut replies = run_in_one_go(carrier, source, burst, close_target(path, slot, reader, &keys)).await?;
+    // The source has all keys even if a replica is late.
+    replies.pop();
+    for reply in replies {
+        match reply {
+            // An interrupted `MIGRATE` has left the key on both nodes. Clients use that of the source.
+            Err(ValkeyError::Server(text)) if text.starts_with("BUSYKEY") => {}
+            reply => drop(reply?),
+        }
+    }
+    Ok(keys)
+}
+
+/// Checks that the node would not refuse the keys after it has closed their slot.
+async fn check_accepts_writes(node: &dyn Connection) -> Result<(), ValkeyError> {
+    // Without keys, `MIGRATE` does nothing but count as a write.
+    node.call(&["MIGRATE", "0", "0", "", "0", "0", "KEYS"]).await?;
+    if commands::cluster_info(node).await?.ok {
+        return Ok(());
+    }
+    Err(ValkeyError::Server("it reports the cluster as down".to_owned()))
+}
+
+/// Reads the keys of the slot. The node flags this connection if one of them changes afterwards.
+async fn dump_and_watch(reader: &dyn Connection, slot: u16) -> Result<Vec<MovedKey>, ValkeyError> {
+    let mut moved = Vec::new();
+    for portion in keys_of(reader, slot).await?.chunks(1000) {
+        let mut burst = Vec::new();
+        for (database, key) in portion {
+            burst.push(words(&["SELECT", database]));
+            for command in ["WATCH", "PEXPIRETIME", "DUMP"] {
+                burst.extend([words(&["ASKING"]), vec![command.as_bytes(), key]]);
+            }
+        }
+        burst.push(words(&["SELECT", "0"]));
+        let replies: Vec<_> = reader.call_many_bytes(&burst).await.into_iter().collect::<Result<_, _>>()?;
+        for ((database, name), [_, _, _, _, expiry, _, dump]) in
+            portion.iter().cloned().zip(replies.as_chunks().0)
+        {
+            // A key that has expired has no value.
+            let Ok(payload) = dump.bytes() else { continue };
+            moved.push(MovedKey { database, name, expires_at: expiry.int()?.max(0).to_string(), payload });
+        }
+    }
+    Ok(moved)
+}
+
+/// Closes the slot on the target, and checks that `keys` are still exactly what it has.
+async fn close_target(
+    path: &MigrationPath<'_>,
+    slot: u16,
+    reader: &dyn Connection,
+    keys: &[MovedKey],
+) -> Result<(), ValkeyError> {
+    let (number, begun) = (slot.to_string(), Instant::now());
+    // `SETSLOT` would wait behind the paused writers. `DELSLOTS` turns those of this slot away at once.
+    let turn_away = [vec!["CLUSTER", "DELSLOTS", &number], vec!["CLIENT", "UNPAUSE"]];
+    reader.call_many(&turn_away).await.pop().ok_or(ValkeyError::Reset)??;
+    let closed = commands::set_slots(reader, &[slot], SlotState::Stable).await;
+    closed.and(commands::set_slots(reader, &[slot], SlotState::Node(&path.on.at.node)).await)?;
+
+    let known: BTreeSet<_> = keys.iter().map(|key| (&key.database, &key.name)).collect();
+    let has_new_keys =
+        keys_of(reader, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
+    let id = reader.call(&["CLIENT", "ID"]).await?.int()?.to_string();
+    let line = reader.call(&["CLIENT", "LIST", "ID", &id]).await?;
+    let are_untouched = client_field(&line.lossy_text()?, "flags=").is_some_and(|flags| !flags.contains('d'));
+    if are_untouched && !has_new_keys && begun.elapsed() < CLOSED_FOR {
+        return Ok(());
+    }
+    Err(ValkeyError::Server(format!("the keys of slot {slot} changed while they were read")))
+}
+
+/// Deletes the returned keys from the target. It accepts that only while the slot is open.
+async fn delete_copies(
+    MigrationPath { on, to, .. }: &MigrationPath<'_>,
+    slot: u16,
+    keys: &[MovedKey],
+    carrier: Box<dyn Connection>,
+) -> Result<(), ValkeyError> {
+    let number = slot.to_string();
+    let mut burst = vec![words(&["CLUSTER", "SETSLOT", &number, "IMPORTING", on.at.node.as_str()])];
+    for MovedKey { database, name, .. } in keys {
+        burst.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
+    }
+    burst.push(words(&["CLUSTER", "SETSLOT", &number, "STABLE"]));
+    let replies = run_in_one_go(carrier, to.node.as_ref(), burst, async { Ok(()) }).await?;
+    replies.into_iter().try_for_each(|reply| reply.map(drop))
+}
+
+/// Lists the keys of a slot with their databases: more than [`MOST_KEYS`] only if it has more.
+async fn keys_of(node: &dyn Connection, slot: u16) -> Result<Vec<(String, Key)>, ValkeyError> {
+    let (mut keys, mut next) = (Vec::new(), Some(0));
+    while let Some(database) = next {
+        let listed = commands::keys_in_slots(node, database, &[slot], MOST_KEYS + 1).await?;
+        next = listed.databases.range(database + 1..).next().copied();
+        keys.extend(listed.keys.into_iter().flatten().map(|key| (database.to_string(), key)));
+    }
+    Ok(keys)
+}
+
+fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
+    command.iter().map(|word| word.as_bytes()).collect()
+}

@@ -1,0 +1,51 @@
+//! Tests on real servers that a slot which cannot be finished is not opened.
+
+use std::time::Duration;
+
+use testkit::valkey::real_programs;
+
+use crate::execute::valkey::tests::World;
+use crate::model::{NodeStep, Outcome};
+use crate::valkey::{ConnectOptions, Connector, FredConnector};
+
+/// Moves slots 3299 to 3301 until that fails, and checks that only 3300 has stayed, and is closed.
+async fn stays_closed(w: &World, because: &str) {
+    let step = NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: "3299-3301".parse().unwrap() };
+    let mut outcome = Outcome::Done;
+    for _ in 0..5 {
+        outcome = w.executor.run(&step).await;
+    }
+    assert!(matches!(&outcome, Outcome::Failed(why) if why.contains(because)), "{outcome:?}");
+    let nodes = w.until("no slot is open", |n| n.iter().all(|n| n.open_slots.is_empty())).await;
+    assert_eq!([3299, 3300, 3301].map(|slot| nodes[1].slots().contains(slot)), [true, false, true]);
+    assert_eq!((nodes[0].keys, nodes[1].keys), (2, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn a_slot_that_cannot_finish_stays_closed_on_real_servers() {
+    for program in real_programs() {
+        let (mut w, _) = World::formed(&program, &[]).await;
+        let access = ConnectOptions::default();
+        let source = FredConnector.connect(w.servers[0].addr(), &access).await.unwrap();
+        let target = FredConnector.connect(w.servers[1].addr(), &access).await.unwrap();
+        // The hash tag is in slot 3300.
+        source.call(&["SET", "{b}small", "x"]).await.unwrap();
+        source.call(&["SETRANGE", "{b}large", "12000000", "x"]).await.unwrap();
+
+        w.executor.large_key_limit = Duration::from_millis(100);
+        stays_closed(&w, "{b}large").await;
+
+        w.executor.large_key_limit = Duration::MAX;
+        target.call(&["CONFIG", "SET", "cluster-node-timeout", "5000", "maxmemory", "11mb"]).await.unwrap();
+        source.call(&["CONFIG", "SET", "cluster-node-timeout", "5000"]).await.unwrap();
+        stays_closed(&w, "Raise spec.resources.limits.memory").await;
+
+        target.call(&["CONFIG", "SET", "maxmemory", "200mb"]).await.unwrap();
+        let step = NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: "3300".parse().unwrap() };
+        for _ in 0..5 {
+            w.done(step.clone()).await;
+        }
+        w.until("the slot has moved", |n| n[1].slots().contains(3300) && n[1].keys == 2).await;
+    }
+}

@@ -1,0 +1,157 @@
+//! Rolls back a partly migrated slot on real servers, while clients use its keys.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use futures::future::join_all;
+use testkit::valkey::real_programs;
+
+use crate::execute::valkey::tests::World;
+use crate::model::{NodeReport, NodeStep, Outcome};
+use crate::valkey::commands::{self, SlotState};
+use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, Reply, ValkeyError};
+
+/// The slot of the hash tag `{b}`.
+const SLOT: u16 = 3300;
+
+/// The primaries of the source and of the target, as a client sees them.
+struct Client([Box<dyn Connection>; 2]);
+
+impl Client {
+    async fn connect(w: &World) -> Self {
+        let access = ConnectOptions::default();
+        let connect = async |i: usize| FredConnector.connect(w.servers[i].addr(), &access).await.unwrap();
+        Self([connect(0).await, connect(1).await])
+    }
+
+    /// Follows a redirect to the target.
+    async fn try_call(&self, command: &[&str]) -> Result<Reply, ValkeyError> {
+        match self.0[0].call(command).await {
+            Err(ValkeyError::Server(text)) if text.starts_with("ASK ") => {
+                self.0[1].call_many(&[vec!["ASKING"], command.to_vec()]).await.pop().unwrap()
+            }
+            reply => reply,
+        }
+    }
+
+    async fn call(&self, command: &[&str]) -> Reply {
+        self.try_call(command).await.unwrap()
+    }
+
+    /// Repeats a command that is turned away. The library closes its connection after `CLUSTERDOWN`.
+    async fn insist(&mut self, w: &World, command: &[&str]) -> Reply {
+        loop {
+            match self.try_call(command).await {
+                Err(ValkeyError::Server(text)) if text.starts_with("MOVED") => {}
+                Err(error) if error.is_connection() || error.to_string().contains("CLUSTERDOWN") => {
+                    *self = Self::connect(w).await;
+                }
+                reply => return reply.unwrap(),
+            }
+        }
+    }
+}
+
+/// Opens the slot with one key on the source, and 3000 of 2 kB on the target.
+async fn half_migrated(program: &str) -> (World, Client) {
+    let (w, _) = World::formed(program, &[]).await;
+    let client = Client::connect(&w).await;
+    client.call(&["SET", "{b}stays", "x"]).await;
+    commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Importing(&w.ids[0])).await.unwrap();
+    commands::set_slots(client.0[0].as_ref(), &[SLOT], SlotState::Migrating(&w.ids[1])).await.unwrap();
+    for key in 0..3000 {
+        client.call(&["SETRANGE", &format!("{{b}}{key}"), "2000", "x"]).await;
+    }
+    (w, client)
+}
+
+fn roll_back(w: &World, most_bytes: u64) -> NodeStep {
+    NodeStep::RollBackSlots { on: w.on(0), to: w.on(1), slots: [SLOT].into_iter().collect(), most_bytes }
+}
+
+/// Counts up, creates keys and reads until `stops`. Returns the number of rounds.
+async fn use_keys(w: &World, name: usize, stops: &AtomicBool) -> u64 {
+    let (mut client, mut rounds) = (Client::connect(w).await, 0);
+    while !stops.load(Relaxed) {
+        rounds += 1;
+        assert_eq!(client.insist(w, &["INCR", &format!("{{b}}count{name}")]).await.int().unwrap(), rounds);
+        client.insist(w, &["SET", &format!("{{b}}new{name}-{rounds}"), "x"]).await;
+        assert_eq!(
+            client.insist(w, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
+            2001
+        );
+    }
+    rounds.unsigned_abs()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn a_busy_slot_returns_whole_and_no_client_misses_a_key_on_real_servers() {
+    for program in real_programs() {
+        let (w, client) = half_migrated(&program).await;
+        client.call(&["SET", "{b}expires", "x", "PXAT", "99999999999999"]).await;
+        // An interrupted `MIGRATE` leaves a key on both nodes.
+        client.0[1].call_many(&[vec!["ASKING"], vec!["SET", "{b}stays", "outdated"]]).await;
+        let stops = AtomicBool::new(false);
+        let operator = async {
+            w.until("clients write", |n| n[1].keys > 3100).await;
+            w.done(roll_back(&w, 64 << 20)).await;
+            let returned = w.until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
+            w.until("clients go on", |n| n[0].keys > returned + 100).await;
+            stops.store(true, Relaxed);
+        };
+        let (rounds, ()) = tokio::join!(join_all((0..4).map(|name| use_keys(&w, name, &stops))), operator);
+        let all = 3002 + 4 + rounds.iter().sum::<u64>();
+        let nodes = w.until("the replicas follow", |n| n.iter().map(|n| n.keys).eq([all, 0, all, 0])).await;
+        assert!(
+            nodes[0].slots().contains(SLOT) && nodes.iter().all(|n| n.open_slots.is_empty() && n.state_ok)
+        );
+        assert_eq!(client.call(&["GET", "{b}stays"]).await.text().unwrap(), "x");
+        assert_eq!(client.call(&["PEXPIRETIME", "{b}expires"]).await.int().unwrap(), 99_999_999_999_999);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn a_rollback_that_fails_leaves_all_keys_within_reach_on_real_servers() {
+    for program in real_programs() {
+        let (w, client) = half_migrated(&program).await;
+        let fails = async |most_bytes, because: &str| {
+            let outcome = w.executor.run(&roll_back(&w, most_bytes)).await;
+            assert!(matches!(&outcome, Outcome::Failed(why) if why.contains(because)), "{outcome:?}");
+            w.until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
+            assert_eq!(client.call(&["STRLEN", "{b}7"]).await.int().unwrap(), 2001);
+        };
+        fails(1 << 20, "stays open").await;
+        client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
+        fails(64 << 20, "NOREPLICAS").await;
+
+        // An operator has died after closing the target, and clients have filled the source.
+        commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Stable).await.unwrap();
+        client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "0", "maxmemory", "1mb"]).await.unwrap();
+        w.done(roll_back(&w, 64 << 20)).await;
+        let nodes = w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([3001, 0, 3001, 0])).await;
+        assert_eq!(nodes[0].memory.unwrap().limit, 1 << 20);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn both_ends_of_an_open_slot_hand_over_on_real_servers() {
+    for program in real_programs() {
+        let (w, _) = half_migrated(&program).await;
+        for (primary, replica) in [(0, 2), (1, 3)] {
+            w.until("the replicas follow", |n| n[2].keys + n[3].keys == 3001).await;
+            w.done(NodeStep::HandOver { on: w.on(replica), from: w.on(primary) }).await;
+            let former = &w.ids[primary];
+            let lists_it = |n: &NodeReport| {
+                n.id == *former || n.peers.get(former).is_some_and(|p| p.replica_of.is_some())
+            };
+            w.until("all know the new roles", |n| n.iter().all(lists_it)).await;
+        }
+        w.until("the source refers to the new target", |n| n[2].open_slots.outgoing.contains_key(&w.ids[3]))
+            .await;
+        let slots = [SLOT].into_iter().collect();
+        w.done(NodeStep::RollBackSlots { on: w.on(2), to: w.on(3), slots, most_bytes: 64 << 20 }).await;
+        w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([3001, 0, 3001, 0])).await;
+    }
+}

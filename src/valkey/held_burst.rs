@@ -1,0 +1,68 @@
+//! Makes a node execute many commands without any command of another client between them, where
+//! `MULTI` cannot be used.
+//!
+//! The commands queue up behind a `WAIT` that never ends by itself. Once the node has received all of
+//! them, a second connection unblocks it, and the node executes them before it reads from any other
+//! socket. If the connection closes earlier, none is executed (measured on Valkey 8.0.1, 8.1.1 and
+//! 9.1.2).
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::connection::Connection;
+use super::protocol::client_list::client_field;
+use super::protocol::error::ValkeyError;
+use super::protocol::reply::Reply;
+
+/// Time between two checks whether the node has received all commands.
+const POLL: Duration = Duration::from_millis(1);
+
+/// Executes `commands` in one go, and returns their replies. `carrier` and `control` are two
+/// connections to the node. `permit` runs when the node has all commands, right before it executes
+/// them.
+///
+/// # Errors
+/// If `permit` or a connection fails. Nothing is then executed, unless the node was being unblocked.
+pub async fn run_in_one_go(
+    carrier: Box<dyn Connection>,
+    control: &dyn Connection,
+    commands: Vec<Vec<&[u8]>>,
+    permit: impl Future<Output = Result<(), ValkeyError>>,
+) -> Result<Vec<Result<Reply, ValkeyError>>, ValkeyError> {
+    // Otherwise `maxmemory-clients` could close the connection.
+    carrier.call(&["CLIENT", "NO-EVICT", "on"]).await?.ok()?;
+    let id = carrier.call(&["CLIENT", "ID"]).await?.int()?.to_string();
+    let hold = ["WAIT", "1000000", "0"].map(str::as_bytes).to_vec();
+    let burst: Vec<Vec<&[u8]>> = [hold].into_iter().chain(commands).collect();
+    let complete =
+        received_bytes(control, &id).await? + burst.iter().map(|words| encoded_bytes(words)).sum::<usize>();
+    let release = async {
+        while received_bytes(control, &id).await? < complete {
+            sleep(POLL).await;
+        }
+        permit.await?;
+        control.call(&["CLIENT", "UNBLOCK", &id]).await.map(drop)
+    };
+    let send = async {
+        let mut replies = carrier.call_many_bytes(&burst).await;
+        replies.remove(0).map(|_| replies)
+    };
+    let (replies, ()) = futures::future::try_join(send, release).await?;
+    Ok(replies)
+}
+
+/// Returns how many bytes the node has read from the connection with this id.
+async fn received_bytes(node: &dyn Connection, id: &str) -> Result<usize, ValkeyError> {
+    let line = node.call(&["CLIENT", "LIST", "ID", id]).await?;
+    client_field(&line.lossy_text()?, "tot-net-in=")
+        .and_then(|bytes| bytes.parse().ok())
+        .ok_or(ValkeyError::Reset)
+}
+
+/// Returns the length of a command in RESP: an array of bulk strings.
+fn encoded_bytes(words: &[&[u8]]) -> usize {
+    let header = |count: usize| "*\r\n".len() + count.to_string().len();
+    header(words.len())
+        + words.iter().map(|word| header(word.len()) + word.len() + "\r\n".len()).sum::<usize>()
+}

@@ -1,0 +1,33 @@
+//! Checks that a slot which cannot finish moving is closed again, and holds back no other work.
+
+use crate::sim::ticks;
+use crate::sim::world::World;
+
+/// Seconds for which such a slot may be open without interruption.
+const OPEN_S: i64 = 20;
+
+impl World {
+    /// Returns an error if the slot with the large key has been open for too long.
+    pub(crate) fn stalled_slot(&mut self) -> Option<String> {
+        let slot = self.valkey.large_key?;
+        let is_open = self.valkey.nodes.values().any(|node| node.leads() && node.open.contains_key(&slot));
+        self.watch.open_since = is_open.then(|| self.watch.open_since.unwrap_or(self.now));
+        let open_for = self.now - self.watch.open_since?;
+        (open_for > ticks(OPEN_S * 1000)).then(|| format!("slot {slot} cannot move, and stays open"))
+    }
+
+    /// Creates or deletes the large key. Scripts keep it for longer than a backup or an upgrade takes.
+    pub(crate) fn set_large_key(&mut self, slot: Option<u16>) {
+        self.valkey.large_key = slot;
+        if slot.is_some() {
+            return;
+        }
+        if self.transfers.request.is_some() && self.transfers.latest.is_none() {
+            self.watch.broken(self.now, "a stalled migration has held back a backup".to_owned());
+        }
+        let revision = Self::revision(&self.resource.desired);
+        if self.kube.pods.values().any(|object| object.pod.revision != revision) {
+            self.watch.broken(self.now, "a stalled migration has held back an upgrade".to_owned());
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Parses the text of a run.
+
+use std::str::FromStr;
+
+use valkey_cluster_operator::model::Version;
+
+use super::{Action, Command, MEASURES, Script, TransferAction, When, Who, short_window};
+use crate::sim::state::start::Start;
+
+fn number<T: FromStr>(text: Option<&str>, what: &str) -> Result<T, String> {
+    let text = text.ok_or_else(|| format!("{what} is missing"))?;
+    text.trim_start_matches('w').parse().map_err(|_| format!("{what}: not a number: {text:?}"))
+}
+
+impl FromStr for Script {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let lines = text.lines().map(|l| l.split('#').next().unwrap_or_default().trim());
+        let mut lines = lines.filter(|l| !l.is_empty()).peekable();
+        let (mut start, gentle) =
+            start(lines.next().ok_or("a run begins with: cluster <shards>x<replicas>")?)?;
+        let load =
+            lines.next_if(|line| line.starts_with("load ")).and_then(|line| line.strip_prefix("load "));
+        start.load = load.map(str::parse).transpose()?;
+        let events: Result<Vec<_>, String> = lines.map(event).collect();
+        Ok(Self { start, events: events?, gentle, peace: 0 })
+    }
+}
+
+fn start(line: &str) -> Result<(Start, bool), String> {
+    let mut words = line.split_whitespace();
+    if words.next() != Some("cluster") {
+        return Err(format!("a run begins with: cluster <shards>x<replicas>, not {line:?}"));
+    }
+    let size = words.next().and_then(|w| w.split_once('x')).ok_or("cluster <shards>x<replicas>")?;
+    let mut gentle = false;
+    let mut start = Start {
+        shards: number(Some(size.0), "shards")?,
+        replicas: number(Some(size.1), "replicas")?,
+        workers: 3,
+        zones: 0,
+        strict: false,
+        strict_zones: false,
+        version: Version::new(9, 1, 2),
+        seed: 1,
+        reuse_addresses: false,
+        brief: false,
+        load: None,
+    };
+    while let Some(word) = words.next() {
+        match word {
+            "workers" => start.workers = number(words.next(), word)?,
+            "seed" => start.seed = number(words.next(), word)?,
+            "version" => start.version = words.next().unwrap_or_default().parse()?,
+            "zones" => start.zones = number(words.next(), word)?,
+            "strict" => start.strict = true,
+            "strict-zones" => start.strict_zones = true,
+            "reuse-addresses" => start.reuse_addresses = true,
+            "brief" => start.brief = true,
+            "gentle" => gentle = true,
+            _ => return Err(format!("unknown word {word:?} in {line:?}")),
+        }
+    }
+    Ok((start, gentle))
+}
+
+fn event(line: &str) -> Result<(When, Action), String> {
+    let (first, rest) = line.split_once(' ').ok_or_else(|| format!("not an event: {line:?}"))?;
+    match first {
+        "quiet" => Ok((When::Quiet, action(rest)?)),
+        "at" | "round" => {
+            let (time, rest) =
+                rest.split_once(' ').ok_or_else(|| format!("{first} <seconds> <what>: {line:?}"))?;
+            let (whole, tenth) = time.split_once('.').unwrap_or((time, "0"));
+            let tick = number::<i64>(Some(whole), "seconds")? * 10 + number::<i64>(Some(tenth), "tenths")?;
+            Ok((if first == "at" { When::At(tick) } else { When::Round(tick) }, action(rest)?))
+        }
+        _ => Err(format!("an event begins with at, round or quiet: {line:?}")),
+    }
+}
+
+fn who(words: &[&str]) -> Result<Who, String> {
+    match words {
+        ["primary", s] => Ok(Who::Primary(number(Some(s), "shard")?)),
+        ["replica", s] => Ok(Who::Replica(number(Some(s), "shard")?)),
+        ["pod", name] => {
+            let (s, i) = name.split_once('-').ok_or_else(|| format!("pod <shard>-<index>: {name:?}"))?;
+            Ok(Who::Pod(number(Some(s), "shard")?, number(Some(i), "index")?))
+        }
+        _ => Err(format!("primary <shard>, replica <shard> or pod <shard>-<index>, not {words:?}")),
+    }
+}
+
+fn action(text: &str) -> Result<Action, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let n = |i: usize| number::<usize>(words.get(i).copied(), text);
+    let short = |i: usize| number::<u16>(words.get(i).copied(), text);
+    Ok(match words.as_slice() {
+        ["shards", _] => Action::Shards(short(1)?),
+        ["replicas", _] => Action::Replicas(short(1)?),
+        ["image", name] => Action::Image((*name).to_owned()),
+        ["config", pair] => match pair.split_once('=') {
+            Some((k, v)) => Action::Config(k.to_owned(), Some(v.to_owned())),
+            None => Action::Config((*pair).to_owned(), None),
+        },
+        ["paused", yes] => Action::Paused(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
+        ["purge", yes] => Action::Purge(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
+        ["balance", "off"] => Action::Balance(None),
+        ["balance", by] => balance(by, true)?,
+        ["balance", by, "report"] => balance(by, false)?,
+        ["demand", rest @ ..] => Action::Demand(rest.join(" ").parse()?),
+        ["fill", _] => Action::Fill(short(1)?.into()),
+        ["freeze", "guards", "for", _] => Action::FreezeGuards(short(3)?.into()),
+        ["large", "key", "off"] => Action::LargeKey(None),
+        ["large", "key", _] => Action::LargeKey(Some(short(2)?)),
+        ["restart", "the", "operator"] => Action::RestartOperator,
+        ["refuse-layouts", _] => Action::RefuseLayouts(n(1)?),
+        ["kill", "shard", _] => Action::KillShard(short(2)?),
+        ["kill", "primaries", _] => Action::KillPrimaries(short(2)?),
+        ["kill", "transfers"] => Action::Transfer(TransferAction::Kill),
+        ["back", "up"] => Action::Transfer(TransferAction::BackUp),
+        ["restore", "into", _] => Action::Transfer(TransferAction::Restore(short(2)?)),
+        ["memory", _] => Action::Memory(short(1)?.into()),
+        ["add", "a", "worker"] => Action::AddWorker,
+        ["follow", "advice", _] => Action::FollowAdvice(n(2)?),
+        [verb @ ("cut" | "heal"), _, "to", _] => Action::OneWayCut(short(1)?, short(3)?, *verb == "cut"),
+        ["kill", "everything"] => Action::KillAll,
+        ["kill", rest @ ..] => Action::Kill(who(rest)?),
+        ["delete", rest @ ..] => Action::Delete(who(rest)?),
+        ["force-delete", rest @ ..] => Action::ForceDelete(who(rest)?),
+        ["evict", rest @ ..] => Action::Evict(who(rest)?),
+        ["drain", _] => Action::Drain(short(1)?),
+        ["script", "on", rest @ .., "for", _] => Action::Script(who(rest)?, short(5)?.into()),
+        ["subscribers", "on", rest @ .., "for", _] => Action::Subscribers(who(rest)?, short(5)?.into()),
+        ["burst", "on", rest @ ..] => Action::Burst(who(rest)?),
+        ["by", "hand", "in", "shard", _, rest @ ..] => Action::ByHand(short(4)?, command(rest)?),
+        ["cordon", _] => Action::Cordon(short(1)?),
+        ["uncordon", _] => Action::Uncordon(short(1)?),
+        ["capacity", _, _] => Action::Capacity(short(1)?, n(2)?),
+        ["quota", "off"] => Action::Quota(None),
+        ["quota", _] => Action::Quota(Some(n(1)?)),
+        ["cut", _] => Action::Cut(short(1)?),
+        ["heal", _] => Action::Heal(short(1)?),
+        ["hide", _] => Action::Hide(short(1)?),
+        ["show", _] => Action::Show(short(1)?),
+        ["api", "away"] => Action::Api(false),
+        ["api", "back"] => Action::Api(true),
+        ["max-disrupted", _] => Action::Disrupted(short(1)?),
+        ["power-off", _] => Action::Power(short(1)?),
+        ["boot", _] => Action::Boot(short(1)?),
+        ["shut-down", _] => Action::Shutdown(short(1)?),
+        ["out-of-service", _] => Action::Fence(short(1)?),
+        ["declare", "the", "dead"] => Action::DeclareDead,
+        ["hand", "over", wanted] => Action::HandOver((*wanted).to_owned()),
+        ["operators", _] => Action::Operators(n(1)?),
+        ["crash", "after", _] => Action::Crash(n(2)?),
+        ["stale", _, "for", _] => Action::Stale(n(1)?, n(3)?),
+        ["stale-pods", _, "for", _] => Action::StalePods(n(1)?, n(3)?),
+        ["refuse", _] => Action::Refuse(n(1)?),
+        ["lose", _] => Action::Lose(n(1)?),
+        ["slow", _] => Action::Slow(n(1)?),
+        ["stranger"] => Action::Stranger,
+        ["drift"] => Action::Drift,
+        ["certificate", leaf, authorities @ ..] => {
+            Action::Certificate((*leaf).to_owned(), authorities.iter().map(|a| (*a).to_owned()).collect())
+        }
+        ["rotate"] => Action::Rotate,
+        ["user", name] => Action::User((*name).to_owned(), None),
+        ["user", name, rule] => Action::User((*name).to_owned(), Some((*rule).to_owned())),
+        _ => return Err(format!("unknown event {text:?}")),
+    })
+}
+
+fn command(words: &[&str]) -> Result<Command, String> {
+    match words {
+        ["delslots"] => Ok(Command::DeleteSlots),
+        ["reset"] => Ok(Command::Reset),
+        ["set", key, value] => Ok(Command::Set((*key).to_owned(), (*value).to_owned())),
+        ["reshard", "to", shard] => Ok(Command::Reshard(number(Some(shard), "shard")?)),
+        _ => Err(format!("delslots, reset, set <key> <value> or reshard to <shard>, not {words:?}")),
+    }
+}
+
+fn balance(by: &str, is_automatic: bool) -> Result<Action, String> {
+    let known = MEASURES.iter().find(|(word, _)| *word == by);
+    let (_, by) = known.ok_or_else(|| format!("cpu, traffic, memory or off, not {by:?}"))?;
+    Ok(Action::Balance(Some(short_window(*by, is_automatic))))
+}
