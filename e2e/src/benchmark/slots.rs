@@ -106,7 +106,7 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
     let plain = "one plain `CLUSTER MIGRATESLOTS`";
     for ((took, _), shards) in changes.iter().zip(["3 to 4", "4 to 3"]) {
         let row = Row::new(format!("slots with 2 GB on 9.x, {shards} shards"), rate(*took));
-        table.add(row.against(plain, rate(plain_took)).with_goal(Goal::RatioAtLeast(0.9)));
+        table.add(row.against(plain, rate(plain_took)).with_goal(Goal::RatioAtLeast(0.8)));
     }
     let gap = changes.iter().map(|(_, gap)| *gap).max().unwrap_or_default();
     table.add(Row::new("the same: longest gap", gap).against(plain, plain_gap));

@@ -73,16 +73,19 @@ pub fn all_scenarios() -> Vec<Scenario> {
         scaling::scale_with_failed_shard::SCENARIO,
         scaling::scale_in_insufficient_memory::SCENARIO,
         scaling::scale_large_data::SCENARIO,
+        scaling::stuck_slot::SCENARIO,
         scaling::autoscaler::SCENARIO,
         scaling::purge_keys::SCENARIO,
         balance::balance_traffic::SCENARIO,
         balance::balance_cpu::SCENARIO,
         balance::balance_memory::SCENARIO,
+        balance::balance_removed::SCENARIO,
         full_nodes::changes_when_full::SCENARIO,
         full_nodes::memory_pressure::SCENARIO,
         transfer::backup_and_restore::SCENARIO,
         transfer::backup_failures::SCENARIO,
         transfer::backup_when_full::SCENARIO,
+        transfer::frozen_guard::SCENARIO,
         transfer::restore_failures::SCENARIO,
         transfer::restore_layouts::SCENARIO,
         transfer::refill::SCENARIO,
@@ -133,21 +136,24 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// what `scale_shards` does at once, and two builds of an image take minutes. Simulated runs and
 /// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
 /// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
-/// Tests of the plans and on real processes cover the failures of backups, restores and refills.
+/// Tests of the plans and on real processes cover the failures of backups, restores and refills, a
+/// frozen guard, a stuck slot and the removal of `spec.balance`.
 /// `balance_traffic` stands for the other two measures, and `external_gateway` for the other ways
 /// from outside.
-const FULL_ONLY: [&str; 19] = [
+const FULL_ONLY: [&str; 22] = [
     "autoscaler",
     "backup_failures",
     "backup_when_full",
     "balance_cpu",
     "balance_memory",
+    "balance_removed",
     "chaos",
     "client_libraries",
     "external_client_libraries",
     "external_load_balancer",
     "external_node_port",
     "external_transitions",
+    "frozen_guard",
     "killed_during_scaling",
     "many_at_once",
     "module_matrix",
@@ -156,6 +162,7 @@ const FULL_ONLY: [&str; 19] = [
     "restore_failures",
     "restore_layouts",
     "scale_under_load",
+    "stuck_slot",
 ];
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all

@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The bytes in the hash tags, and as many in all slots: 90 % of `maxmemory` in the full shard.
 const HALF: Level = Level::Bytes(108_000_000);
-/// Each is then a little smaller than the largest slot that moves, a 32nd of the memory limit.
+/// The number of hash tags.
 const TAGS: usize = 16;
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -9,3 +9,4 @@ pub(crate) mod scale_replicas;
 pub(crate) mod scale_shards;
 pub(crate) mod scale_under_load;
 pub(crate) mod scale_with_failed_shard;
+pub(crate) mod stuck_slot;

@@ -3,6 +3,7 @@
 pub(crate) mod backup_and_restore;
 pub(crate) mod backup_failures;
 pub(crate) mod backup_when_full;
+pub(crate) mod frozen_guard;
 pub(crate) mod import;
 pub(crate) mod refill;
 pub(crate) mod restore_failures;

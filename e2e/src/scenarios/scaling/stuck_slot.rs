@@ -1,0 +1,90 @@
+//! A value is too large to move key by key. Its slot stays on its shard or returns to it, and
+//! neither a backup nor the upgrade that the status advises waits for it.
+
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use ledger::resp::tag_for;
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use super::scale_shards::{LIMIT, OLD_IMAGE, check_even_slots};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::load::test_data::count_keys;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::{back_up, patch};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "a slot with a value of 70 MB stays closed or is rolled back, and blocks no backup and no upgrade",
+    run: |context| run(context).boxed_local(),
+};
+
+/// The last slot that a second shard gets.
+const SLOT: u16 = 16_383;
+const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
+
+async fn run(context: &TestContext) -> Result<()> {
+    let namespace = context.namespace().await?;
+    let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
+    let spec =
+        json!({ "shards": 1, "replicas": 1, "image": OLD_IMAGE, "backup": { "storage": volume.spec } });
+    let cluster = context.apply(&namespace, "demo", spec).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    let [large, small] = ["large", "small"].map(|name| format!("{{{}}}{name}", tag_for(SLOT)));
+    Server::primary(&cluster, 0).await?.call(&["SETRANGE", &large, "70000000", "x"]).await?;
+
+    patch(&cluster, json!({ "spec": { "shards": 2 } })).await?;
+    let is_stuck =
+        |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.reason == "SlotsStuck");
+    cluster.says("the slot to be stuck", LIMIT, is_stuck).await?;
+    ensure_closed(&cluster).await?;
+
+    open_with_key_on_target(&cluster, &small).await?;
+    eventually("the rollback", LIMIT, async || ensure_closed(&cluster).await).await?;
+    let value = Server::primary(&cluster, 0).await?.number(&["STRLEN", &small]).await?;
+    ensure!(value == 4, "the key that had moved has {value} bytes");
+    back_up(&cluster).await?;
+
+    patch(&cluster, json!({ "spec": { "image": NEW_IMAGE } })).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    check_even_slots(&cluster, 2).await?;
+    let keys = count_keys(&cluster).await?;
+    ensure!(keys == 2, "{keys} of 2 keys are left");
+    Ok(())
+}
+
+/// Leaves the slot as an operator does that opens it without measuring its keys.
+async fn open_with_key_on_target(cluster: &Cluster, key: &str) -> Result<()> {
+    patch(cluster, json!({ "spec": { "paused": true } })).await?;
+    let is_paused = |cr: &ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
+    };
+    cluster.says("the pause", LIMIT, is_paused).await?;
+    let (mut source, mut target) = (Server::primary(cluster, 0).await?, Server::primary(cluster, 1).await?);
+    let (slot, from, to) = (SLOT.to_string(), own_line(&mut source).await?, own_line(&mut target).await?);
+    target.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from[..40]]).await?;
+    source.call(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to[..40]]).await?;
+    target.call(&["ASKING"]).await?;
+    target.call(&["SET", key, "kept"]).await?;
+    patch(cluster, json!({ "spec": { "paused": false } })).await
+}
+
+async fn ensure_closed(cluster: &Cluster) -> Result<()> {
+    for pod in cluster.addresses().await?.keys() {
+        let line = own_line(&mut Server::of_pod(cluster, pod).await?).await?;
+        ensure!(!line.contains('['), "{pod} has an open slot: {line}");
+    }
+    Ok(())
+}
+
+/// Returns the line of a server about itself. It begins with its id.
+async fn own_line(server: &mut Server) -> Result<String> {
+    let nodes = server.call(&["CLUSTER", "NODES"]).await?;
+    Ok(nodes.text().unwrap_or_default().lines().filter(|line| line.contains("myself")).collect())
+}

@@ -1,0 +1,118 @@
+//! The backup Pod and the operator freeze while they guard the fork of an only copy.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use sandbox::Container;
+use serde_json::json;
+
+use super::steps::{LIMIT, back_up, patch, request_backup, running_pod};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::suspend_server;
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::overwrites::Overwrites;
+use crate::harness::load::test_data::count_keys;
+use crate::harness::memory_watch::MemoryWatch;
+use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, leader_pod};
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "a full node under the fastest writer survives a backup Pod and an operator that freeze in its fork",
+    run: |context| run(context).boxed_local(),
+};
+
+/// A pause of the child after each key, in microseconds. The copy then outlasts a dead man's switch.
+const SLOW_COPY: &str = "100";
+
+async fn run(context: &TestContext) -> Result<()> {
+    context.own_operator("freezes the operator").await?;
+    let namespace = context.namespace().await?;
+    let mut memory = MemoryWatch::new(context, &namespace);
+    let result = tokio::select! {
+        Err(kill) = memory.until_kill() => Err(kill),
+        result = freeze_both(context, &namespace) => result,
+    };
+    memory.ask_kernel().and(result)
+}
+
+async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
+    let volume = BackupStorage::volume(context, namespace, "backups", None).await?;
+    let spec = json!({
+        "shards": 1, "replicas": 0, "resources": { "limits": { "memory": "128Mi" } },
+        "backup": { "storage": volume.spec },
+    });
+    let cluster = context.apply(namespace, "demo", spec).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    back_up(&cluster).await?;
+    let data = BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Percent(90)).await?;
+    let keys = count_keys(&cluster).await?;
+    let writer = Overwrites::start(&cluster, &data).await?;
+
+    set_delay(&cluster, SLOW_COPY).await?;
+    request_backup(&cluster).await?;
+    let pod = running_pod(&cluster, "backup").await?;
+    let containers = cluster.pod_api().get(&pod).await?.spec.unwrap_or_default().containers;
+    let name = &containers.first().context("it has no container")?.name;
+    freeze_in_fork(context, &cluster, &Container { namespace, pod: &pod, name }).await?;
+    back_up(&cluster).await?;
+
+    set_delay(&cluster, SLOW_COPY).await?;
+    let leader = leader_pod(&context.client).await?;
+    patch(&cluster, json!({ "spec": { "replicas": 1 } })).await?;
+    freeze_in_fork(context, &cluster, &Container { namespace: NAMESPACE, pod: &leader, name: CONTAINER })
+        .await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    writer.stop().await?;
+    let left = count_keys(&cluster).await?;
+    ensure!(left == keys, "{left} of {keys} keys are left");
+    Ok(())
+}
+
+/// Freezes a process once the primary has forked, until the fork has ended and writes go on.
+async fn freeze_in_fork(context: &TestContext, cluster: &Cluster, guard: &Container<'_>) -> Result<()> {
+    let sandbox = context.sandbox("freezes processes")?;
+    let state = async || {
+        Server::primary(cluster, 0)
+            .await?
+            .info(["rdb_bgsave_in_progress", "rdb_changes_since_last_save"])
+            .await
+    };
+    let wait_for_child = async |runs: u64| {
+        eventually("the fork to begin or end", LIMIT, async || {
+            let [children, writes] = state().await?;
+            ensure!(children == runs, "{children} children run");
+            Ok(writes)
+        })
+        .await
+    };
+    wait_for_child(1).await?;
+    let (frozen, began) = (suspend_server(sandbox, sandbox.find(guard).await?)?, Instant::now());
+    let at_end = wait_for_child(0).await?;
+    let fork_ended = began.elapsed();
+    eventually("writes to go on", LIMIT, async || {
+        ensure!(state().await?[1] > at_end + 1000, "they are paused");
+        Ok(())
+    })
+    .await?;
+    context.say(format_args!(
+        "{}: fork ended after {fork_ended:.1?}, writes after {:.1?}",
+        guard.pod,
+        began.elapsed()
+    ));
+    set_delay(cluster, "0").await?;
+    frozen.repair()
+}
+
+async fn set_delay(cluster: &Cluster, microseconds: &str) -> Result<()> {
+    Server::primary(cluster, 0)
+        .await?
+        .call(&["CONFIG", "SET", "rdb-key-save-delay", microseconds])
+        .await
+        .map(drop)
+}
