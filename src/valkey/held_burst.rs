@@ -30,8 +30,6 @@ pub async fn run_in_one_go(
     commands: Vec<Vec<&[u8]>>,
     permit: impl Future<Output = Result<(), ValkeyError>>,
 ) -> Result<Vec<Result<Reply, ValkeyError>>, ValkeyError> {
-    // Otherwise `maxmemory-clients` could close the connection.
-    carrier.call(&["CLIENT", "NO-EVICT", "on"]).await?.ok()?;
     let id = carrier.call(&["CLIENT", "ID"]).await?.int()?.to_string();
     let hold = ["WAIT", "1000000", "0"].map(str::as_bytes).to_vec();
     let burst: Vec<Vec<&[u8]>> = [hold].into_iter().chain(commands).collect();

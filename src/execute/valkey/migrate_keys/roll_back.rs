@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use futures::future::try_join_all;
+
 use super::{MigrationPath, WORK_LIMIT};
 use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error};
 use crate::execute::valkey::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor};
@@ -26,7 +28,10 @@ const RIGHTS: [&str; 7] =
 /// Most keys of one slot that are returned. The source is blocked while it restores them.
 const MOST_KEYS: usize = 100_000;
 
-/// How long writes to the target wait at most while its keys are read, in milliseconds.
+/// Keys that one connection reads. The time for `WATCH` grows with the square of their number.
+const KEYS_A_READER: usize = 2000;
+
+/// How long writes to the target wait at most while one connection reads its keys, in milliseconds.
 const PAUSE_MS: u64 = 3000;
 
 /// Time limit for the replies to a burst with all keys of a slot.
@@ -84,35 +89,41 @@ impl ValkeyExecutor {
     async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Done {
         let MigrationPath { on, to, .. } = path;
         self.open_slots(path, &[slot]).await?;
-        check_size(path, slot, most_bytes).await?;
-        let (reader, carrier) =
-            (self.patient_connection(to.at).await?, self.patient_connection(on.at).await?);
-        let returned = return_keys(path, slot, reader.as_ref(), carrier).await;
+        let count = count_keys(path, slot, most_bytes).await?;
+        let readers = (0..=count / KEYS_A_READER).map(|_| self.patient_connection(to.at));
+        let (readers, carrier) = (try_join_all(readers).await?, self.patient_connection(on.at).await?);
+        let returned = return_keys(path, slot, readers, carrier).await;
         if returned.is_err() {
             // The target may be closed, and may have the only copies of its keys.
             let lifted = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.at, &e));
             self.open_slots(path, &[slot]).await.and(lifted)?;
         }
         let keys = returned.map_err(|e| refusal_error(on.at, &e))?;
-        drop(reader);
         let carrier = self.patient_connection(to.at).await?;
         delete_copies(path, slot, &keys, carrier).await.map_err(|e| refusal_error(to.at, &e))
     }
 
+    /// Opens a connection for large bursts, which `maxmemory-clients` does not close.
     async fn patient_connection(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
         let limits = CommandTimeouts { reply: BURST_REPLY, long_reply: BURST_REPLY, ..self.access.limits };
         let access = ConnectOptions { limits, ..self.access.clone() };
         let addr = SocketAddr::new(at.ip, self.ports.client);
-        self.connector.connect(addr, &access).await.map_err(|e| refusal_error(at, &e))
+        let node = self.connector.connect(addr, &access).await.map_err(|e| refusal_error(at, &e))?;
+        node.call(&["CLIENT", "NO-EVICT", "on"]).await.map_err(|e| refusal_error(at, &e))?;
+        Ok(node)
     }
 }
 
-/// Checks that the keys on the target are few enough to return in one go.
-async fn check_size(MigrationPath { to, .. }: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Done {
+/// Counts the keys on the target.
+///
+/// # Errors
+/// If they are too many or too large to return in one go.
+async fn count_keys(path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Result<usize, StepError> {
+    let to = &path.to;
     let (node, refused) = (to.node.as_ref(), |e| refusal_error(to.at, &e));
     let keys = keys_of(node, slot).await.map_err(refused)?;
     let mut bytes = 0;
-    for portion in keys.chunks(1000) {
+    for portion in keys.chunks(KEYS_A_READER) {
         let sizes = portion.iter().flat_map(|(database, key)| {
             [words(&["SELECT", database]), words(&["ASKING"]), vec![b"MEMORY", b"USAGE", key.as_slice()]]
         });
@@ -123,7 +134,7 @@ async fn check_size(MigrationPath { to, .. }: &MigrationPath<'_>, slot: u16, mos
         }
     }
     if bytes <= most_bytes && keys.len() <= MOST_KEYS {
-        return Ok(());
+        return Ok(keys.len());
     }
     Err(StepError::Failed(format!(
         "slot {slot} stays open, because {} has more than {most_bytes} bytes or {MOST_KEYS} keys of it already",
@@ -131,20 +142,19 @@ async fn check_size(MigrationPath { to, .. }: &MigrationPath<'_>, slot: u16, mos
     )))
 }
 
-/// Copies the keys of the slot from the target to the source, and closes it on both. `reader` is a
-/// connection to the target, and `carrier` one to the source.
+/// Copies the keys of the slot from the target to the source, and closes it on both. `readers` are
+/// connections to the target, and `carrier` one to the source.
 async fn return_keys(
     path: &MigrationPath<'_>,
     slot: u16,
-    reader: &dyn Connection,
+    readers: Vec<Box<dyn Connection>>,
     carrier: Box<dyn Connection>,
 ) -> Result<Vec<MovedKey>, ValkeyError> {
     let source = path.on.node.as_ref();
     check_accepts_writes(source).await?;
     let settings = commands::config_get(source, &[MAXMEMORY]).await?;
     let maxmemory = settings.get(MAXMEMORY).map_or("0", String::as_str);
-    pause::pause_writes(reader, PAUSE_MS).await?;
-    let keys = dump_and_watch(reader, slot).await?;
+    let keys = dump_and_watch(path.to.node.as_ref(), &readers, slot).await?;
 
     let number = slot.to_string();
     let close = words(&["CLUSTER", "SETSLOT", &number, "STABLE"]);
@@ -156,7 +166,8 @@ async fn return_keys(
     }
     // The second `SETSLOT` waits until the replicas have the keys.
     burst.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close]);
-    let mut replies = run_in_one_go(carrier, source, burst, close_target(path, slot, reader, &keys)).await?;
+    let mut replies =
+        run_in_one_go(carrier, source, burst, close_target(path, slot, &readers, &keys)).await?;
     // The source has all keys even if a replica is late.
     replies.pop();
     for reply in replies {
@@ -179,10 +190,17 @@ async fn check_accepts_writes(node: &dyn Connection) -> Result<(), ValkeyError> 
     Err(ValkeyError::Server("it reports the cluster as down".to_owned()))
 }
 
-/// Reads the keys of the slot. The node flags this connection if one of them changes afterwards.
-async fn dump_and_watch(reader: &dyn Connection, slot: u16) -> Result<Vec<MovedKey>, ValkeyError> {
-    let mut moved = Vec::new();
-    for portion in keys_of(reader, slot).await?.chunks(1000) {
+/// Pauses the writers of the target, and reads the keys of the slot. The node flags a reader if one
+/// of its keys changes afterwards.
+async fn dump_and_watch(
+    target: &dyn Connection,
+    readers: &[Box<dyn Connection>],
+    slot: u16,
+) -> Result<Vec<MovedKey>, ValkeyError> {
+    pause::pause_writes(target, PAUSE_MS).await?;
+    let (keys, mut moved) = (keys_of(target, slot).await?, Vec::new());
+    for (reader, portion) in readers.iter().zip(keys.chunks(keys.len().div_ceil(readers.len()).max(1))) {
+        pause::pause_writes(target, PAUSE_MS).await?;
         let mut burst = Vec::new();
         for (database, key) in portion {
             burst.push(words(&["SELECT", database]));
@@ -207,26 +225,31 @@ async fn dump_and_watch(reader: &dyn Connection, slot: u16) -> Result<Vec<MovedK
 async fn close_target(
     path: &MigrationPath<'_>,
     slot: u16,
-    reader: &dyn Connection,
+    readers: &[Box<dyn Connection>],
     keys: &[MovedKey],
 ) -> Result<(), ValkeyError> {
-    let (number, begun) = (slot.to_string(), Instant::now());
+    let (target, number, begun) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
     // `SETSLOT` would wait behind the paused writers. `DELSLOTS` turns those of this slot away at once.
     let turn_away = [vec!["CLUSTER", "DELSLOTS", &number], vec!["CLIENT", "UNPAUSE"]];
-    reader.call_many(&turn_away).await.pop().ok_or(ValkeyError::Reset)??;
-    let closed = commands::set_slots(reader, &[slot], SlotState::Stable).await;
-    closed.and(commands::set_slots(reader, &[slot], SlotState::Node(&path.on.at.node)).await)?;
+    target.call_many(&turn_away).await.pop().ok_or(ValkeyError::Reset)??;
+    let closed = commands::set_slots(target, &[slot], SlotState::Stable).await;
+    closed.and(commands::set_slots(target, &[slot], SlotState::Node(&path.on.at.node)).await)?;
 
     let known: BTreeSet<_> = keys.iter().map(|key| (&key.database, &key.name)).collect();
     let has_new_keys =
-        keys_of(reader, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
-    let id = reader.call(&["CLIENT", "ID"]).await?.int()?.to_string();
-    let line = reader.call(&["CLIENT", "LIST", "ID", &id]).await?;
-    let are_untouched = client_field(&line.lossy_text()?, "flags=").is_some_and(|flags| !flags.contains('d'));
-    if are_untouched && !has_new_keys && begun.elapsed() < CLOSED_FOR {
+        keys_of(target, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
+    let touched = try_join_all(readers.iter().map(|reader| has_touched_keys(reader.as_ref()))).await?;
+    if !has_new_keys && !touched.contains(&true) && begun.elapsed() < CLOSED_FOR {
         return Ok(());
     }
     Err(ValkeyError::Server(format!("the keys of slot {slot} changed while they were read")))
+}
+
+/// Whether a key has changed that this connection watches.
+async fn has_touched_keys(reader: &dyn Connection) -> Result<bool, ValkeyError> {
+    let id = reader.call(&["CLIENT", "ID"]).await?.int()?.to_string();
+    let line = reader.call(&["CLIENT", "LIST", "ID", &id]).await?;
+    Ok(client_field(&line.lossy_text()?, "flags=").is_none_or(|flags| flags.contains('d')))
 }
 
 /// Deletes the returned keys from the target. It accepts that only while the slot is open.

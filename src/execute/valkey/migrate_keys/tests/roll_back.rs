@@ -12,6 +12,8 @@ use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, Reply,
 
 /// The slot of the hash tag `{b}`.
 const SLOT: u16 = 3300;
+/// The number of keys that are on the target.
+const MOVED: u64 = 30_000;
 
 /// The primaries of the source and of the target, as a client sees them.
 struct Client([Box<dyn Connection>; 2]);
@@ -51,15 +53,17 @@ impl Client {
     }
 }
 
-/// Opens the slot with one key on the source, and 3000 of 2 kB on the target.
+/// Opens the slot with one key on the source, and many of 201 bytes on the target.
 async fn half_migrated(program: &str) -> (World, Client) {
     let (w, _) = World::formed(program, &[]).await;
     let client = Client::connect(&w).await;
     client.call(&["SET", "{b}stays", "x"]).await;
     commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Importing(&w.ids[0])).await.unwrap();
     commands::set_slots(client.0[0].as_ref(), &[SLOT], SlotState::Migrating(&w.ids[1])).await.unwrap();
-    for key in 0..3000 {
-        client.call(&["SETRANGE", &format!("{{b}}{key}"), "2000", "x"]).await;
+    let keys: Vec<String> = (0..MOVED).map(|key| format!("{{b}}{key}")).collect();
+    for portion in keys.chunks(1000) {
+        let writes = portion.iter().flat_map(|key| [vec!["ASKING"], vec!["SETRANGE", key, "200", "x"]]);
+        client.0[1].call_many(&writes.collect::<Vec<_>>()).await.pop().unwrap().unwrap();
     }
     (w, client)
 }
@@ -77,7 +81,7 @@ async fn use_keys(w: &World, name: usize, stops: &AtomicBool) -> u64 {
         client.insist(w, &["SET", &format!("{{b}}new{name}-{rounds}"), "x"]).await;
         assert_eq!(
             client.insist(w, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
-            2001
+            201
         );
     }
     rounds.unsigned_abs()
@@ -93,14 +97,14 @@ async fn a_busy_slot_returns_whole_and_no_client_misses_a_key_on_real_servers() 
         client.0[1].call_many(&[vec!["ASKING"], vec!["SET", "{b}stays", "outdated"]]).await;
         let stops = AtomicBool::new(false);
         let operator = async {
-            w.until("clients write", |n| n[1].keys > 3100).await;
+            w.until("clients write", |n| n[1].keys > MOVED + 100).await;
             w.done(roll_back(&w, 64 << 20)).await;
             let returned = w.until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
             w.until("clients go on", |n| n[0].keys > returned + 100).await;
             stops.store(true, Relaxed);
         };
         let (rounds, ()) = tokio::join!(join_all((0..4).map(|name| use_keys(&w, name, &stops))), operator);
-        let all = 3002 + 4 + rounds.iter().sum::<u64>();
+        let all = MOVED + 2 + 4 + rounds.iter().sum::<u64>();
         let nodes = w.until("the replicas follow", |n| n.iter().map(|n| n.keys).eq([all, 0, all, 0])).await;
         assert!(
             nodes[0].slots().contains(SLOT) && nodes.iter().all(|n| n.open_slots.is_empty() && n.state_ok)
@@ -119,7 +123,7 @@ async fn a_rollback_that_fails_leaves_all_keys_within_reach_on_real_servers() {
             let outcome = w.executor.run(&roll_back(&w, most_bytes)).await;
             assert!(matches!(&outcome, Outcome::Failed(why) if why.contains(because)), "{outcome:?}");
             w.until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
-            assert_eq!(client.call(&["STRLEN", "{b}7"]).await.int().unwrap(), 2001);
+            assert_eq!(client.call(&["STRLEN", "{b}7"]).await.int().unwrap(), 201);
         };
         fails(1 << 20, "stays open").await;
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
@@ -129,7 +133,8 @@ async fn a_rollback_that_fails_leaves_all_keys_within_reach_on_real_servers() {
         commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Stable).await.unwrap();
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "0", "maxmemory", "1mb"]).await.unwrap();
         w.done(roll_back(&w, 64 << 20)).await;
-        let nodes = w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([3001, 0, 3001, 0])).await;
+        let nodes =
+            w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([MOVED + 1, 0, MOVED + 1, 0])).await;
         assert_eq!(nodes[0].memory.unwrap().limit, 1 << 20);
     }
 }
@@ -140,7 +145,7 @@ async fn both_ends_of_an_open_slot_hand_over_on_real_servers() {
     for program in real_programs() {
         let (w, _) = half_migrated(&program).await;
         for (primary, replica) in [(0, 2), (1, 3)] {
-            w.until("the replicas follow", |n| n[2].keys + n[3].keys == 3001).await;
+            w.until("the replicas follow", |n| n[2].keys + n[3].keys == MOVED + 1).await;
             w.done(NodeStep::HandOver { on: w.on(replica), from: w.on(primary) }).await;
             let former = &w.ids[primary];
             let lists_it = |n: &NodeReport| {
@@ -152,6 +157,6 @@ async fn both_ends_of_an_open_slot_hand_over_on_real_servers() {
             .await;
         let slots = [SLOT].into_iter().collect();
         w.done(NodeStep::RollBackSlots { on: w.on(2), to: w.on(3), slots, most_bytes: 64 << 20 }).await;
-        w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([3001, 0, 3001, 0])).await;
+        w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([MOVED + 1, 0, MOVED + 1, 0])).await;
     }
 }
