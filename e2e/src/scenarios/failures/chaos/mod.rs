@@ -40,6 +40,7 @@ use crate::harness::results::Count;
 use crate::harness::setup::prepare_sandbox;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::patch;
 use ledger::{LaneKind, Options, WriteChecker, WriteCheckerHandle, WriteReport};
 use sandbox::progress::Progress;
 
@@ -53,6 +54,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const MINUTES: (usize, usize) = (2, 5);
 /// Limit until everything is as wanted after a round.
 const WHOLE: Duration = Duration::from_mins(3);
+/// How often a user reads the status of a cluster that is not whole.
+const READING: Duration = Duration::from_secs(20);
 /// Limit for reading back the writes at the end.
 const READ_BACK: Duration = Duration::from_secs(30);
 /// The memory limit of full nodes. A round may have twice twelve of them.
@@ -259,12 +262,38 @@ async fn settle(
     let (shards, replicas) = (usize::from(round.size.shards), usize::from(round.size.replicas));
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
-    cluster.whole(shards, replicas, WHOLE).await?;
-    cluster.ready(began, WHOLE).await?;
+    let ready = async {
+        cluster.whole(shards, replicas, WHOLE).await?;
+        cluster.ready(began, WHOLE).await
+    };
+    tokio::select! {
+        ready = ready => ready.map(drop)?,
+        Err(error) = remedy_refused_layout(context, cluster) => return Err(error),
+    }
     let pods = cluster.addresses().await?.len();
     ensure!(pods == shards * (replicas + 1), "{pods} Pods for {shards}x{replicas}");
     checker.wait_flowing().await?;
     Ok(began.elapsed())
+}
+
+/// Applies a remedy that the status advises if a layout does not fit. The data of full nodes is in
+/// few hash tags, so that may well happen.
+async fn remedy_refused_layout(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let refusal = loop {
+        tokio::time::sleep(READING).await;
+        // The API server may still be on its way back.
+        let status = cluster.get().await.ok().and_then(|cr| cr.status);
+        if let Some(status) = status.filter(|status| status.reason == "WouldNotFit") {
+            break status.message;
+        }
+    };
+    let spec = if refusal.contains("set spec.balance again") {
+        json!({ "balance": { "by": "Traffic", "mode": "Report" } })
+    } else {
+        json!({ "resources": { "limits": { "memory": "512Mi" } } })
+    };
+    context.say(format_args!("applying {spec} for: {refusal}"));
+    patch(cluster, json!({ "spec": spec })).await
 }
 
 fn judge(context: &TestContext, report: &WriteReport) -> Result<()> {
