@@ -1,11 +1,13 @@
 //! Reads the counters of a primary's slots, and samples the sizes of its keys.
 
+use std::ops::RangeInclusive;
+
 use super::commands::{self, Key};
 use super::connection::Connection;
 use super::protocol::error::ValkeyError;
-use super::protocol::{Info, SLOT_STATS, parse_slot_stats};
-use crate::model::NodeId;
+use super::protocol::{Info, parse_slot_stats};
 use crate::model::balance::{Reading, part_of};
+use crate::model::{NodeId, SLOTS};
 
 /// The keys of each slot whose size is read. Times the number of keys, their mean was within a
 /// factor of 1.9 of the largest slots (measured with 200 tenants). Rare large keys are missed.
@@ -14,12 +16,25 @@ const SAMPLED_KEYS: usize = 4;
 /// The slots of one burst, which takes the node about a millisecond.
 const BURST_SLOTS: usize = 128;
 
+/// The slots of one reply while only sizes are read. The decoded reply takes 3 kB for each slot, and
+/// many clusters may scale at once.
+const SURVEYED_SLOTS: u16 = 1024;
+
 /// Reads the counters in one burst.
 pub async fn read_counters(node: &dyn Connection, has_io_threads: bool) -> Result<Reading, ValkeyError> {
+    read_slot_counters(node, has_io_threads, 0..=SLOTS - 1).await
+}
+
+async fn read_slot_counters(
+    node: &dyn Connection,
+    has_io_threads: bool,
+    slots: RangeInclusive<u16>,
+) -> Result<Reading, ValkeyError> {
+    let (first, last) = (slots.start().to_string(), slots.end().to_string());
     let burst = [
         vec!["CLUSTER", "MYID"],
         vec!["INFO", "server", "cpu", "memory", "commandstats"],
-        SLOT_STATS.to_vec(),
+        vec!["CLUSTER", "SLOT-STATS", "SLOTSRANGE", &first, &last],
     ];
     let replies = node.call_many(&burst).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let [id, info, slots] = replies.as_slice() else {
@@ -39,7 +54,11 @@ pub async fn read_counters(node: &dyn Connection, has_io_threads: bool) -> Resul
 /// Returns the counters of a primary, and the result of [`sample_key_sizes`] for them.
 pub async fn read_sizes(node: &dyn Connection) -> Result<(Reading, Vec<(u16, u64)>), ValkeyError> {
     // Only the time of the main thread depends on `io-threads`.
-    let reading = read_counters(node, false).await?;
+    let read_from = |first: u16| read_slot_counters(node, false, first..=first + SURVEYED_SLOTS - 1);
+    let mut reading = read_from(0).await?;
+    for first in (SURVEYED_SLOTS..SLOTS).step_by(SURVEYED_SLOTS.into()) {
+        reading.slots.extend(read_from(first).await?.slots);
+    }
     let sizes = sample_key_sizes(node, &reading).await?;
     Ok((reading, sizes))
 }

@@ -44,6 +44,7 @@ use sandbox::Sandbox;
 use valkey_cluster_operator::util::mutex::lock;
 
 /// Returns all scenarios.
+#[expect(clippy::too_many_lines, reason = "one line for each scenario")]
 pub fn all_scenarios() -> Vec<Scenario> {
     vec![
         failures::worker_failure::SCENARIO,
