@@ -33,7 +33,7 @@ use crate::model::{
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, answering_owners, count_votes, election_quorum, evidence_about,
-    has_no_data, has_stale_epoch, missing_primaries, possibly_alive_replicas,
+    has_no_data, has_stale_epoch, missing_primaries, possibly_alive_replicas, unlisted_silent_copy,
 };
 use crate::view::{ClusterView, Member};
 
@@ -218,6 +218,13 @@ fn decide_without_synced_replica(
 ) -> Decision {
     let replicas = &primary.replicas;
     if replicas.iter().all(|m| has_no_data(m)) && possibly_alive_replicas(v, primary).next().is_none() {
+        if let Some(copy) = unlisted_silent_copy(v, primary) {
+            return Decision::Blocked(format!(
+                "Slots {} are unavailable: {} does not respond, but may still have their keys; bring its worker \
+                 back, or delete the Pod to start these slots empty",
+                primary.slots, copy.pod.name
+            ));
+        }
         let first = replicas.iter().filter(|m| m.is_staying()).min_by_key(|m| m.pod.index);
         return match first.or(replicas.first()).and_then(|m| m.target()) {
             Some(on) => Decision::Promote { on, by: FailoverBasis::WithoutData(proof), offset: 0 },
