@@ -411,6 +411,13 @@ impl World {
         let ending = pods.filter(|o| o.is_ending() || marked(o)).filter_map(|o| o.process.clone());
         let mut doomed: BTreeSet<NodeId> = ending.collect();
         doomed.extend(self.valkey.nodes.values().filter(|n| n.dies_at.is_some()).map(|n| n.id.clone()));
+        // A replica that is marked as stale is not elected, even if another one is further behind.
+        let replicas = self.valkey.nodes.values().filter(|n| n.of.as_ref() == Some(id) && !n.data.is_empty());
+        let (marked, electable): (Vec<&Node>, Vec<&Node>) =
+            replicas.partition(|n| n.retiring() && n.stale_since.is_some());
+        if electable.iter().any(|n| !doomed.contains(&n.id)) {
+            doomed.extend(marked.into_iter().map(|n| n.id.clone()));
+        }
         doomed.insert(id.clone());
         self.clients.excuse(&self.valkey, &doomed);
     }
