@@ -253,16 +253,17 @@ pub(crate) fn possibly_alive_replicas<'v, 'a>(
     v.silent_copies(primary.id).filter(|id| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none())
 }
 
-/// Returns a member of the shard that was in service, is silent, and that no node lists. It may hold
-/// a copy, too: nodes that have joined after it fell silent never hear of it.
-pub(crate) fn unlisted_silent_copy<'v, 'a>(
+/// Returns another member of its shard that was in service, is silent, and is not proven dead. It
+/// may hold a copy whatever the lists say: nodes that have joined after it fell silent never learn
+/// whose replica it is.
+pub(crate) fn silent_member_with_copy<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &MissingPrimary<'_, '_>,
 ) -> Option<&'v Member<'a>> {
-    v.staying(primary.shard()?).find(|m| {
+    v.members(primary.shard()?).iter().find(|m| {
         m.is_in_service()
-            && matches!(m.observed, Observed::Unreachable(ProbeFailure::Timeout))
+            && m.pod.ip != primary.address
+            && *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
             && proof_for_member(v, m).is_none()
-            && v.peer_lists().lines().all(|(_, peer)| peer.ip != m.pod.ip)
     })
 }

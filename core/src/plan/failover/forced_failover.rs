@@ -33,7 +33,7 @@ use crate::model::{
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, answering_owners, count_votes, election_quorum, evidence_about,
-    has_no_data, has_stale_epoch, missing_primaries, possibly_alive_replicas, unlisted_silent_copy,
+    has_no_data, has_stale_epoch, missing_primaries, possibly_alive_replicas, silent_member_with_copy,
 };
 use crate::view::{ClusterView, Member};
 
@@ -133,11 +133,15 @@ fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
         Reachability::Refused => false,
         Reachability::TimedOut => true,
     };
-    // If it is dead and has no replica, the rule for lost shards is responsible.
-    if primary.replicas.is_empty() {
-        return if timed_out { decide_unproven(v, primary) } else { Decision::Nothing };
-    }
     let proof = primary.proof_of_death(v);
+    if primary.replicas.is_empty() {
+        // If it is dead and no copy is left, the rule for lost shards is responsible.
+        return match proof.and_then(|_| decide_silent_copy(v, primary)) {
+            Some(waiting) => waiting,
+            None if timed_out => decide_unproven(v, primary),
+            None => Decision::Nothing,
+        };
+    }
     let majority = timed_out.then(|| lost_by_majority(v, primary)).flatten();
     // The link to a worker without power stays open until its own timeout.
     let ignore_links = majority.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
@@ -218,12 +222,8 @@ fn decide_without_synced_replica(
 ) -> Decision {
     let replicas = &primary.replicas;
     if replicas.iter().all(|m| has_no_data(m)) && possibly_alive_replicas(v, primary).next().is_none() {
-        if let Some(copy) = unlisted_silent_copy(v, primary) {
-            return Decision::Blocked(format!(
-                "Slots {} are unavailable: {} does not respond, but may still have their keys; bring its worker \
-                 back, or delete the Pod to start these slots empty",
-                primary.slots, copy.pod.name
-            ));
+        if let Some(waiting) = decide_silent_copy(v, primary) {
+            return waiting;
         }
         let first = replicas.iter().filter(|m| m.is_staying()).min_by_key(|m| m.pod.index);
         return match first.or(replicas.first()).and_then(|m| m.target()) {
@@ -248,6 +248,19 @@ fn decide_without_synced_replica(
         Some(on) => Decision::Promote { on, by: FailoverBasis::WithoutVotes(proof), offset: 0 },
         None => Decision::Wait("waiting for its replicas to finish their syncs"),
     }
+}
+
+/// Decides where a dead primary has a silent copy that no node lists as its replica.
+fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<Decision> {
+    if possibly_alive_replicas(v, primary).next().is_some() {
+        return None;
+    }
+    let copy = silent_member_with_copy(v, primary)?;
+    let way_out = declared_dead::give_up_advice(v, copy, declared_dead::DATA_IS_GIVEN_UP);
+    Some(Decision::Blocked(format!(
+        "Slots {} are unavailable: {} does not respond, but may still have their keys; {way_out}",
+        primary.slots, copy.pod.name
+    )))
 }
 
 /// Whether replicas with keys reply, and all of them are stale. Valkey elects none of them.

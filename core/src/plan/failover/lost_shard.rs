@@ -19,7 +19,7 @@ use crate::model::{
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, answering_owners, missing_primaries, possibly_alive_replicas,
-    proof_for_member,
+    proof_for_member, silent_member_with_copy,
 };
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
 use crate::view::{ClusterView, Member};
@@ -47,6 +47,7 @@ fn forget_lost_primary(
         || primary.reachability == Reachability::Responding
         || !primary.replicas.is_empty()
         || possibly_alive_replicas(v, primary).next().is_some()
+        || silent_member_with_copy(v, primary).is_some()
     {
         return Vec::new();
     }

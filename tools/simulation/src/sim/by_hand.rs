@@ -47,8 +47,9 @@ impl World {
                 let target =
                     members.filter_map(|o| self.process(&o.pod.name)).find(|n| n.leads() && n.id != *on);
                 if let Some(target) = target.map(|node| node.id.clone()) {
-                    // It stops at the first slot with keys, and leaves that one open.
-                    drop(self.valkey.migrate_by_key(on, &target, &some, now, &mut self.rng));
+                    // `valkey-cli` waits for every reply. It is stopped at the first slot with keys, and
+                    // leaves that one open.
+                    drop(self.valkey.migrate_by_key(on, &target, &some, false, now, &mut self.rng));
                 }
             }
         }

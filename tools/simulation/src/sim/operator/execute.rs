@@ -153,7 +153,9 @@ impl World {
                 let said = guard::check_migrate_by_key(&source, &target, slots);
                 if let Some(left) = self.unless("move_slots", said, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
-                    self.valkey.migrate_by_key(&on.node, &to.node, &left, now, rng).map_err(No::Failed)?;
+                    self.valkey
+                        .migrate_by_key(&on.node, &to.node, &left, true, now, rng)
+                        .map_err(No::Failed)?;
                 }
             }
             NodeStep::RollBackSlots { on, to, slots, .. } => {

@@ -145,12 +145,13 @@ impl Valkey {
     }
 
     /// Runs one step of a key-by-key migration. Slots are opened in groups, and a slot with keys
-    /// needs several calls.
+    /// needs several calls. With `may_time_out`, the caller sometimes disconnects before a reply.
     pub(crate) fn migrate_by_key(
         &mut self,
         on: &NodeId,
         to: &NodeId,
         slots: &Slots,
+        may_time_out: bool,
         now: i64,
         rng: &mut StdRng,
     ) -> Result<(), Refusal> {
@@ -160,7 +161,7 @@ impl Valkey {
         let mut said = Ok(());
         let mut done = 0;
         let mut closed = Vec::new();
-        let cut_short = rng.random_bool(0.02);
+        let cut_short = rng.random_bool(0.02) && may_time_out;
         let stretch: Vec<u16> = slots.iter().take(STRETCH).collect();
         for group in stretch.chunks(GROUP) {
             let is_open =
