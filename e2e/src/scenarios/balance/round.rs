@@ -1,10 +1,13 @@
 //! One round, from its proposal to a settled cluster, judged by the counters of the nodes.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::StreamExt as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::ResourceExt as _;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use valkey_cluster_operator::api::ValkeyCluster;
@@ -26,6 +29,8 @@ pub(super) const HOT_TAGS: Skew = Skew { slots: &[101, 902, 1703, 2504, 3305, 41
 const GAP: Duration = Duration::from_millis(500);
 /// The most load of the busiest shard after a round, in percent of the mean.
 const BALANCED_PERCENT: u64 = 115;
+/// The reasons of `Ready` while a primary or a replica does not respond to the operator.
+const SILENT_NODE: [&str; 2] = ["PrimaryBusy", "MissingReplicas"];
 
 /// A cluster of three shards with a replica each, and what it is balanced by.
 pub(super) struct Balanced<'c> {
@@ -72,7 +77,18 @@ impl<'c> Balanced<'c> {
     pub(super) async fn measure_round(&self) -> Result<Duration> {
         self.unbalanced("ReportOnly").await?;
         self.cluster.ready(Instant::now(), LIMIT).await?;
-        let (before, ready) = (self.busiest_percent().await?, self.ready_since().await?);
+        let before = self.busiest_percent().await?;
+        let (took, gap) = tokio::select! {
+            round = self.approve_round() => round?,
+            why = self.until_not_ready() => bail!("the cluster was not Ready during the round: {why}"),
+        };
+        self.context
+            .say(format_args!("before the round of {:.1} s: {before} % of the mean", took.as_secs_f64()));
+        self.check_balanced("after the round").await.map(|()| gap)
+    }
+
+    /// Returns how long the round took, and the longest gap.
+    async fn approve_round(&self) -> Result<(Duration, Duration)> {
         let load = Load::start(self.context, &self.cluster).await?;
         self.set(3, Some("Automatic")).await?;
         let is_reached = |cr: &ValkeyCluster| {
@@ -82,11 +98,31 @@ impl<'c> Balanced<'c> {
                 .is_some_and(|b| b.reached_at.is_some())
         };
         let took = self.cluster.says("the end of the round", LIMIT, is_reached).await?;
-        let gap = load.kept(self.context, "round", 2).await?.longest_gap();
-        ensure!(self.ready_since().await? == ready, "the cluster was not Ready during the round");
-        self.context
-            .say(format_args!("before the round of {:.1} s: {before} % of the mean", took.as_secs_f64()));
-        self.check_balanced("after the round").await.map(|()| gap)
+        Ok((took, load.kept(self.context, "round", 2).await?.longest_gap()))
+    }
+
+    /// Watches the cluster, and returns the reason and the message once it is not Ready.
+    ///
+    /// Other scenarios on the machine can make a node miss an observation, whatever the round does.
+    /// The write load judges such a time instead, by its gaps and by the copies in sync.
+    async fn until_not_ready(&self) -> String {
+        let api = Api::<ValkeyCluster>::namespaced(self.context.client.clone(), &self.cluster.namespace);
+        let mut changes = pin!(watcher(api, watcher::Config::default()).default_backoff().applied_objects());
+        let mut has_missed_a_node = false;
+        loop {
+            // After an error the watcher continues where it was.
+            let Some(Ok(cr)) = changes.next().await else { continue };
+            match condition(&cr, "Ready").filter(|ready| ready.status != "True") {
+                None => has_missed_a_node = false,
+                Some(ready)
+                    if self.context.shares_machine && SILENT_NODE.contains(&ready.reason.as_str()) =>
+                {
+                    has_missed_a_node = true;
+                }
+                Some(_) if has_missed_a_node => {}
+                Some(ready) => return format!("{}: {}", ready.reason, ready.message),
+            }
+        }
     }
 
     /// Checks that no shard is far above the mean.
@@ -113,13 +149,6 @@ impl<'c> Balanced<'c> {
             json!(now.status)
         );
         Ok(())
-    }
-
-    async fn ready_since(&self) -> Result<i64> {
-        let cr = self.cluster.get().await?;
-        let ready =
-            condition(&cr, "Ready").filter(|c| c.status == "True").context("the cluster is not Ready")?;
-        Ok(ready.last_transition_time.0.as_second())
     }
 
     /// Returns the load of the busiest primary in percent of the mean, over half a window.

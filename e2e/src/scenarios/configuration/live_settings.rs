@@ -17,6 +17,7 @@ use valkey_cluster_operator::api::{ValkeyCluster, ValkeyClusterStatus};
 
 use crate::harness::context::TestContext;
 use crate::harness::load::test_data::write_keys;
+use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
@@ -121,9 +122,19 @@ async fn check_limit_range(context: &TestContext) -> Result<()> {
     Api::<LimitRange>::namespaced(context.client.clone(), &namespace)
         .create(&PostParams::default(), &range)
         .await?;
-    let cluster = context.apply(&namespace, "demo", json!({ "shards": 1, "replicas": 1 })).await?;
+    // Comparing Pods would not do: a replica that falls behind the writer is replaced without a kill.
+    let mut memory = MemoryWatch::new(context, &namespace);
+    let result = tokio::select! {
+        Err(kill) = memory.until_kill() => Err(kill),
+        result = overfill(context, &namespace) => result,
+    };
+    memory.ask_kernel().and(result)
+}
+
+async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
+    let cluster = context.apply(namespace, "demo", json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let (uids, share) = (cluster.uids().await?, ((64_u64 << 20) * 65 / 100).to_string());
+    let share = ((64_u64 << 20) * 65 / 100).to_string();
     let maxmemory = setting_on_every_node(&cluster, "maxmemory").await?;
     ensure!(maxmemory.values().all(|v| *v == share), "maxmemory is {maxmemory:?} and not {share}");
     let error = write_keys(context, &cluster, 8_000, 10_000).await.err().context("80 MB fit into 64 MiB")?;
@@ -138,10 +149,7 @@ async fn check_limit_range(context: &TestContext) -> Result<()> {
         cr.status.as_ref().is_some_and(named)
     };
     cluster.says("the status to say that memory is full", LIMIT, full).await?;
-    ensure!(cluster.uids().await? == uids, "a process was killed");
-    context.say(format_args!(
-        "64 MiB of a LimitRange: maxmemory {share}, writes refused and reported, no process killed"
-    ));
+    context.say(format_args!("64 MiB of a LimitRange: maxmemory {share}, writes refused and reported"));
     Ok(())
 }
 
