@@ -329,6 +329,21 @@ pub async fn keys_in_slots(
     Ok(Listed { keys: listed.collect::<Result<_, ValkeyError>>()?, leads, databases })
 }
 
+/// Lists up to `count` keys of each slot in each database that is in use.
+pub async fn keys_in_all_databases(
+    node: &dyn Connection,
+    slots: &[u16],
+    count: usize,
+) -> Result<BTreeMap<u32, Vec<Vec<Key>>>, ValkeyError> {
+    let (mut all, mut next) = (BTreeMap::new(), Some(0));
+    while let Some(database) = next {
+        let listed = keys_in_slots(node, database, slots, count).await?;
+        next = listed.databases.range(database + 1..).next().copied();
+        all.insert(database, listed.keys);
+    }
+    Ok(all)
+}
+
 /// `CLUSTER COUNTKEYSINSLOT` for each slot, in one burst: the keys in database 0.
 pub async fn count_keys_in_slots(node: &dyn Connection, slots: &[u16]) -> Result<Vec<u64>, ValkeyError> {
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();

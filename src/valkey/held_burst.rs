@@ -19,15 +19,17 @@ use super::protocol::reply::Reply;
 const POLL: Duration = Duration::from_millis(1);
 
 /// Executes `commands` in one go, and returns their replies. `carrier` and `control` are two
-/// connections to the node. `permit` runs when the node has all commands, right before it executes
-/// them.
+/// connections to the node. `meanwhile` runs again and again until the node has all commands. Then
+/// `permit` runs, right before the node executes them.
 ///
 /// # Errors
-/// If `permit` or a connection fails. Nothing is then executed, unless the node was being unblocked.
-pub async fn run_in_one_go(
+/// If `meanwhile`, `permit` or a connection fails. Nothing is then executed, unless the node was
+/// being unblocked.
+pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
     carrier: Box<dyn Connection>,
     control: &dyn Connection,
     commands: Vec<Vec<&[u8]>>,
+    meanwhile: impl Fn() -> F,
     permit: impl Future<Output = Result<(), ValkeyError>>,
 ) -> Result<Vec<Result<Reply, ValkeyError>>, ValkeyError> {
     let id = carrier.call(&["CLIENT", "ID"]).await?.int()?.to_string();
@@ -37,6 +39,7 @@ pub async fn run_in_one_go(
         received_bytes(control, &id).await? + burst.iter().map(|words| encoded_bytes(words)).sum::<usize>();
     let release = async {
         while received_bytes(control, &id).await? < complete {
+            meanwhile().await?;
             sleep(POLL).await;
         }
         permit.await?;

@@ -269,11 +269,20 @@ impl ValkeyExecutor {
         commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.at, &e))?;
         let limit = patience.max(BURST_TIME);
         let limits = CommandTimeouts { long_reply: limit + Duration::from_secs(1), ..self.access.limits };
-        let access = ConnectOptions { limits, ..self.access.clone() };
-        let addr = SocketAddr::new(on.at.ip, self.ports.client);
-        let patient = self.connector.connect(addr, &access).await.map_err(|e| refusal_error(on.at, &e))?;
+        let patient = self.own_connection(on.at, limits).await?;
         let moved = self.migrate_keys(patient.as_ref(), database, &[vec![key.to_vec()]], limit, to.at).await;
         moved.map_err(|e| refusal_error(on.at, &e))
+    }
+
+    /// Opens a connection that nothing else uses, with other time limits.
+    async fn own_connection(
+        &self,
+        at: &Target,
+        limits: CommandTimeouts,
+    ) -> Result<Box<dyn Connection>, StepError> {
+        let access = ConnectOptions { limits, ..self.access.clone() };
+        let addr = SocketAddr::new(at.ip, self.ports.client);
+        self.connector.connect(addr, &access).await.map_err(|e| refusal_error(at, &e))
     }
 
     /// Runs `MIGRATE` for these keys, with the password that the target accepts.

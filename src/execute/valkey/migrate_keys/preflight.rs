@@ -1,5 +1,6 @@
-//! Measures the keys of slots before they are opened. An open slot that cannot be finished holds
-//! back hand-overs and backups, whereas one that was never opened only stays where it is.
+//! Measures the keys of slots before they are opened. The clients of an open slot get
+//! redirects until it is finished or rolled back, whereas one that was never opened only stays where
+//! it is.
 
 use std::time::Duration;
 
@@ -59,12 +60,9 @@ impl MigrationPath<'_> {
     async fn measure(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
         let (node, refused) = (self.on.node.as_ref(), |e| refusal_error(self.on.at, &e));
         let mut contents = vec![SlotContent::default(); group.len()];
-        let mut next = Some(0);
-        while let Some(database) = next {
-            let each = MEASURED_KEYS / group.len().max(1);
-            let listed = commands::keys_in_slots(node, database, group, each).await.map_err(refused)?;
-            next = listed.databases.range(database + 1..).next().copied();
-            let by_slot = listed.keys.iter().enumerate();
+        let each = MEASURED_KEYS / group.len().max(1);
+        for (database, listed) in commands::keys_in_all_databases(node, group, each).await.map_err(refused)? {
+            let by_slot = listed.iter().enumerate();
             let (places, keys): (Vec<usize>, Vec<&Key>) =
                 by_slot.flat_map(|(place, keys)| keys.iter().map(move |key| (place, key))).unzip();
             let mut sizes = Vec::with_capacity(keys.len());

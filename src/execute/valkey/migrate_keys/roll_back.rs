@@ -4,14 +4,13 @@
 //! would answer nil for these keys. So it closes the slot and restores all of them in one go.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use futures::future::try_join_all;
+use futures::future::{ok, try_join_all};
 
 use super::{MigrationPath, WORK_LIMIT};
 use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error};
-use crate::execute::valkey::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor};
+use crate::execute::valkey::{CommandTimeouts, Target, ValkeyExecutor};
 use crate::model::Slots;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::valkey::commands::{self, Key, SlotState};
@@ -31,7 +30,7 @@ const MOST_KEYS: usize = 100_000;
 /// Keys that one connection reads. The time for `WATCH` grows with the square of their number.
 const KEYS_A_READER: usize = 2000;
 
-/// How long writes to the target wait at most while one connection reads its keys, in milliseconds.
+/// How long writes to the target stay paused unless the pause is renewed, in milliseconds.
 const PAUSE_MS: u64 = 3000;
 
 /// Time limit for the replies to a burst with all keys of a slot.
@@ -106,9 +105,7 @@ impl ValkeyExecutor {
     /// Opens a connection for large bursts, which `maxmemory-clients` does not close.
     async fn patient_connection(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
         let limits = CommandTimeouts { reply: BURST_REPLY, long_reply: BURST_REPLY, ..self.access.limits };
-        let access = ConnectOptions { limits, ..self.access.clone() };
-        let addr = SocketAddr::new(at.ip, self.ports.client);
-        let node = self.connector.connect(addr, &access).await.map_err(|e| refusal_error(at, &e))?;
+        let node = self.own_connection(at, limits).await?;
         node.call(&["CLIENT", "NO-EVICT", "on"]).await.map_err(|e| refusal_error(at, &e))?;
         Ok(node)
     }
@@ -150,11 +147,11 @@ async fn return_keys(
     readers: Vec<Box<dyn Connection>>,
     carrier: Box<dyn Connection>,
 ) -> Result<Vec<MovedKey>, ValkeyError> {
-    let source = path.on.node.as_ref();
+    let (source, target) = (path.on.node.as_ref(), path.to.node.as_ref());
     check_accepts_writes(source).await?;
     let settings = commands::config_get(source, &[MAXMEMORY]).await?;
     let maxmemory = settings.get(MAXMEMORY).map_or("0", String::as_str);
-    let keys = dump_and_watch(path.to.node.as_ref(), &readers, slot).await?;
+    let keys = dump_and_watch(target, &readers, slot).await?;
 
     let number = slot.to_string();
     let close = words(&["CLUSTER", "SETSLOT", &number, "STABLE"]);
@@ -166,8 +163,9 @@ async fn return_keys(
     }
     // The second `SETSLOT` waits until the replicas have the keys.
     burst.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close]);
-    let mut replies =
-        run_in_one_go(carrier, source, burst, close_target(path, slot, &readers, &keys)).await?;
+    let keep_paused = || pause::pause_writes(target, PAUSE_MS);
+    let closing = close_target(path, slot, &readers, &keys);
+    let mut replies = run_in_one_go(carrier, source, burst, keep_paused, closing).await?;
     // The source has all keys even if a replica is late.
     replies.pop();
     for reply in replies {
@@ -239,10 +237,13 @@ async fn close_target(
     let has_new_keys =
         keys_of(target, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
     let touched = try_join_all(readers.iter().map(|reader| has_touched_keys(reader.as_ref()))).await?;
-    if !has_new_keys && !touched.contains(&true) && begun.elapsed() < CLOSED_FOR {
-        return Ok(());
+    if has_new_keys || touched.contains(&true) {
+        return Err(ValkeyError::Server(format!("the keys of slot {slot} changed while they were read")));
     }
-    Err(ValkeyError::Server(format!("the keys of slot {slot} changed while they were read")))
+    if begun.elapsed() >= CLOSED_FOR {
+        return Err(ValkeyError::Server(format!("closing slot {slot} took too long")));
+    }
+    Ok(())
 }
 
 /// Whether a key has changed that this connection watches.
@@ -265,17 +266,15 @@ async fn delete_copies(
         burst.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
     }
     burst.push(words(&["CLUSTER", "SETSLOT", &number, "STABLE"]));
-    let replies = run_in_one_go(carrier, to.node.as_ref(), burst, async { Ok(()) }).await?;
+    let replies = run_in_one_go(carrier, to.node.as_ref(), burst, || ok(()), ok(())).await?;
     replies.into_iter().try_for_each(|reply| reply.map(drop))
 }
 
 /// Lists the keys of a slot with their databases: more than [`MOST_KEYS`] only if it has more.
 async fn keys_of(node: &dyn Connection, slot: u16) -> Result<Vec<(String, Key)>, ValkeyError> {
-    let (mut keys, mut next) = (Vec::new(), Some(0));
-    while let Some(database) = next {
-        let listed = commands::keys_in_slots(node, database, &[slot], MOST_KEYS + 1).await?;
-        next = listed.databases.range(database + 1..).next().copied();
-        keys.extend(listed.keys.into_iter().flatten().map(|key| (database.to_string(), key)));
+    let mut keys = Vec::new();
+    for (database, listed) in commands::keys_in_all_databases(node, &[slot], MOST_KEYS + 1).await? {
+        keys.extend(listed.into_iter().flatten().map(|key| (database.to_string(), key)));
     }
     Ok(keys)
 }

@@ -121,3 +121,27 @@ async fn slot_migration_ends_while_clients_count_on_real_servers() {
         assert!(counted > 1, "no client has counted meanwhile");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn keys_of_all_databases_are_rolled_back_on_real_servers() {
+    for program in programs() {
+        let (w, _) = World::formed(&program, &["--cluster-databases", "16"]).await;
+        for database in ["0", "5", "11"] {
+            write(&w, database).await;
+        }
+        let open = |word, id: usize| ["CLUSTER", "SETSLOT", SLOT, word, w.ids[id].as_str()];
+        client(&w, 1, "0").await.call(&open("IMPORTING", 0)).await.unwrap().ok().unwrap();
+        client(&w, 0, "0").await.call(&open("MIGRATING", 1)).await.unwrap().ok().unwrap();
+        let target = w.servers[1].addr();
+        let (host, port) = (target.ip().to_string(), target.port().to_string());
+        for (database, key) in [("0", "{b}0"), ("5", "{b}499"), ("11", "{b}0")] {
+            let source = client(&w, 0, database).await;
+            source.call(&["MIGRATE", &host, &port, key, database, "5000"]).await.unwrap().ok().unwrap();
+        }
+        let slots = SLOT.parse().unwrap();
+        w.done(NodeStep::RollBackSlots { on: w.on(0), to: w.on(1), slots, most_bytes: 1 << 20 }).await;
+        complete(&w, 0, 2).await;
+        w.until("the target is empty", |n| n[1].keys + n[3].keys == 0).await;
+    }
+}
