@@ -1,7 +1,9 @@
 //! Loads a backup into closed shards, whose number need not be that of the backup.
 
+use std::collections::BTreeMap;
 use std::io;
 
+use valkey_cluster_core::model::balance::PerSlot;
 use valkey_cluster_core::model::transfer::{BackupChoice, Loaded, Task, TransferPhase};
 use valkey_cluster_core::model::{Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
@@ -94,18 +96,19 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn files_with(&self, slots: &Slots) -> Vec<&ShardFile> {
-        self.manifest.shards.iter().filter(|file| file.slots.overlaps(slots)).collect()
+        self.manifest.shards.iter().filter(|file| file.slots_with_keys().overlaps(slots)).collect()
     }
 
     fn check_fit(&self) -> Result<()> {
         let files = self.files_with(&self.task.slots);
         files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
+        let owners = files.iter().filter(|file| file.slots.overlaps(&self.task.slots));
         let needs = Needs {
             version: files.iter().filter_map(|file| file.server_version.parse::<Version>().ok()).max(),
             databases: files.iter().map(|file| file.databases).max().unwrap_or(0),
             data: SourceData {
-                bytes: files.iter().flat_map(|file| file.memory_by_slot()).collect(),
-                shards: files.iter().map(|file| file.slots.clone()).collect(),
+                bytes: memory_by_slot(&files),
+                shards: owners.map(|file| file.slots.clone()).collect(),
                 largest_value: files.iter().map(|file| file.largest_value).max().unwrap_or(0),
             },
         };
@@ -129,24 +132,56 @@ impl Run<'_> {
 
     /// Loads these slots. Returns the shards that are complete, and why the others are not.
     fn load(&self, slots: &Slots) -> Result<(Vec<LoadedShard>, Option<Error>)> {
-        // In a refill, the operator copies the present libraries from the other shards.
-        let libraries = self.task.slots.is_all();
         let (targets, files) = (Targets::find(self.task, self.access, slots)?, self.files_with(slots));
-        targets.empty(libraries)?;
+        targets.empty(self.takes_libraries())?;
         self.progress.begin(TransferPhase::Copying, count_keys(&files));
+        // The keys of the owner of a slot come last, and replace those of its target.
+        self.load_files(&targets, &files, |file| file.imported_slots.and(slots))?;
+        self.load_files(&targets, &files, |file| file.slots.and(slots))?;
+        targets.loaded_shards()
+    }
+
+    /// Loads some slots of each file.
+    fn load_files(
+        &self,
+        targets: &Targets<'_>,
+        files: &[&ShardFile],
+        slots_of: impl Fn(&ShardFile) -> Slots + Sync,
+    ) -> Result<()> {
+        let files: Vec<&ShardFile> =
+            files.iter().copied().filter(|file| !slots_of(file).is_empty()).collect();
         let has_large_value = files.iter().any(|file| file.largest_value > LARGE_VALUE);
         let streams = if has_large_value { 1 } else { STREAMS.min(files.len()) };
-        map_parallel(files, streams, |file, stop| {
-            let selection = Selection { slots: &file.slots.and(slots), libraries, modules: &self.modules };
-            let mut writer = Writer::new(&targets, streams, false);
+        let loaded = map_parallel(files, streams, |file, stop| {
+            let selection = Selection {
+                slots: &slots_of(file),
+                libraries: self.takes_libraries(),
+                modules: &self.modules,
+            };
+            let mut writer = Writer::new(targets, streams, false);
             self.archive.open_parts(self.name, self.manifest, file)?.load(|stream| {
                 let mut reader = Reader::new(stream, io::sink())?;
                 load_snapshot(&mut reader, &selection, &mut writer, (self.progress, stop))
             })?;
             writer.finish()
-        })?;
-        targets.loaded_shards()
+        });
+        loaded.map(drop)
     }
+
+    /// In a refill, the operator copies the present function libraries from the other shards.
+    fn takes_libraries(&self) -> bool {
+        self.task.slots.is_all()
+    }
+}
+
+/// Estimates the memory of each slot, in bytes. A partly migrated slot has keys in two files.
+fn memory_by_slot(files: &[&ShardFile]) -> PerSlot {
+    let mut sums: BTreeMap<u16, u64> = BTreeMap::new();
+    for (slot, bytes) in files.iter().flat_map(|file| file.memory_by_slot()) {
+        let sum = sums.entry(slot).or_default();
+        *sum = sum.saturating_add(bytes);
+    }
+    sums.into_iter().collect()
 }
 
 fn count_keys(files: &[&ShardFile]) -> u64 {

@@ -84,6 +84,7 @@ impl World {
             | Action::RestartOperator
             | Action::FreezeGuards(_)
             | Action::LargeKey(_)
+            | Action::LargeSlots
             | Action::RefuseLayouts(_)
             | Action::Transfer(_)
             | Action::Memory(_)

@@ -47,8 +47,12 @@ pub struct Encryption {
 pub struct ShardFile {
     /// The name of its folder: the place of the shard in the order of the slots.
     pub shard: usize,
-    /// Its slots. Keys of other slots, which a migration has left in the snapshot, do not count.
+    /// The slots that it owns.
     pub slots: Slots,
+    /// The partly migrated slots of other shards of which it has keys (format 2). If the owner has
+    /// the same key, that one counts. Keys of any other slots are leftovers, and do not count.
+    #[serde(default, skip_serializing_if = "Slots::is_empty")]
+    pub imported_slots: Slots,
     /// The version of the node that has written it.
     pub server_version: String,
     /// The version of its RDB.
@@ -68,7 +72,7 @@ pub struct ShardFile {
     pub largest_value: u64,
     /// The memory that its keys took on the node.
     pub dataset_bytes: u64,
-    /// The size of the names and values in each of its slots, in the RDB.
+    /// The size of the names and values in each of its own and imported slots, in the RDB.
     pub slot_bytes: Vec<u64>,
     /// The names of the modules of the node.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -93,8 +97,14 @@ pub struct StoredParts {
 }
 
 impl Manifest {
-    /// The format that this release writes, and the highest that it reads.
-    pub const FORMAT: u32 = 1;
+    /// The highest format that this release reads and writes.
+    pub const FORMAT: u32 = 2;
+
+    /// Returns the format for these snapshots. Earlier releases can read a backup unless they would
+    /// leave out keys.
+    pub(crate) fn lowest_format_for(shards: &[ShardFile]) -> u32 {
+        if shards.iter().all(|shard| shard.imported_slots.is_empty()) { 1 } else { 2 }
+    }
 
     pub(super) fn parse(json: &[u8]) -> Result<Self> {
         #[derive(Deserialize)]
@@ -130,11 +140,15 @@ impl Manifest {
 }
 
 impl ShardFile {
-    /// Estimates the memory that the keys in each of its slots need, in bytes.
-    pub(crate) fn memory_by_slot(&self) -> impl Iterator<Item = (u16, u64)> {
+    /// Returns the slots whose keys count.
+    pub(crate) fn slots_with_keys(&self) -> Slots {
+        self.slots.or(&self.imported_slots)
+    }
+
+    /// Estimates the memory that its keys need in each of these slots, in bytes.
+    pub(crate) fn memory_by_slot(&self) -> Vec<(u16, u64)> {
         let all = self.slot_bytes.iter().copied().fold(0, u64::saturating_add);
-        self.slots
-            .iter()
-            .zip(self.slot_bytes.iter().map(move |bytes| part_of(self.dataset_bytes, *bytes, all)))
+        let memory = self.slot_bytes.iter().map(|bytes| part_of(self.dataset_bytes, *bytes, all));
+        self.slots_with_keys().iter().zip(memory).collect()
     }
 }

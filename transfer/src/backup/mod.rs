@@ -2,6 +2,7 @@
 
 mod guarded_nodes;
 mod source;
+mod survey;
 
 use std::io::Write;
 use std::net::Shutdown;
@@ -14,9 +15,10 @@ use valkey_cluster_core::model::transfer::{BackupEntry, Consistency, Retention, 
 use valkey_cluster_core::protocol::rdb::Entry;
 
 use self::source::{Snapshot, Source, snapshots_at_one_moment};
+use self::survey::{SurveyedShard, survey_shards};
 use crate::archive::{Archive, BackupName, Keys, Manifest, ShardFile};
 use crate::error::{Error, Result, with_attempts};
-use crate::node::{Access, Connection, ShardNodes, find_shards, read_snapshot, slot_of};
+use crate::node::{Access, Connection, find_shards, read_snapshot, slot_of};
 use crate::parallel::{Stop, joined, map_parallel};
 use crate::progress::Progress;
 
@@ -52,7 +54,7 @@ pub fn back_up(
     let write = || {
         let (shards, pause) = run.store_shards(consistency)?;
         let manifest = Manifest {
-            format: Manifest::FORMAT,
+            format: Manifest::lowest_format_for(&shards),
             cluster: task.cluster.clone(),
             started_at,
             finished_at: Timestamp::now(),
@@ -90,48 +92,45 @@ struct Run<'a> {
 impl Run<'_> {
     /// Stores a snapshot of every shard. Also returns the pause of the writes, if there was one.
     fn store_shards(&self, consistency: Consistency) -> Result<(Vec<ShardFile>, Option<Duration>)> {
-        let (shards, keys) = with_attempts(|| self.survey())?;
-        if consistency == Consistency::Cluster {
-            return with_attempts(|| {
-                self.progress.begin(TransferPhase::Copying, keys);
-                let sources = map_parallel(&shards, shards.len(), |shard, _| self.open_source(shard))?;
-                let (snapshots, pause) = snapshots_at_one_moment(sources)?;
-                tracing::info!(
-                    pause_ms = pause.as_millis(),
-                    "paused the writes for one moment of all shards"
-                );
-                let numbered = snapshots.into_iter().enumerate();
-                let files = map_parallel(numbered, shards.len(), |(at, snapshot), stop| {
-                    self.store(at, snapshot, stop)
-                })?;
-                Ok((files, Some(pause)))
-            });
+        let shards = with_attempts(|| survey_shards(self.task, self.access))?;
+        // Otherwise a key of a partly migrated slot could move between two snapshots, and be in neither.
+        if consistency == Consistency::Cluster || shards.iter().any(|shard| !shard.open_slots.is_empty()) {
+            return with_attempts(|| self.store_one_moment()).map(|(files, pause)| (files, Some(pause)));
         }
-        self.progress.begin(TransferPhase::Copying, keys);
+        self.begin_copying(&shards);
         let files = map_parallel(shards.iter().enumerate(), STREAMS, |(at, shard), stop| {
-            with_attempts(|| self.store(at, self.open_source(shard)?.snapshot()?, stop))
+            with_attempts(|| self.store(at, self.open_present_nodes(shard)?.snapshot()?, stop))
         });
         Ok((files?, None))
     }
 
-    /// Returns the shards, and the number of their keys.
-    fn survey(&self) -> Result<(Vec<ShardNodes>, u64)> {
-        let shards = find_shards(&self.task.seeds, self.access, &self.task.slots)?;
-        let keys = map_parallel(&shards, STREAMS, |shard, _| {
-            Ok(Connection::open(&shard.primary, self.access)?.info(&["keyspace"])?.keys()?)
-        })?;
-        Ok((shards, keys.into_iter().sum()))
+    /// Stores snapshots that all shards take at one moment. Also returns the pause of the writes.
+    fn store_one_moment(&self) -> Result<(Vec<ShardFile>, Duration)> {
+        let shards = survey_shards(self.task, self.access)?;
+        self.begin_copying(&shards);
+        let count = shards.len();
+        let sources =
+            map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task.memory))?;
+        let (snapshots, pause) = snapshots_at_one_moment(sources)?;
+        tracing::info!(pause_ms = pause.as_millis(), "paused the writes for one moment of all shards");
+        let numbered = snapshots.into_iter().enumerate();
+        let files = map_parallel(numbered, count, |(at, snapshot), stop| self.store(at, snapshot, stop))?;
+        Ok((files, pause))
+    }
+
+    fn begin_copying(&self, shards: &[SurveyedShard]) {
+        self.progress.begin(TransferPhase::Copying, shards.iter().map(|shard| shard.keys).sum());
     }
 
     /// Opens the present nodes of a shard. Other snapshots rely on its having the noted slots.
-    fn open_source(&self, noted: &ShardNodes) -> Result<Source> {
-        match &find_shards(&self.task.seeds, self.access, &noted.slots)?[..] {
-            [shard] if shard.slots == noted.slots => {
-                Source::open(shard.clone(), self.access, self.task.memory)
+    fn open_present_nodes(&self, noted: &SurveyedShard) -> Result<Source> {
+        let slots = &noted.nodes.slots;
+        match &find_shards(&self.task.seeds, self.access, slots)?[..] {
+            [nodes] if nodes.slots == *slots => {
+                let shard = SurveyedShard { nodes: nodes.clone(), ..noted.clone() };
+                Source::open(shard, self.access, self.task.memory)
             }
-            _ => {
-                Err(Error::Refused(format!("slots have moved to or from the shard that had {}", noted.slots)))
-            }
+            _ => Err(Error::Refused(format!("slots have moved to or from the shard that had {slots}"))),
         }
     }
 
@@ -179,15 +178,14 @@ impl Run<'_> {
         file: &mut ShardFile,
         stop: &Stop,
     ) -> Result<()> {
-        let mut sizes = vec![0; SLOTS.into()];
+        let (slots, mut sizes) = (file.slots_with_keys(), vec![0; SLOTS.into()]);
         read_snapshot(stream, copy, |reader| {
             file.rdb_version = reader.version();
             while let Some(entry) = reader.next_entry()? {
                 stop.check()?;
                 let Entry::Key(key) = entry else { continue };
                 let (slot, size) = (slot_of(&key.name), reader.skip_value()?);
-                let Some(of_slot) = sizes.get_mut(usize::from(slot)).filter(|_| file.slots.contains(slot))
-                else {
+                let Some(of_slot) = sizes.get_mut(usize::from(slot)).filter(|_| slots.contains(slot)) else {
                     continue;
                 };
                 *of_slot += key.name.len() as u64 + size;
@@ -199,8 +197,7 @@ impl Run<'_> {
             }
             Ok(())
         })?;
-        file.slot_bytes =
-            file.slots.iter().filter_map(|slot| sizes.get(usize::from(slot)).copied()).collect();
+        file.slot_bytes = slots.iter().filter_map(|slot| sizes.get(usize::from(slot)).copied()).collect();
         Ok(())
     }
 }

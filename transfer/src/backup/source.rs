@@ -8,10 +8,11 @@ use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::{Info, Replication};
 
 use super::guarded_nodes::{GuardedNodes, ShardFacts};
+use super::survey::SurveyedShard;
 use crate::archive::{ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::node::{
-    Access, Connection, Position, ShardNodes, introduce_replica, own_line, read_full_resync, request_snapshot,
+    Access, Connection, Position, introduce_replica, own_line, read_full_resync, request_snapshot,
 };
 
 /// How long a replica may take to receive what its primary has written.
@@ -21,7 +22,7 @@ const FORKING: Duration = Duration::from_secs(5);
 
 /// A node that is about to fork for a backup.
 pub(super) struct Source {
-    shard: ShardNodes,
+    shard: SurveyedShard,
     stream: Connection,
     guard: GuardedNodes,
     /// What the node has said about itself.
@@ -42,12 +43,13 @@ impl Source {
     /// Takes a replica that is in sync, or else the primary. A reader of a primary would delay
     /// full syncs and slot migrations, and its fork would delay the clients.
     ///
-    /// A replica that lacks a module seems to be in sync, but has none of that module's keys.
-    pub(super) fn open(shard: ShardNodes, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
-        let mut primary = Connection::open(&shard.primary, access)?;
+    /// A replica that lacks a module seems to be in sync, but has none of that module's keys. The
+    /// guard of a replica needs a slot that is not being migrated.
+    pub(super) fn open(shard: SurveyedShard, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
+        let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
-        let modules = primary.modules()?;
-        let replica = shard.replicas.iter().find_map(|address| {
+        let (modules, slots) = (primary.modules()?, shard.whole_slots());
+        let replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
             let mut replica = Connection::open(address, access).ok()?;
             replica.modules().ok().filter(|own| own.is_superset(&modules))?;
             wait_for_writes(&mut replica, &primary.info(&["replication"]).ok()?).ok().map(|()| replica)
@@ -55,7 +57,7 @@ impl Source {
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;
         let info = stream.info(&["server", "memory"])?;
         introduce_replica(&mut stream, true)?;
-        let facts = ShardFacts { access, slots: &shard.slots, memory, size: info.count("used_memory") };
+        let facts = ShardFacts { access, slots: &slots, memory, size: info.count("used_memory") };
         let guard =
             GuardedNodes::prepare(primary, replica, &stream, facts).map_err(|error| stream.failure(error))?;
         Ok(Self { shard, stream, guard, info, modules })
@@ -72,7 +74,8 @@ impl Source {
         check_slots(&mut self.guard.primary, &self.shard)?;
         let file = ShardFile {
             shard: 0,
-            slots: self.shard.slots,
+            imported_slots: self.shard.imported_slots(),
+            slots: self.shard.nodes.slots,
             server_version: self.info.version()?.to_string(),
             rdb_version: 0,
             replication_id: position.id,
@@ -121,10 +124,10 @@ pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<S
     Ok((snapshots.collect::<Result<_>>()?, pause))
 }
 
-/// Checks that the primary has exactly the noted slots, and all their keys. While a slot migrates
-/// key by key, a key can be in neither snapshot.
-fn check_slots(primary: &mut Connection, shard: &ShardNodes) -> Result<()> {
-    if own_line(primary, shard)?.open_slots.is_empty() {
+/// Checks that the primary still has exactly the noted slots, of which the same ones are open. The
+/// keys of any other open slot could be in no snapshot.
+fn check_slots(primary: &mut Connection, shard: &SurveyedShard) -> Result<()> {
+    if own_line(primary, &shard.nodes)?.open_slots == shard.open_slots {
         return Ok(());
     }
     Err(primary.failure(Error::Refused("slots are moving to or from it".to_owned())))

@@ -14,4 +14,6 @@ pub(crate) use resp::{read_command, write_command};
 pub(crate) use snapshot::{
     Position, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
 };
-pub(crate) use topology::{ShardNodes, find_shards, own_line, shards_listed_by, slot_of};
+pub(crate) use topology::{
+    ShardNodes, find_shard_without_slots, find_shards, own_line, shards_listed_by, slot_of,
+};

@@ -32,12 +32,7 @@ pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) 
 /// Returns the shards that have these slots, in the order of their slots.
 pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<Vec<ShardNodes>> {
     let lines = read_lines(node)?;
-    let asked_at = node.address().rsplit(':').next().and_then(|port| port.parse().ok());
-    // A node that has never met another one does not know its address.
-    let address = |line: &NodeLine| match line.ip {
-        Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(asked_at)).to_string()),
-        None => line.has_flag(Flag::Myself).then(|| node.address().to_owned()),
-    };
+    let address = |line: &NodeLine| address_of(line, node);
     let is_fit = |line: &&NodeLine| {
         ![Flag::Suspected, Flag::Failed, Flag::NoFailover].iter().any(|flag| line.has_flag(*flag))
     };
@@ -59,6 +54,27 @@ pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<V
         Ok(shards)
     } else {
         Err(Error::Interrupted(format!("slots {missing} have no primary")))
+    }
+}
+
+/// Returns a primary that owns no slots, as `lister` lists it, without its replicas.
+pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> Result<ShardNodes> {
+    let line = read_lines(lister)?.into_iter().find(|line| line.id == *id && line.primary.is_none());
+    match line.and_then(|line| address_of(&line, lister)) {
+        Some(primary) => {
+            Ok(ShardNodes { id: id.clone(), primary, replicas: Vec::new(), slots: Slots::none() })
+        }
+        None => Err(Error::Interrupted(format!("{} does not list node {id} as a primary", lister.address()))),
+    }
+}
+
+/// Returns the address of a node in the list of `lister`. A node that has never met another one does
+/// not know its own.
+fn address_of(line: &NodeLine, lister: &Connection) -> Option<String> {
+    let asked_at = lister.address().rsplit(':').next().and_then(|port| port.parse().ok());
+    match line.ip {
+        Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(asked_at)).to_string()),
+        None => line.has_flag(Flag::Myself).then(|| lister.address().to_owned()),
     }
 }
 

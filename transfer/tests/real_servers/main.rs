@@ -16,6 +16,7 @@ mod benchmark;
 mod imports;
 mod modules;
 mod one_moment;
+mod open_slots;
 mod restore_failures;
 mod restore_layouts;
 mod round_trips;

@@ -63,7 +63,7 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
         refuses("manifest.json", &cut, "manifest is damaged");
         let salt = archive.keys.as_ref().map(|_| ("\"salt\":\"", "\"salt\":\"0", "is damaged"));
         let edits = [
-            ("\"format\":1", "\"format\":2", "upgrade the operator"),
+            ("\"format\":1", "\"format\":3", "upgrade the operator"),
             ("\"rdbVersion\":80", "\"rdbVersion\":81", "RDB version 81"),
             ("\"parts\":7", "\"parts\":6", "is damaged"),
             ("0-8191", "0-8190", "every slot once"),

@@ -11,6 +11,7 @@ use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER};
 use valkey_cluster_transfer::archive::{Archive, Keys, ObjectStorage};
 use valkey_cluster_transfer::{self as transfer, Error, Progress, Value};
 
+use crate::open_slots::open_slot;
 use crate::support::{
     Cluster, Folder, KEY, assert_equal, assert_refused, back_up, call, clusters, contents, count, fill,
     fill_newer, restore, valkey, wait_until,
@@ -141,11 +142,15 @@ fn the_backups_of_earlier_releases_are_restored() {
         fs::create_dir(&folder).unwrap();
         fill(&cluster);
         fill_newer(&cluster);
+        cluster.client().run("SET {b}stays source; SET {b}both source; SET {b}moved target");
         fs::write(folder.join("contents.json"), serde_json::to_vec_pretty(&contents(&cluster)).unwrap())
             .unwrap();
+        cluster.client().run("DEL {b}moved");
+        open_slot(&cluster);
         for archive in archives(&folder) {
             back_up(&cluster.task(), &archive, Shard).unwrap();
         }
+        return;
     }
     let folders: Vec<_> = fs::read_dir(kept).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!folders.is_empty());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::next_migration::waiting_for_newer_target;
-use crate::model::{NodeId, NodeStep, Plan, Proposal, Reason, Slots, Target};
+use crate::model::{BlockReason, NodeId, NodeStep, Plan, Proposal, Reason, Slots, Target};
 use crate::plan::analysis::forks::running_guard;
 use crate::plan::analysis::slot_ownership::{can_import_from, can_read_all_keys};
 use crate::view::{ClusterView, Member};
@@ -19,6 +19,12 @@ const ROLLBACK_SHARE: u64 = 8;
 /// failed over meanwhile, they go to its new primary. Slots that cannot be finished are rolled back.
 pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
     for ((on, to), slots) in open_slots_by_pair(v) {
+        let stall = v.snapshot.history.stalls.between(on.shard, to.shard);
+        // A backup takes the keys of both nodes, and relies on their staying where they are.
+        if let Some(failure) = stall.filter(|_| v.snapshot.kubernetes.transfers.is_backing_up()) {
+            plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
+            continue;
+        }
         let (source, target) = (v.by_id(&on.node), v.by_id(&to.node));
         let nodes = source.and_then(Member::node).zip(target.and_then(Member::node));
         let can_finish = nodes.is_none_or(|(source, target)| can_import_from(target, source));
@@ -28,7 +34,7 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
         } else {
             plan.waiting.push(waiting_for_newer_target(&on, &to));
         }
-        let has_stalled = !can_finish || v.snapshot.history.stalls.between(on.shard, to.shard).is_some();
+        let has_stalled = !can_finish || stall.is_some();
         // A rollback lifts the pause of the target, which the guard of a fork relies on.
         let can_return = nodes.is_some_and(|(source, target)| can_read_all_keys(source, target))
             && target.is_some_and(|target| running_guard(v, target).is_none());

@@ -1,12 +1,14 @@
 //! Backups: starts the Pod when one is due, and deletes it once the status has its result.
 //!
-//! A backup waits for nothing but a cluster whose slots are all served and at rest, and nothing
-//! waits for a backup. It gives way to full syncs by itself, and is stopped when slots move.
+//! A backup waits for nothing but a cluster whose slots are all served and at rest, and only a
+//! stalled migration waits for a backup. It gives way to full syncs by itself, and is stopped when
+//! slots move.
 
 use crate::model::transfer::{BackupSettings, TransferKind, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Slots};
 use crate::plan::analysis::backups::next_backup;
 use crate::plan::analysis::members;
+use crate::plan::analysis::slot_ownership::is_migrating_slots;
 use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
 use crate::view::ClusterView;
 
@@ -50,5 +52,5 @@ fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if members::has_just_found_no_room(v) {
         return Some("a member may need its room");
     }
-    v.responding().any(|(_, node)| node.is_moving_slots()).then_some("slots are moving")
+    v.shards().any(|(shard, _)| is_migrating_slots(v, shard)).then_some("slots are moving")
 }

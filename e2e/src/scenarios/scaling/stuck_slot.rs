@@ -1,5 +1,6 @@
 //! A value is too large to move key by key. Its slot stays on its shard or returns to it, and
-//! neither a backup nor the upgrade that the status advises waits for it.
+//! neither a backup nor the upgrade that the status advises waits for it. Nor does a backup wait for
+//! a slot that is too large to return.
 
 use std::time::Instant;
 
@@ -36,7 +37,8 @@ async fn run(context: &TestContext) -> Result<()> {
         json!({ "shards": 1, "replicas": 1, "image": OLD_IMAGE, "backup": { "storage": volume.spec } });
     let cluster = context.apply(&namespace, "demo", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let [large, small] = ["large", "small"].map(|name| format!("{{{}}}{name}", tag_for(SLOT)));
+    let [large, small, heavy] =
+        ["large", "small", "heavy"].map(|name| format!("{{{}}}{name}", tag_for(SLOT)));
     Server::primary(&cluster, 0).await?.call(&["SETRANGE", &large, "70000000", "x"]).await?;
 
     patch(&cluster, json!({ "spec": { "shards": 2 } })).await?;
@@ -45,7 +47,15 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.says("the slot to be stuck", LIMIT, is_stuck).await?;
     ensure_closed(&cluster).await?;
 
-    open_with_key_on_target(&cluster, &small).await?;
+    open_with_keys_on_target(&cluster, &small, &heavy).await?;
+    back_up(&cluster).await?;
+    let backup = cluster.get().await?.status.and_then(|status| status.backup);
+    let stored = backup.and_then(|backup| Some(backup.recent.first()?.keys));
+    ensure!(stored == Some(3), "the backup of the open slot has {stored:?} of 3 keys");
+
+    let mut target = Server::primary(&cluster, 1).await?;
+    target.call(&["ASKING"]).await?;
+    target.call(&["DEL", &heavy]).await?;
     eventually("the rollback", LIMIT, async || ensure_closed(&cluster).await).await?;
     let value = Server::primary(&cluster, 0).await?.number(&["STRLEN", &small]).await?;
     ensure!(value == 4, "the key that had moved has {value} bytes");
@@ -59,8 +69,9 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Leaves the slot as an operator does that opens it without measuring its keys.
-async fn open_with_key_on_target(cluster: &Cluster, key: &str) -> Result<()> {
+/// Leaves the slot as an operator does that opens it without measuring its keys. The key `heavy` is
+/// too large to return.
+async fn open_with_keys_on_target(cluster: &Cluster, small: &str, heavy: &str) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
     let is_paused = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
@@ -71,7 +82,9 @@ async fn open_with_key_on_target(cluster: &Cluster, key: &str) -> Result<()> {
     target.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from[..40]]).await?;
     source.call(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to[..40]]).await?;
     target.call(&["ASKING"]).await?;
-    target.call(&["SET", key, "kept"]).await?;
+    target.call(&["SET", small, "kept"]).await?;
+    target.call(&["ASKING"]).await?;
+    target.call(&["SETRANGE", heavy, "70000000", "x"]).await?;
     patch(cluster, json!({ "spec": { "paused": false } })).await
 }
 

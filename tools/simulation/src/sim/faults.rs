@@ -129,6 +129,7 @@ impl World {
                 self.operators.resize(*n, Operator::default());
                 self.guards.retain(|(operator, _), _| operator < n);
             }
+            Action::LargeSlots => self.valkey.has_large_slots = true,
             Action::LargeKey(slot) => self.set_large_key(*slot),
             Action::FreezeGuards(seconds) => self.freeze_guards(*seconds),
             Action::RestartOperator => {

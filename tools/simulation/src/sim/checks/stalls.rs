@@ -7,9 +7,10 @@ use crate::sim::world::World;
 const OPEN_S: i64 = 20;
 
 impl World {
-    /// Returns an error if the slot with the large key has been open for too long.
+    /// Returns an error if the slot with the large key could be rolled back, and has been open for
+    /// too long.
     pub(crate) fn stalled_slot(&mut self) -> Option<String> {
-        let slot = self.valkey.large_key?;
+        let slot = self.valkey.large_key.filter(|_| !self.valkey.has_large_slots)?;
         let is_open = self.valkey.nodes.values().any(|node| node.leads() && node.open.contains_key(&slot));
         self.watch.open_since = is_open.then(|| self.watch.open_since.unwrap_or(self.now));
         let open_for = self.now - self.watch.open_since?;

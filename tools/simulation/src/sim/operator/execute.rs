@@ -161,7 +161,7 @@ impl World {
             NodeStep::RollBackSlots { on, to, slots, .. } => {
                 let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
                 if let Some(left) = guard::check_migrate_by_key(&source, &target, slots).map_err(stale)? {
-                    self.valkey.roll_back(&on.node, &to.node, &left);
+                    self.valkey.roll_back(&on.node, &to.node, &left).map_err(No::Failed)?;
                 }
             }
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {

@@ -74,8 +74,9 @@ fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
     let slot = written_slots().last().expect("clients write");
     let work = pick(rng, &["back up", "image valkey:10", "restart the operator", "delete primary 0"]);
     let (at, upset) = (rng.random_range(21..60), upset(rng));
+    let size = pick(rng, &["", "at 19 large slots\n"]);
     let lines = format!(
-        "at 19 large key {slot}\nat 20 shards {after}\n{upset}\nat {at} {work}\nat 180 large key off"
+        "{size}at 19 large key {slot}\nat 20 shards {after}\n{upset}\nat {at} {work}\nat 180 large key off"
     );
     (before, lines)
 }

@@ -83,6 +83,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Evict(_) => "eviction asked for",
         Action::Drain(_) => "worker drained",
         Action::Script(..) => "node blocked by a script",
+        Action::LargeSlots => "slots too large to roll back",
         Action::LargeKey(_) => "key too large to move",
         Action::FreezeGuards(_) => "guards of forks frozen",
         Action::Subscribers(..) => "subscribers that do not read",

@@ -44,11 +44,24 @@ impl World {
         Ok(all)
     }
 
+    /// Returns the counters of partly migrated slots that are on their targets. Both ends have to agree.
+    fn migrated_counters(&self, primaries: &[&Node]) -> Result<Vec<(u16, u64)>, String> {
+        let mut counters = Vec::new();
+        for node in primaries {
+            for (slot, (is_source, other)) in &node.open {
+                let expected = (!is_source, node.id.clone());
+                let agrees = |end: &&Node| end.of.is_none() && end.open.get(slot) == Some(&expected);
+                let end = self.valkey.nodes.get(other).filter(agrees).ok_or("slots are moving")?;
+                counters.extend(end.data.get(slot).filter(|_| *is_source).map(|counter| (*slot, *counter)));
+            }
+        }
+        Ok(counters)
+    }
+
     pub(super) fn back_up(&mut self, task: &Task) -> Result<TransferResult, String> {
         let (primaries, load) = (self.primaries_for(task)?, self.valkey.load.unwrap_or_default());
-        if primaries.iter().any(|node| !node.open.is_empty()) {
-            return Err("slots are moving".to_owned());
-        }
+        let mut counters = self.migrated_counters(&primaries)?;
+        counters.extend(primaries.iter().flat_map(|node| node.data.clone()));
         let sizes = primaries.iter().flat_map(|node| {
             let all = load.data_share(&node.slots);
             node.slots
@@ -58,7 +71,7 @@ impl World {
         let backup = Backup {
             name: format!("backup-{}", self.now),
             is_own: true,
-            counters: primaries.iter().flat_map(|node| node.data.clone()).collect(),
+            counters: counters.into_iter().collect(),
             bytes: sizes.collect(),
             shards: primaries.iter().map(|node| node.slots.clone()).collect(),
         };

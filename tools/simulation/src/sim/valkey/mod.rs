@@ -219,6 +219,8 @@ pub struct Valkey {
     pub(crate) transfers: Vec<Transfer>,
     /// The slot with a key that cannot move key by key.
     pub(crate) large_key: Option<u16>,
+    /// Whether open slots have too many keys on their target to be rolled back.
+    pub(crate) has_large_slots: bool,
     /// Addresses on workers without power, where connections time out.
     pub(crate) dark: BTreeSet<IpAddr>,
     /// The memory limit and the data, if the run has them.

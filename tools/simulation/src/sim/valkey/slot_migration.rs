@@ -228,7 +228,10 @@ impl Valkey {
 
     /// Returns the keys of open slots to their source, and closes them. Like the operator, it deletes
     /// the keys from the target only when the replicas of the source have them.
-    pub(crate) fn roll_back(&mut self, on: &NodeId, to: &NodeId, slots: &Slots) {
+    pub(crate) fn roll_back(&mut self, on: &NodeId, to: &NodeId, slots: &Slots) -> Result<(), Refusal> {
+        if self.has_large_slots {
+            return Err("the target has too many keys of the slot already".into());
+        }
         for slot in slots.iter() {
             if let Some(value) = self.get_mut(to).data.remove(&slot) {
                 let has_them = |n: &&mut Node| n.id == *on || (n.of.as_ref() == Some(on) && n.repl.up);
@@ -239,6 +242,7 @@ impl Valkey {
             self.set_slot(on, slot, None);
             self.set_slot(to, slot, None);
         }
+        Ok(())
     }
 
     /// `CLUSTER SETSLOT`: applied first by the replicas, then by the node itself.

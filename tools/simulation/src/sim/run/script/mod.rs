@@ -110,6 +110,8 @@ pub enum Action {
     FreezeGuards(i64),
     /// Lets a key in this slot grow too large to move whenever the slot is opened, or deletes it.
     LargeKey(Option<u16>),
+    /// Makes open slots too large to be rolled back.
+    LargeSlots,
     /// Makes the API server refuse this many writes of another `status.balance`.
     RefuseLayouts(usize),
     /// Kills the server with SIGKILL.
@@ -236,6 +238,7 @@ impl Action {
                 | Action::Balance(_)
                 | Action::Demand(_)
                 | Action::LargeKey(_)
+                | Action::LargeSlots
                 | Action::Replicas(1..)
                 | Action::Image(_)
                 | Action::Config(..)
@@ -314,6 +317,7 @@ impl fmt::Display for Action {
             Action::Fill(percent) => write!(f, "fill {percent}"),
             Action::FreezeGuards(seconds) => write!(f, "freeze guards for {seconds}"),
             Action::LargeKey(Some(slot)) => write!(f, "large key {slot}"),
+            Action::LargeSlots => write!(f, "large slots"),
             Action::LargeKey(None) => write!(f, "large key off"),
             Action::RestartOperator => write!(f, "restart the operator"),
             Action::RefuseLayouts(n) => write!(f, "refuse-layouts {n}"),

@@ -112,6 +112,7 @@ fn action(text: &str) -> Result<Action, String> {
         ["demand", rest @ ..] => Action::Demand(rest.join(" ").parse()?),
         ["fill", _] => Action::Fill(short(1)?.into()),
         ["freeze", "guards", "for", _] => Action::FreezeGuards(short(3)?.into()),
+        ["large", "slots"] => Action::LargeSlots,
         ["large", "key", "off"] => Action::LargeKey(None),
         ["large", "key", _] => Action::LargeKey(Some(short(2)?)),
         ["restart", "the", "operator"] => Action::RestartOperator,

@@ -1,0 +1,78 @@
+//! Finds the nodes that have keys: the owners of the slots, and the targets of partly migrated ones.
+
+use std::collections::BTreeSet;
+
+use valkey_cluster_core::model::transfer::Task;
+use valkey_cluster_core::model::{NodeId, Slots};
+use valkey_cluster_core::protocol::{Direction, OpenSlot};
+
+use crate::error::{Error, Result};
+use crate::node::{Access, Connection, ShardNodes, find_shard_without_slots, find_shards, own_line};
+use crate::parallel::map_parallel;
+
+/// Primaries that are asked at the same time.
+const PARALLEL: usize = 8;
+
+/// A shard, as its primary has described it.
+#[derive(Clone)]
+pub(super) struct SurveyedShard {
+    pub(super) nodes: ShardNodes,
+    pub(super) open_slots: Vec<OpenSlot>,
+    pub(super) keys: u64,
+}
+
+impl SurveyedShard {
+    fn read(nodes: ShardNodes, access: &Access) -> Result<Self> {
+        let mut primary = Connection::open(&nodes.primary, access)?;
+        let open_slots = own_line(&mut primary, &nodes)?.open_slots;
+        Ok(Self { nodes, open_slots, keys: primary.info(&["keyspace"])?.keys()? })
+    }
+
+    fn open_towards(&self, direction: Direction) -> impl Iterator<Item = &OpenSlot> {
+        self.open_slots.iter().filter(move |open| open.direction == direction)
+    }
+
+    /// Returns the slots of other shards of which it has received keys.
+    pub(super) fn imported_slots(&self) -> Slots {
+        self.open_towards(Direction::Importing).map(|open| open.slot).collect()
+    }
+
+    /// Returns the slots of which it has all keys.
+    pub(super) fn whole_slots(&self) -> Slots {
+        self.nodes.slots.minus(&self.open_towards(Direction::Migrating).map(|open| open.slot).collect())
+    }
+}
+
+/// Returns the shards in the order of their slots, and then the targets that own no slot yet.
+///
+/// # Errors
+/// If a primary does not reply, or if a slot is open on only one end of its migration.
+pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<SurveyedShard>> {
+    let owners = find_shards(&task.seeds, access, &task.slots)?;
+    let mut shards = map_parallel(owners, PARALLEL, |nodes, _| SurveyedShard::read(nodes, access))?;
+    for source in shards.clone() {
+        for open in source.open_towards(Direction::Migrating) {
+            if shards.iter().all(|shard| shard.nodes.id != open.other) {
+                let mut lister = Connection::open(&source.nodes.primary, access)?;
+                shards
+                    .push(SurveyedShard::read(find_shard_without_slots(&mut lister, &open.other)?, access)?);
+            }
+        }
+    }
+    if migrations(&shards, Direction::Migrating) == migrations(&shards, Direction::Importing) {
+        return Ok(shards);
+    }
+    Err(Error::Refused("slots are moving, and their source and their target do not agree".to_owned()))
+}
+
+/// Returns the slot, the source and the target of each migration, as one of its ends reports it.
+fn migrations(shards: &[SurveyedShard], direction: Direction) -> BTreeSet<(u16, &NodeId, &NodeId)> {
+    let mut all = BTreeSet::new();
+    for shard in shards {
+        all.extend(shard.open_towards(direction).map(|open| match direction {
+            Direction::Migrating => (open.slot, &shard.nodes.id, &open.other),
+            Direction::Importing => (open.slot, &open.other, &shard.nodes.id),
+        }));
+    }
+    all
+}
