@@ -97,10 +97,7 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
     let mut memory = MemoryWatch::new(context, &cluster.namespace);
     let out_and_in =
         async { anyhow::Ok([scale(context, &cluster, 4).await?, scale(context, &cluster, 3).await?]) };
-    let changes = tokio::select! {
-        changes = out_and_in => changes?,
-        killed = memory.until_kill() => match killed? {},
-    };
+    let changes = memory.during(out_and_in).await?;
     pause(&cluster, 3).await?;
     let (plain_took, plain_gap) = migrate_there_and_back(context, &cluster).await?;
     let plain = "one plain `CLUSTER MIGRATESLOTS`";

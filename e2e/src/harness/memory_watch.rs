@@ -36,8 +36,20 @@ impl<'a> MemoryWatch<'a> {
         Self { context, api, pods: BTreeMap::new(), peak_percent: None }
     }
 
+    /// Watches while `work` runs, and returns its result.
+    ///
+    /// # Errors
+    /// The first kill, which is the cause of whatever else has failed.
+    pub(crate) async fn during<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let result = tokio::select! {
+            Err(kill) = self.until_kill() => Err(kill),
+            result = work => result,
+        };
+        self.ask_kernel().and(result)
+    }
+
     /// Watches until it is dropped, or fails with the first kill.
-    pub(crate) async fn until_kill(&mut self) -> Result<Infallible> {
+    async fn until_kill(&mut self) -> Result<Infallible> {
         let changes = watcher(self.api.clone(), watcher::Config::default()).default_backoff();
         let mut changes = std::pin::pin!(changes.touched_objects());
         let mut samples = tokio::time::interval(SAMPLE);
@@ -55,7 +67,7 @@ impl<'a> MemoryWatch<'a> {
     }
 
     /// Notes the peaks, and fails if the kernel has killed a process of a Pod.
-    pub(crate) fn ask_kernel(&mut self) -> Result<()> {
+    fn ask_kernel(&mut self) -> Result<()> {
         let Some(sandbox) = self.context.kubernetes().sandbox() else { return Ok(()) };
         for (uid, pod) in &self.pods {
             let Some(on) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) else { continue };

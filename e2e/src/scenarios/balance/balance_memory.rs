@@ -49,10 +49,7 @@ async fn under_the_fastest_writer(context: &TestContext) -> Result<()> {
     let written = count_keys(cluster).await?;
     let writer = Overwrites::start(cluster, &tagged).await?;
     let mut memory = MemoryWatch::new(context, &cluster.namespace);
-    tokio::select! {
-        killed = memory.until_kill() => match killed? {},
-        round = balanced.measure_round() => round.map(drop)?,
-    }
+    memory.during(balanced.measure_round()).await?;
     let (rate, peak) = (writer.stop().await?, memory.peak_percent.unwrap_or(0));
     context
         .say(format_args!("{rate} overwrites per second; no Pod has used more than {peak} % of its limit"));

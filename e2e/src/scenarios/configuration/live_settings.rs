@@ -123,12 +123,7 @@ async fn check_limit_range(context: &TestContext) -> Result<()> {
         .create(&PostParams::default(), &range)
         .await?;
     // Comparing Pods would not do: a replica that falls behind the writer is replaced without a kill.
-    let mut memory = MemoryWatch::new(context, &namespace);
-    let result = tokio::select! {
-        Err(kill) = memory.until_kill() => Err(kill),
-        result = overfill(context, &namespace) => result,
-    };
-    memory.ask_kernel().and(result)
+    MemoryWatch::new(context, &namespace).during(overfill(context, &namespace)).await
 }
 
 async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {

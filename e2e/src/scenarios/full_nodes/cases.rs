@@ -84,12 +84,7 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
 /// Runs one case until its end, or until a process is killed for memory.
 async fn run_watched(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
     let mut memory = MemoryWatch::new(trial.context, &trial.namespace);
-    let result = tokio::select! {
-        Err(kill) = memory.until_kill() => Err(kill),
-        result = case.run(trial) => result,
-    };
-    // A kill is the cause of whatever else has failed.
-    let result = memory.ask_kernel().and(result);
+    let result = memory.during(case.run(trial)).await;
     if let Some(percent) = memory.peak_percent {
         trial.note(format_args!("peak {percent} % of the limit"));
     }

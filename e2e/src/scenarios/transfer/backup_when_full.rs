@@ -24,11 +24,8 @@ async fn run(context: &TestContext) -> Result<()> {
     for (replicas, values) in [(1, Values::Strings(1000)), (0, Values::Hashes)] {
         let namespace = context.namespace().await?;
         let mut memory = MemoryWatch::new(context, &namespace);
-        let result = tokio::select! {
-            Err(kill) = memory.until_kill() => Err(kill),
-            result = round_trip(context, &namespace, replicas, values) => result,
-        };
-        memory.ask_kernel().and(result).with_context(|| format!("2×{replicas} with {values:?}"))?;
+        let result = memory.during(round_trip(context, &namespace, replicas, values)).await;
+        result.with_context(|| format!("2×{replicas} with {values:?}"))?;
         context.say(format_args!("peak {} % of the limit", memory.peak_percent.unwrap_or_default()));
         context.clean().await?;
     }

@@ -33,12 +33,7 @@ const SLOW_COPY: &str = "100";
 async fn run(context: &TestContext) -> Result<()> {
     context.own_operator("freezes the operator").await?;
     let namespace = context.namespace().await?;
-    let mut memory = MemoryWatch::new(context, &namespace);
-    let result = tokio::select! {
-        Err(kill) = memory.until_kill() => Err(kill),
-        result = freeze_both(context, &namespace) => result,
-    };
-    memory.ask_kernel().and(result)
+    MemoryWatch::new(context, &namespace).during(freeze_both(context, &namespace)).await
 }
 
 async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {

@@ -162,10 +162,7 @@ async fn run_shapes(context: &TestContext, play: ChaosOptions) -> Result<()> {
     for run in play.runs() {
         let namespace = context.namespace().await?;
         let mut memory = MemoryWatch::new(context, &namespace);
-        tokio::select! {
-            result = run_rounds(context, &namespace, run) => result?,
-            Err(kill) = memory.until_kill() => return Err(kill.context(run.to_string())),
-        }
+        memory.during(run_rounds(context, &namespace, run)).await.with_context(|| run.to_string())?;
         context.clean().await?;
     }
     Ok(())
