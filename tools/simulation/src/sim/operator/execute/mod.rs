@@ -1,5 +1,7 @@
 //! Executes steps like the real executor: first the guard, then one write.
 
+mod api_steps;
+
 use std::net::IpAddr;
 
 use rand::Rng;
@@ -9,13 +11,10 @@ use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::{
-    ApiStep, DataLayout, Desired, NodeId, NodeStep, Object, Outcome, PodName, PodRef, PodUid, Shard, Slots,
-    Snapshot, SpreadMode, Step, Target,
+    DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
 };
 use valkey_cluster_operator::resources;
 
-use crate::sim::evictions::wanted_budgets;
-use crate::sim::kubernetes::NewPod;
 use crate::sim::run::tally;
 use crate::sim::state::operator::Applied;
 use crate::sim::world::World;
@@ -60,81 +59,6 @@ impl World {
     /// Returns the result of a guard, or of `anyhow` if the mutant omits this guard.
     fn unless<T>(&self, guard: &str, said: Result<T, String>, anyhow: impl FnOnce() -> T) -> Result<T, No> {
         self.mutant.guarded(guard, said, anyhow).map_err(No::Stale)
-    }
-
-    fn run_api_step(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), No> {
-        let (stale, desired) = (No::Stale, &facts.desired);
-        match step {
-            ApiStep::MarkFormed => self.resource.formed = true,
-            ApiStep::Apply(Object::Budget) => self.kube.budgets = wanted_budgets(facts),
-            ApiStep::Apply(object) => {
-                self.kube.drifted.remove(object);
-            }
-            ApiStep::ApplyService { .. } | ApiStep::DeleteService { .. } => {
-                return Err(stale("no simulated spec asks for Services of nodes".to_owned()));
-            }
-            ApiStep::NotifyKubelet { pod, of } => self.notify_kubelet(&pod.name, of),
-            ApiStep::PublishCertificates(given) => {
-                self.all_seen(facts)?;
-                self.publish_certificates(given);
-            }
-            ApiStep::CreatePod { .. } => self.create(step, desired)?,
-            ApiStep::DeletePod { pod: PodRef { name, uid, shard }, only_if } => {
-                self.may_delete(name, uid, *only_if).map_err(stale)?;
-                self.before_delete(name, uid, (*shard, *only_if), desired);
-                if matches!(only_if, DeletionPrecondition::Retired { .. }) {
-                    self.removes(uid, *shard);
-                }
-                if *only_if == DeletionPrecondition::Unreachable {
-                    // Without a grace period the object is removed at once. Its process, if there
-                    // is one, does not notice.
-                    self.kube.pods.remove(name);
-                } else {
-                    self.kube.delete(name, self.now, &mut self.rng);
-                }
-            }
-            ApiStep::SetGate { pod: PodRef { name, uid, .. }, ready } => {
-                let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.gate = Some(*ready);
-            }
-            ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, before } => {
-                let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                let notes = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.original_config;
-                for (key, value) in before {
-                    match value {
-                        Some(value) => drop(notes.entry(key.clone()).or_insert_with(|| value.clone())),
-                        None => drop(notes.remove(key)),
-                    }
-                }
-            }
-            ApiStep::SetRole { pod: PodRef { name, uid, .. }, role } => {
-                let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.role_label = *role;
-            }
-            ApiStep::SetMetadata { pod: PodRef { name, uid, .. }, added } => {
-                let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                let pod = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod;
-                (pod.applied_metadata, pod.mislabelled) = (added.clone(), false);
-            }
-            ApiStep::SetAntiAffinityLabel { pod: PodRef { name, uid, .. }, counts } => {
-                let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                object
-                    .ok_or_else(|| stale(format!("{name} is gone")))?
-                    .pod
-                    .placement
-                    .has_anti_affinity_label = *counts;
-            }
-            ApiStep::PurgeKeys { on, shape } => self.purge(on, shape)?,
-            ApiStep::StartTransfer(task) => self.start_transfer(task).map_err(stale)?,
-            ApiStep::StopTransfer { kind, uid, .. } => self.stop_transfer(*kind, uid),
-            ApiStep::CutOver { .. } => return Err(stale("no simulated spec imports a server".to_owned())),
-            ApiStep::RotatePasswords => self.system_secret.renew(),
-            ApiStep::DropPreviousPassword => {
-                self.all_seen(facts)?;
-                self.system_secret.settle();
-            }
-        }
-        Ok(())
     }
 
     fn run_node_step(&mut self, step: &NodeStep, facts: &Snapshot, applied: &mut Applied) -> Result<(), No> {
@@ -369,43 +293,6 @@ impl World {
         let said = if alive { Err(format!("node {from} is alive")) } else { Ok(()) };
         self.unless("abandon: it answers", said, || ())?;
         self.valkey.claim_imported_slots(&on.node, from, &missing, self.now, &mut self.rng);
-        Ok(())
-    }
-
-    fn all_seen(&self, facts: &Snapshot) -> Result<(), No> {
-        let live = self.kube.pods.iter().map(|(name, o)| (name, &o.pod.uid));
-        self.unless("all_seen", guard::check_all_pods_seen(&facts.kubernetes.pods, live), || ())
-    }
-
-    fn create(&mut self, step: &ApiStep, desired: &Desired) -> Result<(), No> {
-        let ApiStep::CreatePod { name, shard, index, worker, constraints, failures } = step else {
-            return Ok(());
-        };
-        if self.kube.pods.contains_key(name) {
-            return Err(No::Stale(format!("{name} exists already")));
-        }
-        self.kube.check_quota().map_err(No::Failed)?;
-        if constraints.prestarted {
-            self.prestarts(name);
-        } else {
-            self.disrupts(*shard);
-        }
-        let new = NewPod {
-            name: name.clone(),
-            shard: *shard,
-            index: *index,
-            revision: resources::pod_revision(desired),
-            image: desired.template.image.clone(),
-            worker: worker.clone(),
-            constraints: constraints.clone(),
-            strict: desired.template.scheduling.node.shard == SpreadMode::Required,
-            even: desired.template.scheduling.zone.shard == SpreadMode::Required,
-            failures: *failures,
-            applied_metadata: resources::metadata::encode_added(&desired.template.metadata),
-            encrypted: desired.template.tls.is_some(),
-            memory_limit: resources::valkey_conf::memory_limit(desired),
-        };
-        self.kube.create(new, self.now);
         Ok(())
     }
 
