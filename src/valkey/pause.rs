@@ -1,9 +1,12 @@
 //! Commands that pause the writers of a primary (`CLIENT PAUSE WRITE`). Reads go on, and each pause
 //! ends by itself.
 
-use super::commands;
+use std::pin::pin;
+
+use futures::FutureExt;
+
 use super::connection::Connection;
-use super::protocol::client_list::queued_bytes_in;
+use super::protocol::client_list::{is_blocked, queued_bytes_in};
 use super::protocol::error::ValkeyError;
 use super::protocol::guard_commands::{self, Burst};
 
@@ -30,20 +33,49 @@ pub async fn queued_bytes(node: &dyn Connection) -> Result<u64, ValkeyError> {
     Ok(queued_bytes_in(&list.lossy_text()?))
 }
 
-/// Executes the writes that wait on a paused node, and pauses it for `pause_ms`. `in_line` is a
-/// second connection to it.
-pub async fn release_writes(
-    node: &dyn Connection,
-    in_line: &dyn Connection,
-    pause_ms: u64,
-) -> Result<(), ValkeyError> {
-    let lift = async {
-        // The other connection takes its place in the line during this round trip.
-        commands::ping(node).await?;
-        lift_pause(node).await?;
-        // A node that refuses writes has no line, and has executed the other pause too early.
-        pause_writes(node, pause_ms).await
-    };
-    let pause = guard_commands::pause_behind_writers(pause_ms);
-    futures::future::try_join(send(in_line, &pause), lift).await.map(drop)
+/// A connection that waits in line with the paused writers of a node.
+pub struct InLine {
+    connection: Box<dyn Connection>,
+    /// Its `CLIENT ID`.
+    id: String,
 }
+
+impl InLine {
+    /// Takes a connection that is used for nothing else.
+    pub async fn new(connection: Box<dyn Connection>) -> Result<Self, ValkeyError> {
+        let id = connection.call(&["CLIENT", "ID"]).await?.int()?.to_string();
+        Ok(Self { connection, id })
+    }
+
+    /// Whether it can still be used. A node with a `timeout` closes it while writers are held.
+    pub fn is_open(&self) -> bool {
+        self.connection.closed().now_or_never().is_none()
+    }
+
+    /// Executes the writes that wait on a paused node, and pauses it for `pause_ms`. `node` is
+    /// another connection to it. While a hand-over or the end of a slot migration pauses the node,
+    /// too, this waits for the end of that pause.
+    pub async fn release_writes(&self, node: &dyn Connection, pause_ms: u64) -> Result<(), ValkeyError> {
+        let pause = guard_commands::pause_behind_writers(pause_ms);
+        let mut paused = pin!(send(self.connection.as_ref(), &pause));
+        tokio::select! {
+            // A node that is not paused, or refuses writes, has no line.
+            result = &mut paused => return result,
+            result = self.until_in_line(node) => result?,
+        }
+        lift_pause(node).await?;
+        paused.await
+    }
+
+    async fn until_in_line(&self, node: &dyn Connection) -> Result<(), ValkeyError> {
+        loop {
+            let line = node.call(&["CLIENT", "LIST", "ID", &self.id]).await?;
+            if is_blocked(&line.lossy_text()?) {
+                return Ok(());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

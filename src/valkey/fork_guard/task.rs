@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::FutureExt;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -17,6 +16,7 @@ use crate::model::pacing::GuardFailure;
 use crate::model::valkey_config::{GUARD_MARK, is_marked_by_guard};
 use crate::util::mutex::lock;
 use crate::valkey::connection::{ConnectOptions, Connection, Connector};
+use crate::valkey::pause::InLine;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::guard_commands::{self, SECTIONS};
 use crate::valkey::{commands, pause};
@@ -61,7 +61,7 @@ impl Shared {
 struct Task {
     primary: Primary,
     /// The connection that waits in line with the writers, from their first release on.
-    in_line: Option<Box<dyn Connection>>,
+    in_line: Option<InLine>,
     /// The dead man's switch. Dropping it closes its connection, which disarms it.
     switch: Option<AbortOnDropHandle<()>>,
     shared: Arc<Shared>,
@@ -194,12 +194,11 @@ impl Task {
 
     async fn release_writes(&mut self, pause_ms: u64) -> Result<(), ValkeyError> {
         let Primary { node, connector, addr, access } = &self.primary;
-        // A node with a `timeout` closes the connection while writers are held.
-        let in_line = match self.in_line.take().filter(|open| open.closed().now_or_never().is_none()) {
+        let in_line = match self.in_line.take().filter(InLine::is_open) {
             Some(open) => open,
-            None => connector.connect(*addr, access).await?,
+            None => InLine::new(connector.connect(*addr, access).await?).await?,
         };
-        pause::release_writes(node.as_ref(), &**self.in_line.insert(in_line), pause_ms).await
+        self.in_line.insert(in_line).release_writes(node.as_ref(), pause_ms).await
     }
 
     /// Arms a dead man's switch on a new connection. If the node accepts none, the pause alone
