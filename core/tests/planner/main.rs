@@ -21,5 +21,6 @@ mod load_layouts;
 mod load_rounds;
 mod plan_cases;
 mod restore_layouts;
+mod size_survey;
 mod slot_moves;
 mod spec_fields;

@@ -28,7 +28,7 @@ pub struct SizeSurvey {
 
 impl SizeSurvey {
     /// Whether the cluster has keys, and slots that are not where the spec or the recorded layout
-    /// wants them. A primary that does not reply is no reason to measure.
+    /// wants them, or are leaving that place. A primary that does not reply is no reason to measure.
     pub fn is_needed(s: &Snapshot) -> bool {
         let shards = s.desired.shards.max(1);
         let layout = s.desired.balance.and(s.recorded.balance.as_ref()).map(|record| &record.layout);
@@ -43,7 +43,9 @@ impl SizeSurvey {
         s.recorded.formation_complete
             && s.recorded.restore.is_none()
             && slot_owners(s).any(|(_, node)| node.keys > 0)
-            && ((served > 0 && served != usize::from(shards)) || !slot_owners(s).all(is_in_place))
+            && ((served > 0 && served != usize::from(shards))
+                || !slot_owners(s).all(is_in_place)
+                || slot_owners(s).any(|(_, node)| node.is_exporting_slots()))
     }
 
     /// Returns the primaries that are to be measured now, and notes that they are.

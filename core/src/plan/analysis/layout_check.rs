@@ -114,9 +114,11 @@ fn refusal(
     Shortage { shard, needed, free }: Shortage,
     remedy: &str,
 ) -> Blocked {
-    let unmeasured = match v.snapshot.valkey.sizes.incomplete_since {
+    let sizes = &v.snapshot.valkey.sizes;
+    let unmeasured = match sizes.incomplete_since {
         Some(_) => " (the worst case: measuring the slots fails, and the log of the operator says why)",
-        None => "",
+        None if v.responding().all(|(_, node)| sizes.latest.covers(node)) => "",
+        None => " (the worst case: the slots are not measured)",
     };
     let message = format!(
         "{what}: shard {shard} needs {needed} bytes of free memory for the keys that would move to it{unmeasured}, and \

@@ -1,0 +1,30 @@
+//! Tests when the sizes of the slots are measured, and that a guess is never reported as a size.
+
+use testkit::plan_world::parse_world;
+use valkey_cluster_core::model::FailureBackoff;
+use valkey_cluster_core::model::balance::{SizeObservation, SizeSurvey};
+use valkey_cluster_core::plan::plan;
+
+#[test]
+fn slots_are_measured_as_soon_as_they_leave_their_place() {
+    let is_needed = |change| {
+        SizeSurvey::is_needed(&parse_world(&["cluster 2x0 healthy", "all nodes keys=10", change]).unwrap())
+    };
+    assert!(!is_needed("node 0-0 keys=20"));
+    assert!(is_needed("node 0-0 job=1-0:0-99"));
+}
+
+#[test]
+fn a_refusal_without_measured_sizes_says_so() {
+    let mut world = parse_world(&[
+        "cluster 2x0 healthy",
+        "node 0-0 primary=0-29 data=570000 used=570000",
+        "node 1-0 primary=30-16383 data=570000 used=570000 known",
+        "all nodes keys=10 limit=1000000",
+    ])
+    .unwrap();
+    // A standby measures nothing.
+    world.valkey.sizes = SizeObservation::default();
+    let blocked = plan(&world, &FailureBackoff::default()).blocked;
+    assert!(blocked[0].message.contains("(the worst case: the slots are not measured)"), "{blocked:?}");
+}
