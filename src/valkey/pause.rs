@@ -59,8 +59,11 @@ impl InLine {
         let pause = guard_commands::pause_behind_writers(pause_ms);
         let mut paused = pin!(send(self.connection.as_ref(), &pause));
         tokio::select! {
-            // A node that is not paused, or refuses writes, has no line.
-            result = &mut paused => return result,
+            result = &mut paused => {
+                // A node that refuses writes has no line, and would keep an earlier, longer pause.
+                result?;
+                return send(node, &guard_commands::replace_pause(pause_ms)).await;
+            }
             result = self.until_in_line(node) => result?,
         }
         lift_pause(node).await?;

@@ -42,6 +42,11 @@ pub fn lift() -> Burst {
     burst("CLIENT UNPAUSE")
 }
 
+/// Replaces the pause by one of this many milliseconds, and admits no write in between.
+pub fn replace_pause(ms: u64) -> Burst {
+    [lift(), pause(ms)].concat()
+}
+
 /// Admits writes for `admit_ms` and 1 to 2 ms more, and then pauses them. The node times the
 /// admission itself, so it does not grow if the guard or the network is slow. `WAIT` fails on a node
 /// that has become a replica.

@@ -97,3 +97,19 @@ async fn a_release_ends_with_the_pause_of_a_hand_over_on_real_servers() {
         assert_one_release(&server, node.as_ref(), connect(&server).await).await;
     }
 }
+
+#[tokio::test]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn a_release_shortens_the_pause_of_a_node_that_refuses_writes_on_real_servers() {
+    for program in real_programs() {
+        let mut subnet = Subnet::claim(PORT);
+        let server = start(&program, &mut subnet);
+        let node = connect(&server).await;
+        node.call(&["CONFIG", "SET", "min-replicas-to-write", "1"]).await.unwrap().ok().unwrap();
+        pause_writes(node.as_ref(), LONG_MS).await.unwrap();
+        let in_line = InLine::new(connect(&server).await).await.unwrap();
+        in_line.release_writes(node.as_ref(), 100).await.unwrap();
+        node.call(&["CONFIG", "SET", "min-replicas-to-write", "0"]).await.unwrap().ok().unwrap();
+        node.call(&["SET", "count", "0"]).await.unwrap().ok().unwrap();
+    }
+}

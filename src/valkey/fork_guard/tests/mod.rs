@@ -93,7 +93,8 @@ async fn writers_of_a_full_primary_are_paced_from_before_its_only_fork_until_aft
     let primary = Primary::start(83, WAITS).await;
     primary.guard(&[]).await.unwrap();
     let before: Vec<String> = primary.commands().into_iter().take_while(|command| command != ALLOW).collect();
-    assert_eq!(before, [MARK, PAUSE]);
+    assert_eq!(before[..3], [MARK, PAUSE, LIFT]);
+    assert_eq!(before.last().unwrap(), PAUSE);
     primary.show(&[WAITS, FORKED].concat());
     primary.until(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
     primary.show("");
