@@ -47,7 +47,7 @@ pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
 /// A Pod of an earlier spec proves nothing about the present one.
 pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     let Phase::Finished { ran_ms, .. } = m.pod.phase else { return 0 };
-    let bound = if is_in_service(m) && !m.pod.killed { QUICK_MS } else { EARLY_MS };
+    let bound = if m.is_in_service() && !m.pod.killed { QUICK_MS } else { EARLY_MS };
     let failed = m.pod.revision == v.snapshot.revision && ran_ms < bound;
     if failed { m.pod.failures.saturating_add(1) } else { 0 }
 }
@@ -60,7 +60,7 @@ pub(crate) fn failures_before_next_pod(v: &ClusterView<'_>, shard: Shard) -> u16
 /// Returns how many milliseconds after the end of this Pod the next one is created.
 pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
     let complete = || members::expected_members(v, m.pod.shard).count() >= v.snapshot.desired.copies();
-    let copied = m.pod.killed && !is_in_service(m) && v.primary(m.pod.shard).is_some();
+    let copied = m.pod.killed && !m.is_in_service() && v.primary(m.pod.shard).is_some();
     let first = if copied || complete() { LONG_PAUSE_MS } else { PAUSE_MS };
     match failures_in_a_row(v, m) {
         0 | 1 => 0,
@@ -93,7 +93,7 @@ pub(crate) fn is_last_failure(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 pub(crate) fn is_kept_for_diagnosis(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let failures = failures_in_a_row(v, m);
     let is_awaited = || match replacement_of(v, m) {
-        Some(next) => (failures > 1 || missing_module_problem(v, m).is_some()) && !is_in_service(next),
+        Some(next) => (failures > 1 || missing_module_problem(v, m).is_some()) && !next.is_in_service(),
         None => v.staying(m.pod.shard).any(|member| v.replacement_reason(member).is_some()),
     };
     failures > 0 && is_last_failure(v, m) && is_awaited()
@@ -110,9 +110,4 @@ pub(crate) fn first_failing_shard(v: &ClusterView<'_>) -> Option<Shard> {
 pub(crate) fn was_squeezed_out(m: &Member<'_>) -> bool {
     let ended = matches!(m.pod.phase, Phase::Finished { .. });
     ended && m.pod.problem.as_ref().is_some_and(|t| matches!(t.reason.as_str(), "OOMKilled" | "Evicted"))
-}
-
-/// Whether clients are sent to the member, or were sent to it when it ended.
-fn is_in_service(m: &Member<'_>) -> bool {
-    m.pod.gate == Some(true)
 }
