@@ -52,6 +52,11 @@ impl<'a> Member<'a> {
         self.pod.placement.prestarted && self.pod.gate.is_none() && self.is_staying() && waits()
     }
 
+    /// Whether its list of nodes still matters: it stays, or it owns slots until it has handed over.
+    pub fn takes_part(&self) -> bool {
+        self.is_staying() || self.node().is_some_and(|node| !node.slots().is_empty())
+    }
+
     /// Whether its readiness gate is open, so that the Service lists it.
     pub fn is_in_service(&self) -> bool {
         self.pod.gate == Some(true)

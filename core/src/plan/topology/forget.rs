@@ -59,7 +59,7 @@ fn members_listing<'v, 'a>(v: &'v ClusterView<'a>, id: &'v NodeId) -> impl Itera
     let lists =
         v.peer_lists().iter().filter(move |list| list.line(id).is_some()).flat_map(|list| &list.holders);
     let may = move |(m, n): &&'v (Member<'a>, &'a NodeReport)| {
-        m.is_staying() && n.id != *id && !is_replica_of(n, id)
+        m.takes_part() && n.id != *id && !is_replica_of(n, id)
     };
     lists.filter(may).map(|(m, _)| m).filter(|m| m.pod.ip.is_some())
 }

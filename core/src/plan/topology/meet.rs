@@ -24,11 +24,8 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete && !formation::may_meet(v) {
         return plan;
     }
-    // A stopping primary leads until it has handed over, and the new primary has to be connected to
-    // it.
-    let takes_part = |m: &Member<'_>, n: &NodeReport| m.is_staying() || !n.slots().is_empty();
     let all: Vec<_> =
-        v.responding().filter(|(m, n)| takes_part(m, n) && n.replication_enabled && !n.loading).collect();
+        v.responding().filter(|(m, n)| m.takes_part() && n.replication_enabled && !n.loading).collect();
     let mode = tls::current_tls_mode(v);
     let (members, unreachable): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|(m, n)| tls::can_talk_to_cluster(mode, m, n));
