@@ -253,17 +253,19 @@ pub(crate) fn possibly_alive_replicas<'v, 'a>(
     v.silent_copies(primary.id).filter(|id| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none())
 }
 
-/// Returns another member of its shard that was in service, is silent, and is not proven dead. It
-/// may hold a copy whatever the lists say: nodes that have joined after it fell silent never learn
-/// whose replica it is.
+/// Returns another member of its shard that [may hold a copy](may_hold_copy).
 pub(crate) fn silent_member_with_copy<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &MissingPrimary<'_, '_>,
 ) -> Option<&'v Member<'a>> {
-    v.members(primary.shard()?).iter().find(|m| {
-        m.is_in_service()
-            && m.pod.ip != primary.address
-            && *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
-            && proof_for_member(v, m).is_none()
-    })
+    v.members(primary.shard()?).iter().find(|m| m.pod.ip != primary.address && may_hold_copy(v, m))
+}
+
+/// Whether the member has served its shard, and neither replies nor is proven dead. It may hold a
+/// copy whatever the lists say: nodes that have joined after it fell silent never learn its role or
+/// its slots.
+pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    (m.is_in_service() || m.pod.is_labelled_primary())
+        && matches!(m.observed, Observed::Unreachable(failure) if *failure != ProbeFailure::Refused)
+        && proof_for_member(v, m).is_none()
 }

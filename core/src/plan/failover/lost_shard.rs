@@ -18,8 +18,8 @@ use crate::model::{
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, Reachability, answering_owners, missing_primaries, possibly_alive_replicas,
-    proof_for_member, silent_member_with_copy,
+    MissingPrimary, Reachability, answering_owners, may_hold_copy, missing_primaries,
+    possibly_alive_replicas, proof_for_member, silent_member_with_copy,
 };
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
 use crate::view::{ClusterView, Member};
@@ -90,25 +90,27 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     if orphaned.is_empty() || moving || missing.iter().any(|primary| primary.shard().is_none()) {
         return;
     }
-    let mut wait = |stage, message: String| plan.wait(None, stage, message);
+    let taken: BTreeSet<Shard> = missing.iter().filter_map(MissingPrimary::shard).collect();
+    let ownerless = (0..count_shards_with_slots(v)).map(Shard);
+    let ownerless: Vec<Shard> =
+        ownerless.filter(|s| has_slots(v, *s) && v.primary(*s).is_none() && !taken.contains(s)).collect();
     // New nodes list others before they have learned of their slots. Only the list of a slot owner
-    // proves that the others own none of these.
-    if answering_owners(v).next().is_none()
-        && let Some(m) = v.all_members().find(|m| may_own_slots(v, m))
-    {
+    // counts, and even that may not know the slots of a member that fell silent long ago.
+    let has_no_owner = answering_owners(v).next().is_none();
+    let is_unproven = |m: &&Member<'_>| {
+        (has_no_owner && may_own_slots(v, m)) || (ownerless.contains(&m.pod.shard) && may_hold_copy(v, m))
+    };
+    if let Some(m) = v.all_members().find(is_unproven) {
         plan.blocked.extend(unproven_owner_problem(v, m, &orphaned));
         return;
     }
+    let mut wait = |stage, message: String| plan.wait(None, stage, message);
     if orphaned == Slots::all()
         && v.snapshot.valkey.podless_nodes.values().any(|g| matches!(g, Observed::Reported(_)))
     {
         wait(Stage::Electing, "Slots are unassigned, but a node without a Pod is still running".to_owned());
         return;
     }
-    let taken: BTreeSet<Shard> = missing.iter().filter_map(MissingPrimary::shard).collect();
-    let ownerless = (0..count_shards_with_slots(v)).map(Shard);
-    let ownerless: Vec<Shard> =
-        ownerless.filter(|s| has_slots(v, *s) && v.primary(*s).is_none() && !taken.contains(s)).collect();
     let receivers: Vec<(Shard, Option<Target>)> =
         ownerless.iter().map(|s| (*s, slot_receiver(v, *s))).collect();
     // If no slots are left, the new members are introduced to each other first: a node with slots
