@@ -40,12 +40,19 @@ impl<'a> MemoryWatch<'a> {
     ///
     /// # Errors
     /// The first kill, which is the cause of whatever else has failed.
-    pub(crate) async fn during<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let result = tokio::select! {
-            Err(kill) = self.until_kill() => Err(kill),
-            result = work => result,
-        };
-        self.ask_kernel().and(result)
+    pub(crate) fn during<T>(
+        &mut self,
+        work: impl Future<Output = Result<T>>,
+    ) -> impl Future<Output = Result<T>> {
+        // The future of a whole scenario is too large for the stack.
+        let work = Box::pin(work);
+        async move {
+            let result = tokio::select! {
+                Err(kill) = self.until_kill() => Err(kill),
+                result = work => result,
+            };
+            self.ask_kernel().and(result)
+        }
     }
 
     /// Watches until it is dropped, or fails with the first kill.
