@@ -29,6 +29,9 @@ const SEARCH: &str = "simulation";
 const RANDOM_RUNS: &str = "random_runs::every_run_ends_well";
 /// The test of the CPU time of a plan. Its limits need the optimised build of the whole suite.
 const PLANNER_COST: &str = "planner_cost::planning_grows";
+/// The tests that search random runs for the damage without each protection. They take minutes
+/// without the optimised build.
+const PROTECTIONS: &str = "full_nodes::";
 /// Beginnings of the names of the tests that run in this program. They simulate thousands of
 /// clusters.
 const SEARCHES: [&str; 8] = [
@@ -121,7 +124,7 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
 /// Runs the tests that need neither Kubernetes nor a server, except for the searches.
 pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--tests", "--"];
-    for name in SEARCHES.into_iter().chain([PLANNER_COST]) {
+    for name in SEARCHES.into_iter().chain([PLANNER_COST, PROTECTIONS]) {
         arguments.extend(["--skip", name]);
     }
     run_test_programs("tests", cargo_command(&arguments), progress)
