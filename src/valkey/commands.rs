@@ -216,6 +216,16 @@ pub async fn cancel_slot_migrations(node: &dyn Connection) -> Result<(), ValkeyE
     }
 }
 
+/// Returns the id that the node has given to this connection.
+pub async fn client_id(node: &dyn Connection) -> Result<String, ValkeyError> {
+    Ok(node.call(&["CLIENT", "ID"]).await?.int()?.to_string())
+}
+
+/// Returns the line of `CLIENT LIST` for the connection with this id; empty if it is closed.
+pub async fn client_line(node: &dyn Connection, id: &str) -> Result<String, ValkeyError> {
+    Ok(node.call(&["CLIENT", "LIST", "ID", id]).await?.lossy_text()?.into_owned())
+}
+
 /// Closes the replication connections whose address is chosen; `None` is the Unix socket.
 pub async fn disconnect_replicas(
     node: &dyn Connection,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::commands;
 use super::connection::Connection;
 use super::protocol::client_list::client_field;
 use super::protocol::error::ValkeyError;
@@ -32,7 +33,7 @@ pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
     meanwhile: impl Fn() -> F,
     permit: impl Future<Output = Result<(), ValkeyError>>,
 ) -> Result<Vec<Result<Reply, ValkeyError>>, ValkeyError> {
-    let id = carrier.call(&["CLIENT", "ID"]).await?.int()?.to_string();
+    let id = commands::client_id(carrier.as_ref()).await?;
     let hold = ["WAIT", "1000000", "0"].map(str::as_bytes).to_vec();
     let burst: Vec<Vec<&[u8]>> = [hold].into_iter().chain(commands).collect();
     let complete =
@@ -55,10 +56,8 @@ pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
 
 /// Returns how many bytes the node has read from the connection with this id.
 async fn received_bytes(node: &dyn Connection, id: &str) -> Result<usize, ValkeyError> {
-    let line = node.call(&["CLIENT", "LIST", "ID", id]).await?;
-    client_field(&line.lossy_text()?, "tot-net-in=")
-        .and_then(|bytes| bytes.parse().ok())
-        .ok_or(ValkeyError::Reset)
+    let line = commands::client_line(node, id).await?;
+    client_field(&line, "tot-net-in=").and_then(|bytes| bytes.parse().ok()).ok_or(ValkeyError::Reset)
 }
 
 /// Returns the length of a command in RESP: an array of bulk strings.

@@ -5,6 +5,7 @@ use std::pin::pin;
 
 use futures::FutureExt;
 
+use super::commands;
 use super::connection::Connection;
 use super::protocol::client_list::{is_blocked, queued_bytes_in};
 use super::protocol::error::ValkeyError;
@@ -43,7 +44,7 @@ pub struct InLine {
 impl InLine {
     /// Takes a connection that is used for nothing else.
     pub async fn new(connection: Box<dyn Connection>) -> Result<Self, ValkeyError> {
-        let id = connection.call(&["CLIENT", "ID"]).await?.int()?.to_string();
+        let id = commands::client_id(connection.as_ref()).await?;
         Ok(Self { connection, id })
     }
 
@@ -72,8 +73,8 @@ impl InLine {
 
     async fn until_in_line(&self, node: &dyn Connection) -> Result<(), ValkeyError> {
         loop {
-            let line = node.call(&["CLIENT", "LIST", "ID", &self.id]).await?;
-            if is_blocked(&line.lossy_text()?) {
+            let line = commands::client_line(node, &self.id).await?;
+            if is_blocked(&line) {
                 return Ok(());
             }
         }

@@ -248,9 +248,9 @@ async fn close_target(
 
 /// Whether a key has changed that this connection watches.
 async fn has_touched_keys(reader: &dyn Connection) -> Result<bool, ValkeyError> {
-    let id = reader.call(&["CLIENT", "ID"]).await?.int()?.to_string();
-    let line = reader.call(&["CLIENT", "LIST", "ID", &id]).await?;
-    Ok(client_field(&line.lossy_text()?, "flags=").is_none_or(|flags| flags.contains('d')))
+    let id = commands::client_id(reader).await?;
+    let line = commands::client_line(reader, &id).await?;
+    Ok(client_field(&line, "flags=").is_none_or(|flags| flags.contains('d')))
 }
 
 /// Deletes the returned keys from the target. It accepts that only while the slot is open.
