@@ -7,11 +7,14 @@
 use std::time::{Duration, Instant};
 
 use testkit::valkey::real_programs;
+use tokio::time::timeout;
 
 use crate::execute::valkey::tests::World;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, NodeStep, Outcome, Slots};
-use crate::valkey::{CommandTimeouts, ConnectOptions, Connection, Connector, FredConnector};
+use crate::valkey::protocol::client_list::is_blocked;
+use crate::valkey::protocol::error::ValkeyError;
+use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, commands};
 
 /// Keys that are written before any slot moves, most of them into one slot.
 const KEYS: usize = 3000;
@@ -88,14 +91,20 @@ async fn key_in(node: &dyn Connection, slots: &Slots) -> (u16, String) {
 /// Closes a slot that only a replica has open. This happens when the client of `CLUSTER SETSLOT`
 /// disconnects while the primary waits for the replica.
 async fn check_slot_open_on_replica(w: &World) {
-    let brief = Duration::from_millis(300);
-    let limits = CommandTimeouts { reply: brief, long_reply: brief, ..CommandTimeouts::default() };
-    let access = ConnectOptions { limits, ..w.executor.access.clone() };
+    let connect = || FredConnector.connect(w.servers[1].addr(), &w.executor.access);
+    let (client, primary) = (connect().await.unwrap(), connect().await.unwrap());
+    let id = commands::client_id(client.as_ref()).await.unwrap();
     w.servers[3].signal("STOP");
-    let there = FredConnector.connect(w.servers[1].addr(), &access).await.unwrap();
-    let open = ["CLUSTER", "SETSLOT", "200", "IMPORTING", w.ids[0].as_str()];
-    assert!(there.call(&open).await.is_err(), "it did not wait for its replica");
-    drop(there);
+    // The primary closes the connection itself. If the client did, the replica's acknowledgement
+    // could arrive first, and the primary would open the slot too.
+    let disconnect = async {
+        while !is_blocked(&commands::client_line(primary.as_ref(), &id).await.unwrap()) {}
+        primary.call(&["CLIENT", "KILL", "ID", &id]).await.unwrap();
+    };
+    let open = ["CLUSTER", "SETSLOT", "200", "IMPORTING", w.ids[0].as_str(), "TIMEOUT", "0"];
+    let both = async { tokio::join!(client.call(&open), disconnect) };
+    let (reply, ()) = timeout(Duration::from_secs(20), both).await.expect("it waits for its replica");
+    assert_eq!(reply, Err(ValkeyError::Reset));
     w.servers[3].signal("CONT");
     let seen = w.until("the replica says so", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
     assert!(seen[1].open_slots.is_empty(), "{seen:#?}");
