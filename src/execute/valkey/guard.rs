@@ -9,13 +9,18 @@
 //! - `Err(sentence)` if the facts have changed: nothing is done, and the next pass makes a new
 //!   plan.
 
+mod migration;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+pub use self::migration::{
+    check_claim_imported_slots, check_clear_migration_state, check_migrate_by_key, check_migrate_slots,
+};
 use crate::model::{NodeId, Pod, PodName, PodUid, Slots, Target};
 use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
-use crate::valkey::protocol::{Direction, Flag, Info, NodeLine, OpenSlot, Replication, parse_cluster_nodes};
+use crate::valkey::protocol::{Flag, Info, NodeLine, Replication, parse_cluster_nodes};
 
 /// What a node has just reported about itself and the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -201,76 +206,6 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
         }
         None | Some(_) => Ok(Some(())),
     }
-}
-
-/// Checks that slots may move: the source must own them and list the target as a running primary.
-/// Returns the slots that the source still owns.
-pub fn check_migrate_by_key(
-    source: &NodeFacts,
-    target: &NodeFacts,
-    slots: &Slots,
-) -> Result<Option<Slots>, String> {
-    if let Some(primary) = &source.own.primary {
-        return Err(format!("it has become a replica of {primary}"));
-    }
-    if let Some(primary) = &target.own.primary {
-        return Err(format!("its target has become a replica of {primary}"));
-    }
-    let left = slots.minus(&target.own.slots);
-    if left.is_empty() {
-        return Ok(None);
-    }
-    if !left.is_subset(&source.own.slots) {
-        return Err(format!("it does not own slots {} any more", left.minus(&source.own.slots)));
-    }
-    match (source.knows(&target.own.id), target.knows(&source.own.id)) {
-        (Some(listed), Some(_)) if !listed.has_flag(Flag::Replica) && !listed.has_flag(Flag::Failed) => {
-            Ok(Some(left))
-        }
-        (Some(_), Some(_)) => Err("its target is not a running primary in its view".to_owned()),
-        (None, _) | (_, None) => Err("the two nodes do not know each other".to_owned()),
-    }
-}
-
-/// Checks that slots may be closed on replicas: the primary must not have them open itself, because
-/// then their migration continues.
-pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
-    if let Some(other) = &primary.own.primary {
-        return Err(format!("it has become a replica of {other}"));
-    }
-    let open = primary.own.open_slots.iter().find(|o| slots.contains(o.slot));
-    open.map_or(Ok(()), |o| Err(format!("its own slot {} is still open", o.slot)))
-}
-
-/// Checks that slots of a dead source belong to this node, because it was importing them. Returns
-/// the slots that it does not own yet.
-pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
-    if let Some(other) = &facts.own.primary {
-        return Err(format!("it has become a replica of {other}"));
-    }
-    let comes = |slot: u16| {
-        let here = |o: &OpenSlot| o.slot == slot && o.direction == Direction::Importing && o.other == *from;
-        facts.own.open_slots.iter().any(here)
-    };
-    let missing = slots.minus(&facts.own.slots);
-    let other = missing.iter().find(|slot| !comes(*slot));
-    match other {
-        Some(slot) => Err(format!("it does not import slot {slot} from {from}")),
-        None => Ok(missing),
-    }
-}
-
-/// Checks that whole slots may migrate: Valkey refuses a slot migration while either node has open
-/// slots.
-pub fn check_migrate_slots(
-    source: &NodeFacts,
-    target: &NodeFacts,
-    slots: &Slots,
-) -> Result<Option<Slots>, String> {
-    if !source.own.open_slots.is_empty() || !target.own.open_slots.is_empty() {
-        return Err("one of the two nodes has open slots".to_owned());
-    }
-    check_migrate_by_key(source, target, slots)
 }
 
 /// Checks that keys may be dropped on this node: it must be a primary; its replicas follow.

@@ -206,9 +206,10 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
         .await;
     }
     let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
+    let listed = |n: &NodeReport| n.peers.values().fold(n.slots().clone(), |all, peer| all.or(&peer.slots));
     let nodes = w
         .until("formed", |n| {
-            n.iter().all(|n| n.state_ok)
+            n.iter().all(|n| n.state_ok && listed(n) == Slots::all())
                 && n.iter().filter(|n| in_sync(n)).count() == primaries
                 && n.iter().filter(|n| n.online_replicas.len() == 1).count() == primaries
         })

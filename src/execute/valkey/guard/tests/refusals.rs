@@ -40,6 +40,14 @@ fn slots_move_between_primaries_that_know_each_other() {
 }
 
 #[test]
+fn slots_move_only_after_the_target_has_learned_their_owner() {
+    let go = |listed| check_migrate_by_key(&source(), &facts(0, &["b2 master", listed]), &slots("0-4"));
+    no(go("a1 master"), "its target does not list an owner of slots 0-4 yet");
+    no(go("a1 master 0-2"), "its target does not list an owner of slots 3-4 yet");
+    assert_eq!(go("a1 master 0-9"), Ok(Some(slots("0-4"))));
+}
+
+#[test]
 fn node_without_data_of_its_own_replicates_from_any_primary() {
     let go = |f: &NodeFacts| check_replicate(f, &id('b'));
     assert_eq!(go(&facts(0, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), Ok(Some(())));

@@ -1,0 +1,82 @@
+//! The guards of the steps that migrate slots, or that end a migration.
+
+use super::NodeFacts;
+use crate::model::{NodeId, Slots};
+use crate::valkey::protocol::{Direction, Flag, OpenSlot};
+
+/// Checks that slots may move: the source must own them and list the target as a running primary.
+/// The target must list an owner of them. Otherwise it replies `CLUSTERDOWN` to the source and to
+/// redirected clients (seen with Valkey 8.1.1, right after the two nodes had met).
+///
+/// Returns the slots that the source still owns.
+pub fn check_migrate_by_key(
+    source: &NodeFacts,
+    target: &NodeFacts,
+    slots: &Slots,
+) -> Result<Option<Slots>, String> {
+    if let Some(primary) = &source.own.primary {
+        return Err(format!("it has become a replica of {primary}"));
+    }
+    if let Some(primary) = &target.own.primary {
+        return Err(format!("its target has become a replica of {primary}"));
+    }
+    let left = slots.minus(&target.own.slots);
+    if left.is_empty() {
+        return Ok(None);
+    }
+    if !left.is_subset(&source.own.slots) {
+        return Err(format!("it does not own slots {} any more", left.minus(&source.own.slots)));
+    }
+    let (Some(listed), Some(_)) = (source.knows(&target.own.id), target.knows(&source.own.id)) else {
+        return Err("the two nodes do not know each other".to_owned());
+    };
+    if listed.has_flag(Flag::Replica) || listed.has_flag(Flag::Failed) {
+        return Err("its target is not a running primary in its view".to_owned());
+    }
+    let unowned = target.known().fold(left.clone(), |rest, node| rest.minus(&node.slots));
+    if !unowned.is_empty() {
+        return Err(format!("its target does not list an owner of slots {unowned} yet"));
+    }
+    Ok(Some(left))
+}
+
+/// Checks that slots may be closed on replicas: the primary must not have them open itself, because
+/// then their migration continues.
+pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
+    if let Some(other) = &primary.own.primary {
+        return Err(format!("it has become a replica of {other}"));
+    }
+    let open = primary.own.open_slots.iter().find(|o| slots.contains(o.slot));
+    open.map_or(Ok(()), |o| Err(format!("its own slot {} is still open", o.slot)))
+}
+
+/// Checks that slots of a dead source belong to this node, because it was importing them. Returns
+/// the slots that it does not own yet.
+pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
+    if let Some(other) = &facts.own.primary {
+        return Err(format!("it has become a replica of {other}"));
+    }
+    let comes = |slot: u16| {
+        let here = |o: &OpenSlot| o.slot == slot && o.direction == Direction::Importing && o.other == *from;
+        facts.own.open_slots.iter().any(here)
+    };
+    let missing = slots.minus(&facts.own.slots);
+    let other = missing.iter().find(|slot| !comes(*slot));
+    match other {
+        Some(slot) => Err(format!("it does not import slot {slot} from {from}")),
+        None => Ok(missing),
+    }
+}
+
+/// Checks that whole slots may migrate: Valkey refuses a slot migration while either node has open
+/// slots.
+pub fn check_migrate_slots(
+    source: &NodeFacts,
+    target: &NodeFacts,
+    slots: &Slots,
+) -> Result<Option<Slots>, String> {
+    if !source.own.open_slots.is_empty() || !target.own.open_slots.is_empty() {
+        return Err("one of the two nodes has open slots".to_owned());
+    }
+    check_migrate_by_key(source, target, slots)
+}
