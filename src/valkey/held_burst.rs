@@ -50,7 +50,9 @@ pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
         let mut replies = carrier.call_many_bytes(&burst).await;
         replies.remove(0).map(|_| replies)
     };
-    let (replies, ()) = futures::future::try_join(send, release).await?;
+    // Building a long burst uses up tokio's budget in every poll. This macro rotates the order of the
+    // two futures; in a fixed order, `meanwhile` would not run for seconds.
+    let (replies, ()) = tokio::try_join!(send, release)?;
     Ok(replies)
 }
 
@@ -65,4 +67,50 @@ fn encoded_bytes(words: &[&[u8]]) -> usize {
     let header = |count: usize| "*\r\n".len() + count.to_string().len();
     header(words.len())
         + words.iter().map(|word| header(word.len()) + word.len() + "\r\n".len()).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::{BoxFuture, err, ok, pending};
+    use tokio::task::coop::consume_budget;
+
+    use super::*;
+
+    /// A connection that needs some of tokio's budget for each command, as one of fred does. It
+    /// fails a burst as soon as that is built.
+    struct Cooperative;
+
+    impl Connection for Cooperative {
+        fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
+            Box::pin(async move {
+                consume_budget().await;
+                Ok(if argv[1] == "ID" { Reply::Int(7) } else { Reply::Text("id=7 tot-net-in=0".to_owned()) })
+            })
+        }
+
+        fn call_many_bytes<'a>(
+            &'a self,
+            commands: &'a [Vec<&'a [u8]>],
+        ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
+            Box::pin(async move {
+                for _ in commands {
+                    consume_budget().await;
+                }
+                vec![Err(ValkeyError::Reset)]
+            })
+        }
+
+        fn closed(&self) -> BoxFuture<'_, ValkeyError> {
+            Box::pin(pending())
+        }
+    }
+
+    #[tokio::test]
+    async fn other_work_gets_a_turn_while_a_long_burst_is_built() {
+        let commands = vec![vec![b"PING".as_slice()]; 10_000];
+        let had_a_turn = ValkeyError::Server("had a turn".to_owned());
+        let meanwhile = || err(had_a_turn.clone());
+        let outcome = run_in_one_go(Box::new(Cooperative), &Cooperative, commands, meanwhile, ok(())).await;
+        assert_eq!(outcome, Err(had_a_turn));
+    }
 }
