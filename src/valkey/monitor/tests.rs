@@ -24,8 +24,11 @@ async fn next(events: &mut Events) -> Event<&'static str, u8> {
 }
 
 #[tokio::test]
-async fn the_end_of_a_process_is_known_within_milliseconds_and_its_return_too() {
-    let (links, mut events) = links();
+async fn the_end_of_a_process_is_known_without_a_ping_and_its_return_too() {
+    let (sender, mut events) = mpsc::unbounded_channel();
+    let never = Duration::from_hours(1);
+    let settings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
+    let links = HealthMonitors::new(Arc::new(FredConnector), settings, sender);
     let server = TinyServer::start(|_| None).await;
     let addr = server.addr;
     links.keep(&"a", &[(1, addr)], &access());
@@ -35,11 +38,9 @@ async fn the_end_of_a_process_is_known_within_milliseconds_and_its_return_too() 
     let (lost_here, lost_elsewhere) = (links.lost_since(&"a"), links.lost_since(&"b"));
     assert!(!lost_here());
 
-    let ended = Instant::now();
     drop(server);
     let lost = next(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
-    assert!(lost.at - ended < Duration::from_millis(50), "{:?}", lost.at - ended);
     let counts = links.counts();
     assert_eq!((counts.wanted, counts.up, counts.lost), (1, 0, BTreeMap::from([("Reset", 1)])));
     assert!(lost_here() && !lost_elsewhere() && !links.lost_since(&"a")());

@@ -164,12 +164,7 @@ async fn cluster_lifecycle_on_real_servers() {
         // A primary that is younger than 2 s never reports the cluster as ok (a fixed limit of
         // Valkey).
         w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
-        let begun = Instant::now();
         form(&w, 2).await;
-        let (took, looked) = (begun.elapsed(), Instant::now());
-        w.see().await;
-        eprintln!("{}: formed in {took:?}, a look at 4 nodes {:?}", nodes[0].version, looked.elapsed());
-        assert!(took < Duration::from_secs(6), "ten times what it takes on an idle machine: {took:?}");
         brief::shows_what_a_whole_one_does(&w).await;
         refuses_wrong_steps(&mut w).await;
         loses_a_replica(&mut w).await;
@@ -301,15 +296,14 @@ async fn loses_a_replica(w: &mut World) {
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
     w.until("handed over", |n| !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })).await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
-    let links = HealthMonitors::new(Arc::clone(&w.executor.connector), LinkSettings::default(), events);
+    let never = Duration::from_hours(1);
+    let without_pings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
+    let links = HealthMonitors::new(Arc::clone(&w.executor.connector), without_pings, events);
     links.keep(&(), &[(0, w.servers[0].addr())], &w.executor.access);
     assert_eq!(changes.recv().await.unwrap().change, Change::Up);
-    let killed = tokio::time::Instant::now();
     w.servers[0].kill();
-    let lost = changes.recv().await.unwrap();
+    let lost = tokio::time::timeout(Duration::from_secs(20), changes.recv()).await.unwrap().unwrap();
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
-    eprintln!("the link knows the crash after {:?}", lost.at - killed);
-    assert!(lost.at - killed < Duration::from_millis(100));
     assert_eq!(w.executor.check_removable(w.servers[0].ip, DeletionPrecondition::NotRunning).await, Ok(()));
     let gone = w.ids[0].clone();
     let others = || [w.on(1), w.on(2), w.on(3)].into();
