@@ -5,6 +5,7 @@ pub mod change;
 pub mod fields;
 pub mod manifest;
 pub mod obstacles;
+mod restore;
 pub mod slots;
 mod wrong_types;
 
@@ -66,7 +67,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
         Ok(after) => after,
         Err(why) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    Forecast {
+    let mut cost = Forecast {
         creates: true,
         added: after.members(),
         refused: obstacles::spec_obstacles(&after),
@@ -76,7 +77,9 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
             .collect(),
         unchecked: unchecked_aspects(None, &after, true),
         ..Forecast::default()
-    }
+    };
+    restore::add_to_creation(&mut cost, &after);
+    cost
 }
 
 /// Returns what the change from one object to the other costs. `running` is the version of its
@@ -99,7 +102,7 @@ pub fn forecast_change(
     let drops_keys = after.purge && formed && (outdated || before.shards != after.shards);
     let slots = forecast_slots(old, (&before, &after), measured, drops_keys);
     let unchecked = unchecked_aspects(Some(&before), &after, outdated || after.members() > kept);
-    Forecast {
+    let mut cost = Forecast {
         live,
         replacing,
         replaced: if outdated { kept } else { 0 },
@@ -119,7 +122,9 @@ pub fn forecast_change(
         creates: false,
         bytes: slots.bytes,
         drops_keys,
-    }
+    };
+    restore::add_to_change(&mut cost, old, (&before, &after));
+    cost
 }
 
 /// Whether the operator would replace the Pods. Settings that their nodes change while they run, or

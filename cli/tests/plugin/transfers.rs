@@ -4,10 +4,13 @@ use std::sync::Mutex;
 
 use kubectl_valkey::commands::backup::answer_to;
 use kubectl_valkey::connection::parse_cluster;
+use kubectl_valkey::forecast::slots::Measured;
+use kubectl_valkey::forecast::{Forecast, forecast_change, forecast_creation};
 use kubectl_valkey::render::backups::render_backups;
 use kubectl_valkey::render::status::render_summary;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::{Memory, Shard};
 
 use crate::program::{Server, demo, refusal};
 use crate::style;
@@ -20,7 +23,8 @@ fn merged(mut object: Value, patch: &Value) -> Value {
 }
 
 fn parsed(object: Value) -> ValkeyCluster {
-    parse_cluster(serde_json::from_value(object).unwrap()).unwrap()
+    let stored = merged(object, &json!({ "metadata": { "uid": "u" } }));
+    parse_cluster(serde_json::from_value(stored).unwrap()).unwrap()
 }
 
 /// Serves the object. After a change, `operator` returns the change of its status.
@@ -149,4 +153,47 @@ fn the_status_shows_backups_and_imports() {
     }
     lines.extend(render_backups(&serde_json::from_value::<Vec<_>>(backups("old")).unwrap(), &style()));
     crate::expect("transfers", &lines);
+}
+
+fn remarks(cost: &Forecast) -> String {
+    [cost.notes.as_slice(), &cost.unchecked].concat().join("\n")
+}
+
+/// Returns the forecast of a change of a cluster with one nearly empty shard.
+fn forecast(object: Value, spec: &Value) -> Forecast {
+    let topology = json!([{ "shard": 0, "slots": "0-16383" }]);
+    let old = merged(object, &json!({ "spec": { "shards": 1 }, "status": { "topology": topology } }));
+    let new = merged(old.clone(), &json!({ "spec": spec }));
+    let memory = Memory { used: 1 << 20, data: 1 << 20, limit: 1 << 30, ..Memory::default() };
+    let measured = Measured { sizes: [(Shard(0), memory)].into(), load: None };
+    forecast_change(&parsed(old), &parsed(new), &measured, None)
+}
+
+#[test]
+fn the_plan_of_a_new_cluster_does_not_promise_that_its_restore_fits() {
+    let with = remarks(&forecast_creation(&parsed(importing(false))));
+    assert!(
+        with.contains("clients are refused until") && with.contains("fits in some slot layout"),
+        "{with}"
+    );
+    assert!(!remarks(&forecast_creation(&parsed(demo()))).contains("restore"));
+}
+
+#[test]
+fn the_plan_of_a_scale_out_does_not_go_by_the_sizes_of_closed_shards() {
+    let more_shards = json!({ "shards": 2 });
+    let closed = forecast(importing(false), &more_shards);
+    assert_eq!(closed.bytes, None);
+    assert!(remarks(&closed).contains("slot layout is chosen by its size"), "{closed:?}");
+    assert!(remarks(&closed).contains("not loaded yet fits"), "{closed:?}");
+    let open = forecast(backed_up(), &more_shards);
+    assert_eq!(open.bytes, Some((1 << 19, 1 << 20)));
+    assert!(!remarks(&open).contains("slot layout"), "{open:?}");
+}
+
+#[test]
+fn the_plan_says_that_a_restore_into_a_formed_cluster_has_no_effect() {
+    let formed = merged(backed_up(), &json!({ "status": { "formed": true } }));
+    let cost = forecast(formed, &json!({ "restore": { "backup": {} } }));
+    assert!(remarks(&cost).contains("spec.restore has no effect"), "{cost:?}");
 }
