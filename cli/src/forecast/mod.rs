@@ -67,19 +67,19 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
         Ok(after) => after,
         Err(why) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    let mut cost = Forecast {
+    let restore = restore::in_creation(&after);
+    Forecast {
         creates: true,
         added: after.members(),
         refused: obstacles::spec_obstacles(&after),
         notes: running_fault(&after)
             .into_iter()
             .chain((after.replicas == 0).then(|| ONE_COPY.to_owned()))
+            .chain(restore.note)
             .collect(),
-        unchecked: unchecked_aspects(None, &after, true),
+        unchecked: unchecked_aspects(None, &after, true).into_iter().chain(restore.unchecked).collect(),
         ..Forecast::default()
-    };
-    restore::add_to_creation(&mut cost, &after);
-    cost
+    }
 }
 
 /// Returns what the change from one object to the other costs. `running` is the version of its
@@ -102,7 +102,8 @@ pub fn forecast_change(
     let drops_keys = after.purge && formed && (outdated || before.shards != after.shards);
     let slots = forecast_slots(old, (&before, &after), measured, drops_keys);
     let unchecked = unchecked_aspects(Some(&before), &after, outdated || after.members() > kept);
-    let mut cost = Forecast {
+    let restore = restore::in_change(old, (&before, &after));
+    Forecast {
         live,
         replacing,
         replaced: if outdated { kept } else { 0 },
@@ -117,14 +118,17 @@ pub fn forecast_change(
             .into_iter()
             .chain(obstacles::spec_obstacles(&after))
             .collect(),
-        notes: slots.notes.into_iter().chain(change_notes(old, &before, &after)).collect(),
-        unchecked: slots.unchecked.into_iter().chain(unchecked).collect(),
+        notes: slots
+            .notes
+            .into_iter()
+            .chain(restore.note)
+            .chain(change_notes(old, &before, &after))
+            .collect(),
+        unchecked: slots.unchecked.into_iter().chain(restore.unchecked).chain(unchecked).collect(),
         creates: false,
-        bytes: slots.bytes,
+        bytes: slots.bytes.filter(|_| !restore.hides_sizes),
         drops_keys,
-    };
-    restore::add_to_change(&mut cost, old, (&before, &after));
-    cost
+    }
 }
 
 /// Whether the operator would replace the Pods. Settings that their nodes change while they run, or

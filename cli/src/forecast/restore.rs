@@ -4,8 +4,6 @@
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Desired;
 
-use super::Forecast;
-
 const CLOSED: &str = "clients are refused until the data of spec.restore is loaded";
 const UNREAD: &str = "whether the data of spec.restore can be read, and whether it fits in some slot layout";
 const NEW_LAYOUT: &str = "shards are waiting for their data: their slot layout is chosen by its size, \
@@ -13,24 +11,33 @@ const NEW_LAYOUT: &str = "shards are waiting for their data: their slot layout i
 const UNLOADED: &str = "whether the data that is not loaded yet fits";
 const IGNORED: &str = "spec.restore has no effect: it counts only when a cluster is created";
 
-/// Adds what `spec.restore` means for a new cluster.
-pub(super) fn add_to_creation(cost: &mut Forecast, after: &Desired) {
-    if after.restore.is_some() {
-        cost.notes.push(CLOSED.to_owned());
-        cost.unchecked.push(UNREAD.to_owned());
-    }
+/// What the loading of data adds to a forecast.
+#[derive(Default)]
+pub(super) struct RestoreForecast {
+    /// What to know before the change.
+    pub(super) note: Option<String>,
+    /// What only the Pod that loads the data can check.
+    pub(super) unchecked: Option<String>,
+    /// Whether shards are still empty, so that their measured sizes say nothing.
+    pub(super) hides_sizes: bool,
 }
 
-/// Adds what closed shards, or a `spec.restore` that comes too late, mean for a change of `old`.
-pub(super) fn add_to_change(cost: &mut Forecast, old: &ValkeyCluster, (before, after): (&Desired, &Desired)) {
-    let Some(status) = &old.status else { return };
+/// Returns what `spec.restore` means for a new cluster.
+pub(super) fn in_creation(after: &Desired) -> RestoreForecast {
+    if after.restore.is_none() {
+        return RestoreForecast::default();
+    }
+    RestoreForecast { note: Some(CLOSED.to_owned()), unchecked: Some(UNREAD.to_owned()), hides_sizes: false }
+}
+
+/// Returns what closed shards, or a `spec.restore` that comes too late, mean for a change of `old`.
+pub(super) fn in_change(old: &ValkeyCluster, (before, after): (&Desired, &Desired)) -> RestoreForecast {
+    let Some(status) = &old.status else { return RestoreForecast::default() };
     if status.restore.is_some() && before.shards != after.shards {
-        // Closed shards do not have their data yet, so their sizes say nothing.
-        cost.bytes = None;
-        cost.notes.push(NEW_LAYOUT.to_owned());
-        cost.unchecked.push(UNLOADED.to_owned());
+        let (note, unchecked) = (Some(NEW_LAYOUT.to_owned()), Some(UNLOADED.to_owned()));
+        return RestoreForecast { note, unchecked, hides_sizes: true };
     }
-    if status.formed && status.restore.is_none() && before.restore.is_none() && after.restore.is_some() {
-        cost.notes.push(IGNORED.to_owned());
-    }
+    let is_added = before.restore.is_none() && after.restore.is_some();
+    let is_ignored = is_added && status.formed && status.restore.is_none();
+    RestoreForecast { note: is_ignored.then(|| IGNORED.to_owned()), ..RestoreForecast::default() }
 }
