@@ -28,7 +28,7 @@ pub struct Instance {
 /// A group of processes with its own network, mount and PID namespaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Machine {
-    /// etcd, API server, controller manager, scheduler.
+    /// etcd, API server, controller manager, scheduler, kube-proxy.
     Control,
     /// containerd, kubelet, kube-proxy and the pods.
     Worker(Worker),

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::address::{API_PORT, IpFamily};
 use crate::components::certificates::{identity_files, service_accounts};
-use crate::components::kubeconfig;
+use crate::components::{kube_proxy, kubeconfig};
 use crate::host::machine::{Description, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 
@@ -43,6 +43,7 @@ pub(crate) fn machine_description(instance: &Instance, family: IpFamily) -> Desc
         service("kube-apiserver", Vec::new(), api_server(instance, family)),
         service("kube-controller-manager", ready(), controller_manager(instance, family)),
         service("kube-scheduler", ready(), scheduler(instance)),
+        kube_proxy::service(instance, Machine::Control, family),
     ];
     Description { empty: Vec::new(), binds: Vec::new(), stale: Vec::new(), services }
 }

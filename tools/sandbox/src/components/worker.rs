@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::address::{IpFamily, Worker};
 use crate::components::certificates::identity_files;
-use crate::components::kubeconfig;
+use crate::components::{kube_proxy, kubeconfig};
 use crate::host::machine::{Description, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 use crate::programs::images::PAUSE;
@@ -70,7 +70,7 @@ pub(crate) fn machine_description(instance: &Instance, worker: Worker, family: I
             Vec::new(),
             vec!["containerd".to_owned(), "-c".to_owned(), path(&dir, "containerd.toml")],
         ),
-        service("kube-proxy", vec![instance.api_ready()], kube_proxy(instance, worker, family)),
+        kube_proxy::service(instance, Machine::Worker(worker), family),
         service(
             "kubelet",
             vec![instance.api_ready(), instance.images_ready(worker)],
@@ -203,21 +203,4 @@ fn kubelet(instance: &Instance, worker: Worker, family: IpFamily) -> Vec<String>
         format!("--hostname-override={worker}"),
         format!("--node-ip={}", family.listed(|one| one.worker(worker))),
     ]
-}
-
-fn kube_proxy(instance: &Instance, worker: Worker, family: IpFamily) -> Vec<String> {
-    let mut flags = vec![
-        path(&instance.path("bin"), "kube-proxy"),
-        format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, "proxy").display()),
-        format!("--hostname-override={worker}"),
-        "--proxy-mode=iptables".to_owned(),
-        format!("--cluster-cidr={}", family.listed(|one| one.pods)),
-        // Selects the primary family. The Node object, which also shows it, comes later.
-        format!("--bind-address={}", family.primary().worker(worker)),
-        "--iptables-min-sync-period=100ms".to_owned(),
-    ];
-    // These settings apply to the whole machine and cannot be changed from inside a namespace.
-    let limits = ["max-per-core", "min", "tcp-timeout-established", "tcp-timeout-close-wait"];
-    flags.extend(limits.map(|limit| format!("--conntrack-{limit}=0")));
-    flags
 }

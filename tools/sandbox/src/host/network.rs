@@ -35,7 +35,13 @@ pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
         for one in family.all() {
             let _ = writeln!(script, "addr add {}/{} dev br0", one.control, one.prefix);
         }
-        batch(instance, Machine::Control, &format!("{script}link set br0 up\n"))?;
+        script.push_str("link set br0 up\n");
+        // A connection needs a route before kube-proxy can redirect it.
+        for one in family.all() {
+            let _ = writeln!(script, "route replace {} dev br0", one.services);
+        }
+        batch(instance, Machine::Control, &script)?;
+        on_thread_inside(instance, Machine::Control, unfilter_bridge)??;
     }
     let workers = Worker::first(shape.workers);
     for worker in workers.clone() {
@@ -257,6 +263,17 @@ fn configure(instance: &Instance, machine: Machine, family: IpFamily) -> Result<
     };
     let write_all = || family.all().iter().flat_map(|one| one.settings).try_for_each(write);
     on_thread_inside(instance, machine, write_all)?
+}
+
+/// Keeps the kube-proxy of the control plane away from the packets between other machines. The
+/// settings exist only while the kernel has loaded `br_netfilter`.
+fn unfilter_bridge() -> Result<()> {
+    let settings =
+        ["iptables", "ip6tables"].map(|name| format!("/proc/sys/net/bridge/bridge-nf-call-{name}"));
+    for setting in settings.iter().filter(|setting| Path::new(setting).exists()) {
+        fs::write(setting, "0").with_context(|| format!("cannot set {setting} to 0"))?;
+    }
+    Ok(())
 }
 
 fn batch(instance: &Instance, machine: Machine, script: &str) -> Result<()> {

@@ -1,0 +1,30 @@
+//! kube-proxy, which lets a machine reach Services. The control plane runs it too, because tests
+//! and operators on the host connect to clusters from there.
+
+use crate::address::IpFamily;
+use crate::components::kubeconfig;
+use crate::host::machine::Service;
+use crate::instance::{Instance, Machine};
+
+/// Returns the kube-proxy of a machine.
+pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -> Service {
+    let address = match machine {
+        Machine::Worker(worker) => family.primary().worker(worker),
+        Machine::Control | Machine::Outside => family.primary().control,
+    };
+    let mut command = vec![
+        instance.path("bin/kube-proxy").display().to_string(),
+        format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, "proxy").display()),
+        format!("--hostname-override={machine}"),
+        "--proxy-mode=iptables".to_owned(),
+        format!("--cluster-cidr={}", family.listed(|one| one.pods)),
+        // Selects the primary family. The Node object, which also shows it, comes later.
+        format!("--bind-address={address}"),
+        "--iptables-min-sync-period=100ms".to_owned(),
+    ];
+    // These settings apply to the whole machine and cannot be changed from inside a namespace.
+    let limits = ["max-per-core", "min", "tcp-timeout-established", "tcp-timeout-close-wait"];
+    command.extend(limits.map(|limit| format!("--conntrack-{limit}=0")));
+    let log = instance.log(machine, "kube-proxy");
+    Service { name: "kube-proxy".to_owned(), command, log, when: vec![instance.api_ready()] }
+}
