@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::{
     ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams,
 };
@@ -69,6 +69,16 @@ impl Connection {
         let mut pods = self.pods().list(&mine).await.map_err(|e| self.explain_error(&e, "list pods"))?.items;
         pods.sort_by_key(|pod| labels::shard_and_index(&pod.name_any()));
         Ok(pods)
+    }
+
+    /// Returns the Services of a cluster.
+    ///
+    /// # Errors
+    /// If they cannot be listed.
+    pub async fn services(&self, cluster: &str) -> Result<Vec<Service>> {
+        let mine = ListParams::default().labels(&format!("{}={cluster}", labels::CLUSTER));
+        let api: Api<Service> = Api::namespaced(self.client.clone(), &self.namespace);
+        Ok(api.list(&mine).await.map_err(|e| self.explain_error(&e, "list services"))?.items)
     }
 
     /// Returns a cluster.

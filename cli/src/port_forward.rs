@@ -5,21 +5,23 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use anyhow::{Context as _, Result, bail, ensure};
-use k8s_openapi::api::core::v1::Pod;
+use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use ledger::resp::{Connector, plain_socket};
+use valkey_cluster_core::resources::labels;
 
-/// Returns a connector to the Pods of a namespace, by their addresses.
+/// Returns a connector to the Pods of a namespace, by their own or their stable addresses.
 pub fn pod_connector(client: Client, namespace: &str) -> Connector {
-    let pods: Api<Pod> = Api::namespaced(client, namespace);
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let services: Api<Service> = Api::namespaced(client, namespace);
     std::sync::Arc::new(move |addr| {
-        let pods = pods.clone();
+        let (pods, services) = (pods.clone(), services.clone());
         Box::pin(async move {
-            let stream = open_port_forward(&pods, addr).await;
+            let stream = open_port_forward(&pods, &services, addr).await;
             stream.map(plain_socket).map_err(|error| std::io::Error::other(format!("{error:#}")))
         })
     })
@@ -27,8 +29,11 @@ pub fn pod_connector(client: Client, namespace: &str) -> Connector {
 
 /// Opens a port-forward and returns it as a socket: a pair of sockets on 127.0.0.1 with a copy task
 /// in between.
-async fn open_port_forward(pods: &Api<Pod>, addr: SocketAddr) -> Result<TcpStream> {
-    let name = pod_at(pods, addr.ip()).await?;
+async fn open_port_forward(pods: &Api<Pod>, services: &Api<Service>, addr: SocketAddr) -> Result<TcpStream> {
+    let name = match pod_at(pods, addr.ip()).await? {
+        Some(name) => name,
+        None => pod_behind(services, addr.ip()).await?,
+    };
     let mut forwarder = pods.portforward(&name, &[addr.port()]).await.context("port-forward")?;
     let mut far = forwarder.take_stream(addr.port()).context("a port-forward without a stream")?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
@@ -50,15 +55,26 @@ async fn open_port_forward(pods: &Api<Pod>, addr: SocketAddr) -> Result<TcpStrea
 }
 
 /// Returns the Pod that has this address now.
-async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<String> {
+async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
     let here = ListParams::default().fields(&format!("status.podIP={ip}"));
     let found = pods.list(&here).await?.items;
     let alive = |pod: &Pod| {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         !matches!(phase, Some("Succeeded" | "Failed"))
     };
-    match found.iter().find(|pod| alive(pod)) {
-        Some(pod) => Ok(pod.name_any()),
-        None => bail!("no Pod has the address {ip}"),
-    }
+    Ok(found.iter().find(|pod| alive(pod)).map(ResourceExt::name_any))
+}
+
+/// Returns the Pod that a stable address leads to now.
+async fn pod_behind(services: &Api<Service>, ip: IpAddr) -> Result<String> {
+    let of_clusters = ListParams::default().labels(labels::CLUSTER);
+    let all = services.list(&of_clusters).await.with_context(|| format!("no Pod has the address {ip}"))?;
+    let service = all.iter().find(|service| cluster_ip(service) == Some(ip));
+    let pod = service.and_then(|service| service.annotations().get(labels::LEADS_TO));
+    pod.cloned().with_context(|| format!("no Pod has the address {ip}"))
+}
+
+/// Returns the first cluster IP of a Service.
+pub fn cluster_ip(service: &Service) -> Option<IpAddr> {
+    service.spec.as_ref()?.cluster_ip.as_ref()?.parse().ok()
 }

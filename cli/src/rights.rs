@@ -92,7 +92,7 @@ pub const COMMANDS: &[CommandRights] = &[
     },
     CommandRights {
         optional: &[(SECRETS, "password of --user")],
-        ..required_rights("probe", &[READ, PODS, FORWARD])
+        ..required_rights("probe", &[READ, PODS, FORWARD, ("", "services", &["list"])])
     },
 ];
 

@@ -57,7 +57,8 @@ fn valkey_executor(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) -> Op
         interrupt: ctx.monitors.lost_since(&snapshot.desired.key),
         large_key_limit: Duration::from_millis(snapshot.desired.large_key_ms().into()),
     };
-    Some(ValkeyExecutor::new(options).with_guards(memory.connections.guards.clone()))
+    let executor = ValkeyExecutor::new(options).with_guards(memory.connections.guards.clone());
+    Some(executor.with_pod_addresses(snapshot.pod_addresses()))
 }
 
 struct Executor<'a> {

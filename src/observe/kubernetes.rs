@@ -55,6 +55,7 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         original_config: original_config(p.annotations()),
         has_certificates: spec.is_some_and(|s| s.volumes.iter().flatten().any(|v| v.name == CERTIFICATES)),
         has_host_name: spec.is_some_and(|s| s.hostname.is_some() && s.subdomain.is_some()),
+        has_own_name: spec.is_some_and(|s| s.hostname == p.metadata.name),
         has_exporter: spec.is_some_and(|s| s.init_containers.iter().flatten().any(|c| c.name == EXPORTER)),
         notified_certificates: annotation(labels::CERTIFICATES).map(Fingerprint::new),
         role_label: p.labels().get(labels::ROLE).and_then(|text| RoleLabel::parse(text)),

@@ -22,7 +22,7 @@ mod services;
 mod transfers;
 pub mod valkey;
 
-pub(crate) use self::objects::surplus_budgets;
+pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
 use crate::error::Result;
 use crate::model::{Desired, KubernetesState, ObservationHistory, SecretState, Snapshot, ValkeyState};
@@ -103,6 +103,7 @@ async fn observe_members(
     let files = memory.credentials.system_secret.as_ref();
     let desired =
         resources::exposure::with_present_protection(desired, &kubernetes, &valkey, &recorded, files);
+    let desired = resources::addresses::with_present_addresses(desired, &kubernetes, &recorded);
     let passwords = secrets::observe_passwords(ctx, &desired, memory, is_urgent).await;
     let snapshot = Snapshot {
         now,

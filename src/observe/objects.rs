@@ -1,17 +1,18 @@
 //! Compares the objects of a cluster with those that its spec asks for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use ::kube::{Api, Resource, ResourceExt};
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::Result;
 use crate::model::{Desired, Object, Shard, Snapshot};
-use crate::resources::{self, disruption_budgets, labels, ownership};
+use crate::resources::{self, disruption_budgets, endpoint_slices, labels, ownership};
 use crate::state::context::Ctx;
 
 /// A kind of object that the operator keeps for a cluster.
@@ -57,6 +58,7 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) -> Result<
         (Object::Policy, compare_policies(ctx, desired).await?),
         (Object::Secret, compare_system_secret(ctx, s)),
         (Object::Budget, compare_disruption_budgets(ctx, s).await?),
+        (Object::Endpoints, compare_endpoint_slices(ctx, s)),
     ];
     let certificates = || foreign_secret(ctx, desired, &labels::certificates_name(&desired.key.name));
     let (mut outdated, mut foreign) =
@@ -149,6 +151,23 @@ pub(crate) fn surplus_budgets(ctx: &Ctx, s: &Snapshot) -> Vec<String> {
     }
     surplus.reverse();
     surplus
+}
+
+fn compare_endpoint_slices(ctx: &Ctx, s: &Snapshot) -> Comparison {
+    let (outdated, surplus) = endpoint_slice_changes(ctx, s);
+    if outdated.is_empty() && surplus.is_empty() { Comparison::Same } else { Comparison::Outdated }
+}
+
+/// Returns the `EndpointSlices` that are missing or differ, and the names of those that are not
+/// wanted.
+pub(crate) fn endpoint_slice_changes(ctx: &Ctx, s: &Snapshot) -> (Vec<EndpointSlice>, Vec<String>) {
+    let own = ctx.stores.endpoint_slices.state_filter(|slice| labels::is_of_cluster(slice, &s.desired.key));
+    let mut live: BTreeMap<String, _> = own.into_iter().map(|slice| (slice.name_any(), slice)).collect();
+    let mut wanted = endpoint_slices::build_endpoint_slices(s);
+    wanted.retain(|slice| {
+        live.remove(&slice.name_any()).is_none_or(|live| resources::has_drifted(slice, &live))
+    });
+    (wanted, live.into_keys().collect())
 }
 
 fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {

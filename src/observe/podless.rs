@@ -45,6 +45,7 @@ async fn probe_podless_nodes(
     let mut seen =
         valkey::observe_podless_nodes(&addresses, access, ctx.connector.as_ref(), &ProbeLimits::default())
             .await;
+    s.pod_addresses().locate_in_reports(&mut seen);
     seen.extend(known);
     seen
 }
@@ -67,7 +68,8 @@ async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOpti
     let probes: Vec<Probe> = answering.into_iter().filter_map(|(id, _)| probe(id)).collect();
     let asked = valkey_config::settings_to_read(&s.desired, s.kubernetes.pods.values());
     let connector = ctx.connector.as_ref();
-    let seen = valkey::observe_nodes(&probes, &asked, access, connector, &ProbeLimits::default()).await;
+    let mut seen = valkey::observe_nodes(&probes, &asked, access, connector, &ProbeLimits::default()).await;
+    s.pod_addresses().locate_in_reports(&mut seen);
     let api: Api<KubePod> = Api::namespaced(ctx.clients.api.clone(), &s.desired.key.namespace);
     for (id, seen) in seen {
         let name =

@@ -14,6 +14,7 @@ use super::valkey::{
     Probe, ProbeLimits, config_get_command, observe_nodes, primary_password, read_report_and_counters,
     with_probe_timeouts, with_retry_timeouts,
 };
+use crate::model::addresses::PodAddresses;
 use crate::model::node_summary::{NodeSummary, ProbeResult};
 use crate::model::{Moment, NodeId, NodeReport, Observed, PodUid, ReplicationLink, Slots, node};
 use crate::state::sampling::{ReportSampler, Sampling, ShardMembership};
@@ -34,6 +35,8 @@ pub struct ProbeOptions<'a> {
     pub connector: &'a dyn Connector,
     /// Connections that are kept.
     pub kept: &'a ConnectionPool,
+    /// Where the nodes run that announce stable addresses.
+    pub pod_addresses: &'a PodAddresses,
     /// Timeouts and parallelism.
     pub bounds: ProbeLimits,
     /// Size from which a cluster is sampled, and the size of the sample.
@@ -60,8 +63,10 @@ pub async fn observe_sampled(
     let asked: BTreeSet<PodUid> = probes.iter().map(|p| p.uid.clone()).collect();
     let Some(first) = looks.first_round(&asked, asking.sampling, around.now) else {
         asking.kept.retain(&BTreeSet::new());
-        let ProbeOptions { settings, access, connector, bounds, .. } = asking;
-        return observe_nodes(probes, settings, access, *connector, bounds).await;
+        let ProbeOptions { settings, access, connector, bounds, pod_addresses, .. } = asking;
+        let mut seen = observe_nodes(probes, settings, access, *connector, bounds).await;
+        pod_addresses.locate_in_reports(&mut seen);
+        return seen;
     };
     asking.kept.retain(&probes.iter().map(|p| p.addr).collect());
     let how = |uid: &PodUid| {
@@ -126,7 +131,8 @@ impl ProbeOptions<'_> {
                 Err(_) => {}
             }
         }
-        let (report, numbers) = read_report_and_counters(node.as_ref(), self.settings).await?;
+        let (mut report, numbers) = read_report_and_counters(node.as_ref(), self.settings).await?;
+        self.pod_addresses.locate_peers(&mut report.peers);
         Ok(ProbeResult::Full(Box::new(report), numbers))
     }
 }

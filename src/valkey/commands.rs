@@ -244,6 +244,16 @@ pub async fn disconnect_replicas(
     node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 
+/// Closes the connections of these users, except those that replicate.
+pub async fn disconnect_users<'a>(
+    node: &dyn Connection,
+    users: impl Iterator<Item = &'a str>,
+) -> Result<(), ValkeyError> {
+    let kill = |user| ["normal", "pubsub"].map(|kind| vec!["CLIENT", "KILL", "USER", user, "TYPE", kind]);
+    let burst: Vec<Vec<&str>> = users.flat_map(kill).collect();
+    node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+}
+
 /// The state that `CLUSTER SETSLOT` gives to a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SlotState<'a> {

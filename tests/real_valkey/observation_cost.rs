@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use valkey_cluster_operator::model::addresses::PodAddresses;
 use valkey_cluster_operator::model::{Moment, NodeReport, Observed, PodUid, Slots};
 use valkey_cluster_operator::observe::sampled::{ProbeContext, ProbeOptions, observe_sampled};
 use valkey_cluster_operator::observe::valkey::{Probe, ProbeLimits};
@@ -243,6 +244,7 @@ impl Observer {
 
     async fn look(&mut self) -> Vec<NodeReport> {
         let asking = ProbeOptions {
+            pod_addresses: &PodAddresses::default(),
             settings: &["cluster-node-timeout".to_owned()],
             access: &self.access,
             connector: &FredConnector,

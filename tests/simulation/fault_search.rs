@@ -38,6 +38,7 @@ fn one(shards: u16, replicas: u16, deep: usize, most: usize) {
         version,
         seed: 1,
         reuse_addresses: true,
+        pod_addresses: false,
         brief: false,
         zones: 0,
         strict: false,

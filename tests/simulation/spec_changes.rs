@@ -64,6 +64,7 @@ fn world(spec: &ValkeyClusterSpec, seed: u64, trace: Trace) -> World {
         version,
         seed,
         reuse_addresses: true,
+        pod_addresses: false,
         brief: false,
         zones: 0,
         strict: false,

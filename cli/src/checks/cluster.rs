@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use valkey_cluster_core::api::networking::AddressesSpec;
 use valkey_cluster_core::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus, desired};
 use valkey_cluster_core::model::acl::Passwords;
 use valkey_cluster_core::model::{ClientAuth, Desired};
@@ -49,6 +50,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
             .with_next_step(next.unwrap_or_default())
     }));
     all.extend(status.formed.then(|| check_endpoints(found)));
+    all.extend(status.formed.then(|| check_addresses(&found.cluster, status)));
     all.extend(check_unserved_slots(&found.cluster, status));
     all.extend(check_writes(found));
     all.extend(found.pods.iter().flat_map(|pods| check_members(&found.cluster, status, pods)));
@@ -146,6 +148,26 @@ fn check_endpoints(found: &ClusterFacts) -> Finding {
             )),
         Ok(ready) => Finding::new(&name, Level::Ok, format!("the Service {service} has {}", format_count(*ready, "endpoint"))),
         Err(why) => Finding::new(&name, Level::Unchecked, format!("endpoints of the Service: {why}")),
+    }
+}
+
+/// Recommends stable addresses, unless the spec rules them out.
+fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Finding {
+    let name = cluster.name_any();
+    let asked = cluster.spec.networking.as_ref().and_then(|networking| networking.addresses);
+    match (asked, status.addresses) {
+        (Some(AddressesSpec::Pod), _) => {
+            Finding::new(&name, Level::Ok, "clients are given the addresses of Pods, as the spec asks")
+        }
+        (Some(AddressesSpec::Service), _) | (None, Some(AddressesSpec::Service)) => {
+            Finding::new(&name, Level::Ok, "clients are given stable addresses")
+        }
+        (None, Some(AddressesSpec::Pod) | None) => Finding::new(
+            &name,
+            Level::Warning,
+            "clients are given the addresses of Pods: with default settings, many lose the cluster in a rolling update",
+        )
+        .with_next_step("set spec.networking.addresses to Service, which replaces no Pod"),
     }
 }
 

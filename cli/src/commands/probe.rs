@@ -36,7 +36,7 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     let members = connection.members(&cluster.name_any()).await?;
     let mut options = Options::new(members.iter().filter_map(seed_address).collect());
     options.access = node_access(connection, &cluster, arguments).await?;
-    options.address_map = Some(member_addresses(connection, &cluster.name_any(), &members));
+    options.address_map = Some(member_addresses(connection, &cluster).await?);
     options.rate = arguments.rate;
     options.timeout += SLACK;
     options.key_prefix.clone_from(&arguments.prefix);

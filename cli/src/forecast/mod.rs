@@ -1,6 +1,7 @@
 //! What a change of the spec would cost, before it is made. Pure: the arithmetic is that of the
 //! operator.
 
+mod addresses;
 pub mod change;
 pub mod fields;
 pub mod manifest;
@@ -75,6 +76,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
         notes: running_fault(&after)
             .into_iter()
             .chain((after.replicas == 0).then(|| ONE_COPY.to_owned()))
+            .chain(addresses::in_creation(&after))
             .chain(restore.note)
             .collect(),
         unchecked: unchecked_aspects(None, &after, true).into_iter().chain(restore.unchecked).collect(),
@@ -209,6 +211,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     if before.template.tls.is_some() != after.template.tls.is_some() {
         notes.push("all nodes switch between plain text and TLS together: clients must reconnect".to_owned());
     }
+    notes.extend(addresses::in_change(old, before, after));
     notes.extend(external_note(before, after));
     if after.replicas == 0 && before.replicas > 0 {
         notes.push(ONE_COPY.to_owned());

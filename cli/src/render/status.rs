@@ -4,11 +4,15 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use valkey_cluster_core::api::desired;
+use valkey_cluster_core::api::networking::AddressesSpec;
 use valkey_cluster_core::api::status::{DataLoss, DelayedStep, GoneState, HandOverState};
 use valkey_cluster_core::api::{
     Operation, Severity, ShardTopology, State, StatusReason, ValkeyCluster, ValkeyClusterStatus, valkey_io,
 };
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::external::ServiceTarget;
+use valkey_cluster_core::resources::node_services::service_name;
 
 use super::backups::describe_backup;
 use super::table::{Cell, render_table};
@@ -28,6 +32,7 @@ const MEMBERS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORK
 pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &Style) -> Vec<String> {
     let mut lines = vec![header_line(cluster, inactive.is_some(), style)];
     lines.extend(render_summary(cluster, inactive, style));
+    lines.extend(addresses_line(cluster));
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.endpoints.is_empty()) {
         lines.push(format!("Clients outside Kubernetes connect to {}", status.endpoints.join(", ")));
     }
@@ -36,6 +41,19 @@ pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &St
         lines.extend(render_members(cluster, status, style));
     }
     lines
+}
+
+/// Returns what clients inside Kubernetes are given.
+fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
+    let kind = match cluster.status.as_ref()?.addresses? {
+        AddressesSpec::Service => "stable addresses",
+        AddressesSpec::Pod => "Pod addresses",
+    };
+    let has_primary = desired(cluster).is_ok_and(|desired| desired.access.has_primary_service);
+    let primary = has_primary.then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
+    let more =
+        primary.map(|name| format!("; without cluster mode they connect to {name}")).unwrap_or_default();
+    Some(format!("Clients are given {kind}{more}"))
 }
 
 /// Returns the lines about problems, operation, waiting and refused steps, and the next action.

@@ -169,7 +169,7 @@ fn facts(conditions: &Value) -> ClusterFacts {
     let object = json!({
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec,
-        "status": { "state": "Ready", "formed": true, "conditions": conditions, "topology": topology },
+        "status": { "state": "Ready", "formed": true, "addresses": "Service", "conditions": conditions, "topology": topology },
     });
     let memory = Some(Memory { used: 10, limit: 100, ..Memory::default() });
     ClusterFacts {
@@ -236,7 +236,8 @@ fn a_budget_that_holds_an_only_copy_is_no_fault() {
 #[test]
 fn a_healthy_status_is_not_believed() {
     type Change = fn(&mut ClusterFacts);
-    let cases: [(Change, &str); 16] = [
+    let cases: [(Change, &str); 17] = [
+        (|f| f.cluster.status.as_mut().unwrap().addresses = None, "clients are given the addresses of Pods"),
         (|f| f.is_protected = Some(Ok(false)), "spec.deletionProtection has no effect"),
         (|f| f.inactive = Some("no operator is installed".to_owned()), "its status (Ready) is old"),
         (|f| f.endpoints = Ok(0), "has no endpoint"),

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use ledger::resp::Endpoint;
 use serde_json::{Value, json};
 use tungstenite::protocol::Role;
 use tungstenite::{Message, WebSocket};
+use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 
 use super::program::demo;
 use super::workplace::{Tls, Workplace, answer_as_usual, header, http_proxy, outcome, reply};
@@ -194,10 +195,16 @@ fn a_port_forward_passes_a_proxy_and_names_a_missing_right() {
 
 #[tokio::test]
 async fn an_announced_host_name_leads_to_its_pod_even_if_that_is_new() {
-    let has_failed = AtomicBool::new(false);
+    let lists = AtomicUsize::new(0);
     let place = Workplace::with(move |head, mut stream| {
-        let code = if has_failed.swap(true, Ordering::Relaxed) { 200 } else { 500 };
-        reply(head, &mut stream, code, &pod_list("valkey-demo-0-1", "10.0.0.8"));
+        if head.contains("/services") {
+            return reply(head, &mut stream, 403, &json!({}));
+        }
+        match lists.fetch_add(1, Ordering::Relaxed) {
+            0 => reply(head, &mut stream, 200, &pod_list("valkey-demo-0-0", "10.0.0.7")),
+            1 => reply(head, &mut stream, 500, &json!({})),
+            _ => reply(head, &mut stream, 200, &pod_list("valkey-demo-0-1", "10.0.0.8")),
+        }
     });
     let direct = |c: &mut Value| {
         c["clusters"][0]["cluster"]["server"] = json!(format!("https://127.0.0.1:{}", place.port));
@@ -206,12 +213,11 @@ async fn an_announced_host_name_leads_to_its_pod_even_if_that_is_new() {
     let kubeconfig = place.folder.join("config");
     let words = ["kubectl valkey", "status", "--kubeconfig", kubeconfig.to_str().unwrap()];
     let connection = Connection::open(&Arguments::parse_from(words).selection).await.unwrap();
-    let first: Vec<_> =
-        serde_json::from_value(pod_list("valkey-demo-0-0", "10.0.0.7")["items"].take()).unwrap();
-    let map = member_addresses(&connection, "demo", &first);
+    let cluster = ValkeyCluster::new("demo", ValkeyClusterSpec::default());
+    let map = member_addresses(&connection, &cluster).await.unwrap();
     let find = |host: &str| map(&Endpoint { host: host.to_owned(), port: 6379 }).map(|at| at.to_string());
-    assert_eq!(find("fd00::7").as_deref(), Some("[fd00::7]:6379"));
     assert_eq!(find("valkey-demo-0-0.nodes.shop.svc.cluster.local").as_deref(), Some("10.0.0.7:6379"));
+    assert_eq!(find("fd00::7").as_deref(), Some("[fd00::7]:6379"));
     let found = async {
         while find("valkey-demo-0-1.nodes.shop.svc.cluster.local").as_deref() != Some("10.0.0.8:6379") {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -8,7 +8,9 @@ use kube::ResourceExt;
 use super::config_keys::{self, Owner};
 use super::external::desired_external;
 use super::modules::desired_modules;
-use super::networking::{EndpointTypeSpec, NetworkingSpec, TlsSpec, desired_egress};
+use super::networking::{
+    AddressesSpec, EndpointTypeSpec, LONGEST_REACHABLE_SECONDS, NetworkingSpec, TlsSpec, desired_egress,
+};
 use super::spec::{DisruptionBudgetMode, ValkeyCluster};
 use super::validation::NODE_TIMEOUT_MS;
 use super::{backup, balance, pod_template, restore, scheduling, tool_defaults, users, valkey_io};
@@ -83,7 +85,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         purge: spec.purge_keys_on_rebalance,
         users: users::desired_users(&cr.name_any(), &valkey_io::users(&spec.users, spec.acl.as_ref())?)?,
         host_names: host_names(&networking),
-        access: desired_access(&networking)?,
+        access: desired_access(&networking, spec.shards)?,
         allowed_clients: networking.allowed_clients,
         egress: desired_egress(networking.egress),
         rotation: cr.annotations().get(annotations::ROTATE).cloned(),
@@ -116,9 +118,14 @@ fn cluster_domain(given: &NetworkingSpec) -> String {
     given.cluster_domain.clone().unwrap_or_else(|| super::DEFAULT_CLUSTER_DOMAIN.to_owned())
 }
 
-fn desired_access(given: &NetworkingSpec) -> Result<Access, String> {
+fn desired_access(given: &NetworkingSpec, shards: i32) -> Result<Access, String> {
     let convert = |external| desired_external(external, given.tls.is_some(), host_names(given).is_some());
+    let seconds = given.min_reachable_seconds.unwrap_or(1);
+    let seconds = in_range("networking.minReachableSeconds", seconds, 0, LONGEST_REACHABLE_SECONDS)?;
     Ok(Access {
+        addresses: given.addresses.map(Into::into),
+        has_primary_service: shards == 1 && given.addresses != Some(AddressesSpec::Pod),
+        min_reachable_ms: i64::from(seconds) * 1000,
         external: given.external.as_ref().map(convert).transpose()?,
         has_node_services: given.per_node_services.is_some(),
         cluster_domain: cluster_domain(given),

@@ -22,9 +22,9 @@ pub struct ExternalSpec {
     /// With `LoadBalancer`, each node has a load balancer.
     pub mode: ExternalModeSpec,
 
-    /// The DNS domain of the nodes, without a dot at its end. Each node announces `POD.DOMAIN`. You
-    /// provide the DNS records. With TLS, the certificate needs the DNS name `*.DOMAIN` beside that
-    /// for `Hostname`.
+    /// The DNS domain of the nodes, without a dot at its end. Each node announces
+    /// `valkey-NAME-SHARD-INDEX.DOMAIN`. You provide the DNS records. With TLS, the certificate
+    /// needs the DNS name `*.DOMAIN` beside that for `Hostname`.
     #[schemars(length(max = LONGEST_DOMAIN))]
     pub domain: String,
 
@@ -44,6 +44,12 @@ pub struct ExternalSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "source_ranges_schema")]
     pub load_balancer_source_ranges: Vec<String>,
+
+    /// The implementation of the load balancers, such as `service.k8s.aws/nlb`, for the mode
+    /// `LoadBalancer`. Kubernetes cannot change it on an existing load balancer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub load_balancer_class: Option<String>,
 }
 
 /// The way of clients from outside to a node.
@@ -106,6 +112,16 @@ pub(super) const SOURCE_RANGES: (&str, &str) = (
     "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'",
     "networking.external: loadBalancerSourceRanges are only for mode LoadBalancer, and would restrict nothing here; remove them",
 );
+/// CEL rule at `spec.networking.external` and its message.
+pub(super) const CLASS: (&str, &str) = (
+    "!has(self.loadBalancerClass) || self.mode == 'LoadBalancer'",
+    "networking.external: loadBalancerClass is only for mode LoadBalancer; remove it",
+);
+/// CEL rule at `spec.networking.external` and its message: the field of a Service is immutable.
+pub(super) const CLASS_STAYS: (&str, &str) = (
+    "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))",
+    "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again",
+);
 /// Message about a domain that is none.
 pub(super) const DOMAIN: &str = "networking.external.domain is a DNS domain in lower case, without * and without a dot at its end, such as valkey.example.com";
 
@@ -150,6 +166,7 @@ pub(super) fn desired_external(
             mode != ExternalMode::LoadBalancer && !given.load_balancer_source_ranges.is_empty(),
             SOURCE_RANGES.1,
         ),
+        (mode != ExternalMode::LoadBalancer && given.load_balancer_class.is_some(), CLASS.1),
     ];
     if let Some((_, sentence)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
         return Err(format!("spec.{sentence}"));
@@ -159,6 +176,7 @@ pub(super) fn desired_external(
         domain: given.domain.clone(),
         service_annotations: given.service_annotations.clone(),
         source_ranges: given.load_balancer_source_ranges.clone(),
+        load_balancer_class: given.load_balancer_class.clone(),
     })
 }
 
@@ -195,6 +213,7 @@ mod tests {
             (json!({"mode": "NodePort", "port": 443}), "port is only for mode SNI"),
             (json!({"serviceAnnotations": {"a": "b"}}), "serviceAnnotations are only"),
             (json!({"loadBalancerSourceRanges": ["10.0.0.0/8"]}), "would restrict nothing"),
+            (json!({"loadBalancerClass": "example.com/a"}), "loadBalancerClass is only"),
         ] {
             let error = convert(more, true, true).unwrap_err();
             assert!(error.contains(sentence), "{error}");

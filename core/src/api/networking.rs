@@ -12,6 +12,7 @@ use super::schema;
 use super::valkey_io::WrittenClientAuth;
 pub use super::valkey_io::{ClientAuthSpec, ClientCertificatesSpec};
 use crate::model::Egress;
+use crate::model::addresses::Addresses;
 
 /// How nodes, clients and the operator connect to each other.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -39,6 +40,22 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub egress: Option<EgressSpec>,
 
+    /// Which addresses the nodes give to clients. With `Service`, they are the cluster IPs of
+    /// Services, and stay the same when Pods are replaced. That takes `replicas` + 2 Services for
+    /// each shard. Choose `Pod` if a quota forbids them, or if clients reach only Pods.
+    ///
+    /// Without this field, a new cluster uses `Service`, and an existing one keeps what
+    /// `status.addresses` shows. A change is applied live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addresses: Option<AddressesSpec>,
+
+    /// For how many seconds a node must have announced the address of its Service before it gets
+    /// slots or a planned failover. Raise it for load balancers whose health checks take long to
+    /// pass. The default is 1, which kube-proxy may need. A crashed primary is replaced at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = LONGEST_REACHABLE_SECONDS))]
+    pub min_reachable_seconds: Option<i32>,
+
     /// How clients find the nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub discovery: Option<DiscoverySpec>,
@@ -49,9 +66,10 @@ pub struct NetworkingSpec {
     #[schemars(length(max = 64))]
     pub cluster_domain: Option<String>,
 
-    /// Creates a Service of the type `ClusterIP` for each Pod, with the name of the Pod. Write it
-    /// as `perNodeServices: {}`. The Services exist ahead for the indexes from 0 to `replicas` + 1,
-    /// so that routes of a gateway can name them. A change is applied live.
+    /// With `addresses: Pod`, creates a Service of the type `ClusterIP` for each Pod, with the name
+    /// of the Pod. Write it as `perNodeServices: {}`. The Services exist ahead for the indexes from
+    /// 0 to `replicas` + 1, so that routes of a gateway can name them. With `addresses: Service`,
+    /// they exist in any case. A change is applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_node_services: Option<PerNodeServicesSpec>,
 
@@ -61,6 +79,36 @@ pub struct NetworkingSpec {
     /// to give to a client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalSpec>,
+}
+
+/// The highest `minReachableSeconds`.
+pub(super) const LONGEST_REACHABLE_SECONDS: u16 = 120;
+
+/// Which addresses the nodes give to clients.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddressesSpec {
+    /// The addresses of Services, which outlive the Pods.
+    Service,
+    /// The addresses of the Pods.
+    Pod,
+}
+
+impl From<AddressesSpec> for Addresses {
+    fn from(given: AddressesSpec) -> Self {
+        match given {
+            AddressesSpec::Service => Self::Service,
+            AddressesSpec::Pod => Self::Pod,
+        }
+    }
+}
+
+impl From<Addresses> for AddressesSpec {
+    fn from(addresses: Addresses) -> Self {
+        match addresses {
+            Addresses::Service => Self::Service,
+            Addresses::Pod => Self::Pod,
+        }
+    }
 }
 
 /// The connections that the Pods may open.
@@ -99,7 +147,7 @@ pub(super) fn desired_egress(given: Option<EgressSpec>) -> Option<Egress> {
 #[serde(rename_all = "camelCase")]
 pub struct DiscoverySpec {
     /// What redirects and `CLUSTER SLOTS` tell clients to connect to. `IP`, the default, is the
-    /// address of each Pod. `Hostname` is its host name, which TLS clients can verify. With TLS and
+    /// address of each node. `Hostname` is its host name, which TLS clients can verify. With TLS and
     /// `Hostname`, the certificate needs the DNS name
     /// `*.internal-NAME-nodes.NAMESPACE.svc.cluster.local`.
     ///
@@ -112,11 +160,11 @@ pub struct DiscoverySpec {
 /// What clients connect to.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EndpointTypeSpec {
-    /// The address of the Pod.
+    /// The address of the node.
     #[default]
     #[serde(rename = "IP")]
     Ip,
-    /// The host name of the Pod.
+    /// The host name of the node.
     Hostname,
 }
 

@@ -152,6 +152,8 @@ reasons! {
         UserRefused: "A user cannot be set as the spec asks. The message says why.", "correct the user or its Secret";
         ExternalRefused: "`spec.networking.external` would expose an open cluster, or needs a newer Valkey. The nodes keep their names, and an exposed cluster stays closed.",
             "set passwords or require client certificates, or set `spec.image` to Valkey 9.0 or newer, as the message says";
+        AddressUnusable: "A Service for clients cannot be created, or does not lead to its node. That node announces the address of its Pod instead.",
+            "correct what the message names, or set `spec.networking.addresses` to `Pod`";
         UsersACLError: "The name of `UserRefused` in the condition `UsersReady`.", "correct the user or its Secret";
     }
     Notice {

@@ -12,6 +12,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::balance::BalanceStatus;
+use super::networking::AddressesSpec;
 use super::transfer_status::{BackupStatus, LastRestore, RestoreStatus};
 
 /// State of the cluster as last observed. Written by the operator only.
@@ -60,6 +61,11 @@ pub struct ValkeyClusterStatus {
     /// autoscalers need it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
+
+    /// Which addresses the nodes are to give to clients: `spec.networking.addresses`, or what the
+    /// cluster uses without that field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addresses: Option<AddressesSpec>,
 
     /// What to give to a client outside Kubernetes, as `HOST:PORT`. The field appears when all
     /// nodes can be reached as `spec.networking.external` says, and is absent without that field.

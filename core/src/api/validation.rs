@@ -127,7 +127,7 @@ fn domain_rule() -> String {
     format!("self.matches('^{label}([.]{label})*$')")
 }
 
-fn external_rules() -> [Placed; 8] {
+fn external_rules() -> [Placed; 10] {
     const NETWORKING: &[&str] = &["spec", "networking"];
     const EXTERNAL: &[&str] = &["spec", "networking", "external"];
     let placed = |id, path, (rule, sentence)| rule_at(id, path, rule, sentence);
@@ -144,6 +144,8 @@ fn external_rules() -> [Placed; 8] {
         placed("external-port", EXTERNAL, external::PORT),
         placed("external-annotations", EXTERNAL, external::ANNOTATIONS),
         placed("external-source-ranges", EXTERNAL, external::SOURCE_RANGES),
+        placed("external-class", EXTERNAL, external::CLASS),
+        placed("external-class-stays", EXTERNAL, external::CLASS_STAYS),
         placed("external-closed", SPEC, external::CLOSED),
     ]
 }

@@ -56,6 +56,12 @@ pub const NAMESPACED: &[Right] = &[
          The Services of single nodes are deleted when they are not needed any more.",
     ),
     Right::new(
+        "discovery.k8s.io",
+        &["endpointslices"],
+        &["list", "watch", "create", "patch", "delete"],
+        "Host names of stable addresses, and the members that such an address falls back to while no operator runs.",
+    ),
+    Right::new(
         "policy",
         &["poddisruptionbudgets"],
         &["get", "list", "watch", "create", "patch", "delete"],

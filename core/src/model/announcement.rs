@@ -1,11 +1,14 @@
-//! What a node announces to clients: its host name, port and zone, and whether it refers them to
-//! host names or to addresses.
+//! What a node announces to clients: its address, host name, port and zone, and whether it refers
+//! them to host names or to addresses.
 //!
 //! All of these settings change on the running node (Valkey 8.0 to 9.1:
 //! `tests/golden/config-set.txt`). A node that refers clients to host names answers `?` for another
 //! node whose name it does not know (`clusterNodePreferredEndpoint`). Names arrive by pings: within
 //! 0.9 s after they are set, and within 1.6 s at a new node (measured on 8.0.1, 8.1.1 and 9.1.2
 //! with a node timeout of 2 s).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use super::endpoint::Endpoint;
 use super::node::NodeReport;
@@ -23,13 +26,30 @@ pub const ZONE: &str = "availability-zone";
 pub const PLAIN_PORT: &str = "cluster-announce-client-port";
 /// The same for clients with TLS.
 pub const TLS_PORT: &str = "cluster-announce-client-tls-port";
+/// Setting with the address that clients on IPv4 are told; empty for that of the Pod. Other nodes
+/// keep using that of the Pod.
+pub const CLIENT_IPV4: &str = "cluster-announce-client-ipv4";
+/// The same for clients on IPv6.
+pub const CLIENT_IPV6: &str = "cluster-announce-client-ipv6";
 /// Settings that show what a node announces.
-pub const SETTINGS: [&str; 5] = [HOST_NAME, ENDPOINT_TYPE, ZONE, PLAIN_PORT, TLS_PORT];
+pub const SETTINGS: [&str; 7] =
+    [HOST_NAME, ENDPOINT_TYPE, ZONE, PLAIN_PORT, TLS_PORT, CLIENT_IPV4, CLIENT_IPV6];
 
 /// Value of [`ENDPOINT_TYPE`]: the node refers clients to host names.
 pub const BY_NAME: &str = "hostname";
 /// Value of [`ENDPOINT_TYPE`]: the node refers clients to addresses.
 pub const BY_ADDRESS: &str = "ip";
+
+/// Returns the settings that announce this address, or that of the Pod.
+pub fn address_settings(ip: Option<IpAddr>) -> [(&'static str, String); 2] {
+    let text = |ip: Option<IpAddr>| ip.map(|ip| ip.to_string()).unwrap_or_default();
+    [(CLIENT_IPV4, text(ip.filter(IpAddr::is_ipv4))), (CLIENT_IPV6, text(ip.filter(IpAddr::is_ipv6)))]
+}
+
+/// Returns the address that these settings announce instead of that of the Pod.
+pub fn address_in(settings: &BTreeMap<String, String>) -> Option<IpAddr> {
+    [CLIENT_IPV4, CLIENT_IPV6].into_iter().find_map(|key| settings.get(key)?.parse().ok())
+}
 
 impl Endpoint {
     /// Returns the settings that announce it. Set in one command, they reach other nodes together
@@ -41,6 +61,11 @@ impl Endpoint {
 }
 
 impl NodeReport {
+    /// Returns the address that the node announces instead of that of its Pod.
+    pub fn announced_ip(&self) -> Option<IpAddr> {
+        address_in(&self.config)
+    }
+
     /// Returns the host name and the port that the node announces; `None` if it has no name.
     pub fn endpoint(&self) -> Option<Endpoint> {
         let host = self.config.get(HOST_NAME).filter(|name| !name.is_empty())?.clone();

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 
+use super::addresses::{Addresses, Route};
 use super::ids::{Shard, Version};
 use super::tls_mode::CLIENT_PORT;
 
@@ -12,6 +14,13 @@ pub const CLIENT_PORTS_SINCE: Version = Version::new(9, 0, 0);
 /// How clients reach single nodes, besides the addresses of the Pods.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Access {
+    /// `spec.networking.addresses`. `resources::addresses` decides it for a spec without the field.
+    pub addresses: Option<Addresses>,
+    /// Whether a Service is to follow the primary.
+    pub has_primary_service: bool,
+    /// How long clients must have been able to reach a node through its Service before it takes
+    /// over, in milliseconds.
+    pub min_reachable_ms: i64,
     /// `spec.networking.external`.
     pub external: Option<External>,
     /// Whether the spec has `networking.perNodeServices`.
@@ -20,6 +29,13 @@ pub struct Access {
     pub cluster_domain: String,
     /// Why users without a password are not set now, as determined by `resources::exposure`.
     pub hold: Option<Hold>,
+}
+
+impl Access {
+    /// Whether the nodes are to announce the addresses of Services.
+    pub fn has_stable_addresses(&self) -> bool {
+        self.addresses == Some(Addresses::Service)
+    }
 }
 
 /// Why an exposed cluster does not get the users that need no password.
@@ -36,12 +52,14 @@ pub enum Hold {
 pub struct External {
     /// The way of clients to a node.
     pub mode: ExternalMode,
-    /// Each node announces `POD.DOMAIN`.
+    /// Each node announces the name of its Service in this domain.
     pub domain: String,
     /// Annotations of the Services.
     pub service_annotations: BTreeMap<String, String>,
     /// The networks that load balancers admit. Empty: all.
     pub source_ranges: Vec<String>,
+    /// The implementation of the load balancers; `None` for the default of the Kubernetes cluster.
+    pub load_balancer_class: Option<String>,
 }
 
 /// The way of clients from outside to a node.
@@ -105,7 +123,9 @@ impl fmt::Display for ServiceKind {
 pub enum ServiceTarget {
     /// To any member that is ready, for the first contact of a client from outside.
     AnyMember,
-    /// To the Pod with this shard and index.
+    /// To the primary of a cluster with one shard.
+    Primary,
+    /// To a member of this shard: the Pod with this index, unless the Service has a [`Route`].
     Member(Shard, u16),
 }
 
@@ -128,7 +148,7 @@ impl ServiceState {
 }
 
 /// A Service of this cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PresentService {
     /// Its type.
     pub kind: ServiceKind,
@@ -138,4 +158,19 @@ pub struct PresentService {
     pub is_current: bool,
     /// Whether it is being deleted. A load balancer is removed first, which can take minutes.
     pub terminating: bool,
+    /// Its cluster IP.
+    pub ip: Option<IpAddr>,
+    /// Where it leads, if the operator decides that.
+    pub route: Option<Route>,
+    /// Its `resourceVersion`. A write that is planned from an outdated cache must fail.
+    pub version: Option<String>,
+}
+
+/// What clients know of a Service that was deleted. The new one gets it again, unless it is taken.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct KnownAddress {
+    /// Its cluster IP.
+    pub ip: Option<IpAddr>,
+    /// Its node port.
+    pub node_port: Option<u16>,
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::backoff::doubled_delay;
+use super::client_history::ClientHistory;
 use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::plan::Outcome;
@@ -75,6 +76,8 @@ pub struct ObservationHistory {
     pub pod_names: BTreeMap<PodName, Moment>,
     /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
     pub copies: CopyHistory,
+    /// Addresses, and the connections of clients.
+    pub clients: ClientHistory,
     /// Key-by-key migrations that keep failing.
     pub stalls: Stalls,
     /// Pod → the guard of its forks, running or recently ended.
@@ -189,6 +192,11 @@ impl ObservationHistory {
         if step.kind() == StepKind::CreatePod && !step.is_prestart() {
             self.record_creation(outcome, now);
         }
+        if let (Step::Node(NodeStep::Configure { on, .. }), Outcome::Stale(_)) = (step, outcome)
+            && step.is_for_address()
+        {
+            self.clients.tried_at.insert(on.node.clone(), now);
+        }
         self.stalls.record(step, outcome, now);
         let begun = match outcome {
             Outcome::Done => true,
@@ -207,6 +215,10 @@ impl ObservationHistory {
             Step::Node(NodeStep::HandOver { on, .. }) => (on, None),
             Step::Node(NodeStep::AcceptStale { on }) => {
                 self.copies.behind.remove(&on.node);
+                return;
+            }
+            Step::Node(NodeStep::CloseClients { on, .. }) => {
+                self.clients.closed_at.insert(on.node.clone(), now);
                 return;
             }
             _ => return,

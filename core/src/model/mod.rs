@@ -2,11 +2,13 @@
 //! No input or output.
 
 pub mod acl;
+pub mod addresses;
 pub mod ambient_mesh;
 pub mod announcement;
 pub mod backoff;
 pub mod balance;
 pub mod certificates;
+pub mod client_history;
 pub mod data_layout;
 pub mod desired;
 pub mod endpoint;

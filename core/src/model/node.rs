@@ -111,6 +111,8 @@ pub struct NodeReport {
     pub modules: LoadedModules,
     /// Number of keys.
     pub keys: u64,
+    /// Number of `MOVED` replies since its start.
+    pub redirects: u64,
     /// Whether the node loads its data and cannot serve.
     pub loading: bool,
     /// Whether the replication user is enabled, which the operator does when it adopts the process.

@@ -135,6 +135,7 @@ pub fn common_entries(a: &PeerEntries, b: &PeerEntries) -> PeerEntries {
 fn common_peer(a: &Peer, b: &Peer) -> Peer {
     Peer {
         ip: a.ip.or(b.ip),
+        announced: a.announced.or(b.announced),
         replica_of: a.replica_of.clone().filter(|of| b.replica_of.as_ref() == Some(of)),
         slots: a.slots.and(&b.slots),
         epoch: a.epoch.min(b.epoch),

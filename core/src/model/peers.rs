@@ -114,8 +114,10 @@ impl FromIterator<(NodeId, Peer)> for Peers {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are the flags of the line")]
 pub struct Peer {
-    /// Listed address; `None` if the node has lost it (`noaddr`).
+    /// Address of the node's Pod; `None` if the reporting node has lost it (`noaddr`).
     pub ip: Option<IpAddr>,
+    /// The address that clients are told instead.
+    pub announced: Option<IpAddr>,
     /// Listed primary, if the node is listed as a replica.
     pub replica_of: Option<NodeId>,
     /// Listed slots.

@@ -148,6 +148,8 @@ pub enum BlockReason {
     CertificateRefused,
     /// The cluster is open or too old for the outside access of its spec.
     ExternalRefused,
+    /// A node has no stable address that works.
+    AddressUnusable,
     /// A slot owner is unreachable, its replicas cannot be elected, and there is no proof that it
     /// is dead.
     Unproven,
@@ -184,12 +186,15 @@ pub struct StepFailure {
     pub activity: String,
     /// The error.
     pub error: String,
+    /// See [`Step::is_for_address`].
+    pub is_for_address: bool,
 }
 
 impl StepFailure {
     /// Creates the failure of this step.
     pub fn new(step: &Step, error: &str) -> Self {
-        Self { kind: step.kind(), activity: step.activity(), error: error.to_owned() }
+        let is_for_address = step.is_for_address();
+        Self { kind: step.kind(), activity: step.activity(), error: error.to_owned(), is_for_address }
     }
 }
 
@@ -274,7 +279,7 @@ impl Plan {
     /// Whether there is nothing to do and nothing to wait for. Blocked actions do not count,
     /// because waiting does not resolve them, and neither does a backup.
     pub fn quiet(&self) -> bool {
-        self.steps.iter().all(|p| p.step.is_for_backup())
+        self.steps.iter().all(|p| p.step.is_for_backup() || p.step.is_for_address())
             && self.waiting.is_empty()
             && self.balance_record.is_none()
     }

@@ -44,6 +44,8 @@ pub struct Pod {
     pub has_certificates: bool,
     /// Whether DNS has a name for it. Pods of earlier releases have none.
     pub has_host_name: bool,
+    /// Whether that is the name of the Pod. Otherwise DNS can give this name to a stable address.
+    pub has_own_name: bool,
     /// Whether it has an exporter. The exporter logs in with the password of the time when the Pod
     /// was created.
     pub has_exporter: bool,
@@ -86,6 +88,11 @@ impl Pod {
         self.role_label == Some(RoleLabel::Primary)
     }
 
+    /// Returns its shard and its index, by which a Service selects it.
+    pub fn place(&self) -> (Shard, u16) {
+        (self.shard, self.index)
+    }
+
     /// Returns how a step refers to this Pod.
     pub fn reference(&self) -> PodRef {
         PodRef { name: self.name.clone(), uid: self.uid.clone(), shard: self.shard }
@@ -110,6 +117,7 @@ impl Pod {
             original_config: BTreeMap::new(),
             has_certificates: false,
             has_host_name: true,
+            has_own_name: true,
             has_exporter: false,
             notified_certificates: None,
             role_label: None,

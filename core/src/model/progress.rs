@@ -49,11 +49,11 @@ impl Progress {
 /// Returns what the plan does, waits for, or delays.
 fn open_items(plan: &Plan) -> impl Iterator<Item = String> {
     let delayed = plan.blocked.iter().filter_map(|blocked| match (&blocked.failure, blocked.code) {
-        (Some(failure), _) => Some(failure.activity.clone()),
+        (Some(failure), _) => (!failure.is_for_address).then(|| failure.activity.clone()),
         (None, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget) => Some(blocked.message.clone()),
         (None, _) => None,
     });
-    let steps = plan.steps.iter().filter(|proposal| !proposal.step.is_for_backup());
+    let steps = plan.steps.iter().filter(|p| !p.step.is_for_backup() && !p.step.is_for_address());
     let steps = steps.map(|proposal| proposal.step.backoff_key());
     steps.chain(plan.waiting.iter().map(|waiting| waiting.message.clone())).chain(delayed)
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
+use super::addresses::{Addresses, PodAddresses, Route};
 use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
 use super::data_layout::DataLayout;
@@ -81,6 +82,16 @@ impl KubernetesState {
             && members.all(|p| p.gate != Some(true) || p.unready || p.terminating || !is_reachable(p))
     }
 
+    /// Returns the Services that the operator routes.
+    pub fn routes(&self) -> impl Iterator<Item = (ServiceTarget, &Route)> {
+        self.services.iter().filter_map(|(target, state)| Some((*target, state.present()?.route.as_ref()?)))
+    }
+
+    /// Whether some Service is a stable address.
+    pub fn has_stable_addresses(&self) -> bool {
+        self.routes().any(|(target, _)| target != ServiceTarget::Primary)
+    }
+
     /// Whether Karpenter manages workers that the spec allows.
     pub fn has_karpenter(&self) -> bool {
         self.workers.values().any(|worker| worker.is_of_karpenter && worker.excluded_by.is_none())
@@ -151,6 +162,8 @@ pub struct RecordedState {
     pub shape: Option<DataLayout>,
     /// The message of the condition `KnownFault`; empty if the status has none.
     pub known_faults: String,
+    /// `status.addresses`.
+    pub addresses: Option<Addresses>,
     /// The port in `status.endpoints`, which clients from outside were given.
     pub outside_port: Option<u16>,
     /// The wanted owners of the slots (`status.balance`).
@@ -179,6 +192,11 @@ impl Snapshot {
     /// that the spec needs.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
         pod.revision != self.revision || (self.desired.host_names.is_some() && !pod.has_host_name)
+    }
+
+    /// Returns where the nodes run that announce stable addresses.
+    pub fn pod_addresses(&self) -> PodAddresses {
+        self.history.clients.pod_addresses.with_holders(self.kubernetes.routes().map(|(_, route)| route))
     }
 
     /// Returns the worker that the Pod is bound to, if it still exists.

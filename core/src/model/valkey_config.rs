@@ -141,6 +141,10 @@ pub const WITHOUT_SWAP: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_C
 /// later).
 pub const IMPORT_MODE: &str = "import-mode";
 
+/// Setting that defines whether a replica without a link to its primary answers reads. With `no`
+/// it replies `MASTERDOWN`, also to `PING`.
+pub const SERVE_STALE_DATA: &str = "replica-serve-stale-data";
+
 /// Setting that counts the time and the traffic of each slot.
 pub const SLOT_STATISTICS: &str = "cluster-slot-stats-enabled";
 
@@ -220,6 +224,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         IMPORT_MODE,
         ON_WRITE_ERROR,
         DUAL_CHANNEL,
+        SERVE_STALE_DATA,
     ];
     let of_memory = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
     let managed: Vec<&str> = managed.into_iter().chain(of_memory).collect();

@@ -29,6 +29,8 @@ const RULES: &[(&str, Rule)] = &[
     ("Kubernetes objects", configuration::objects::apply_objects),
     ("certificates", configuration::certificates::publish_certificates),
     ("live settings", configuration::settings::apply_live_settings),
+    ("routes of Services", configuration::routes::route_services),
+    ("close misled connections", configuration::connections::close_misled_connections),
     ("host names and zones", configuration::announcements::update_announcements),
     ("Services of nodes", configuration::services::apply_node_services),
     ("users", configuration::users::apply_users),

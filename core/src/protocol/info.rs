@@ -162,13 +162,16 @@ impl Info {
             is_volatile,
             expiring_percent: u8::try_from(expiring.saturating_mul(100) / self.keys().unwrap_or(0).max(1))
                 .unwrap_or(100),
-            refused: self
-                .get("errorstat_OOM")
-                .and_then(|n| n.strip_prefix("count=")?.parse().ok())
-                .unwrap_or(0),
+            refused: self.errors("OOM"),
             databases: self.databases().map(|(n, ..)| n.saturating_add(1)).max().unwrap_or(0),
             libraries: bytes("number_of_libraries").unwrap_or(0),
         })
+    }
+
+    /// Returns how many error replies with this code the node has sent (section `errorstats`).
+    pub fn errors(&self, code: &str) -> u64 {
+        let line = self.get(&format!("errorstat_{code}"));
+        line.and_then(|line| line.strip_prefix("count=")?.parse().ok()).unwrap_or(0)
     }
 
     /// Returns number, name and line of the databases that hold keys (section `keyspace`).

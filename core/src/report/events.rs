@@ -166,6 +166,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
             TransferKind::Restore => (9, "RestoreStarted", "Started to load slots", task.slots.to_string()),
         },
         ApiStep::MarkFormed
+        | ApiStep::RouteService { .. }
         | ApiStep::StopTransfer { .. }
         | ApiStep::CutOver { .. }
         | ApiStep::PurgeKeys { .. }
@@ -230,6 +231,7 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
             (0, "FailoverForced", "Forced failover:", what)
         }
         NodeStep::ReassignLostSlots { .. }
+        | NodeStep::CloseClients { .. }
         | NodeStep::RestoreSlots { .. }
         | NodeStep::ClearMigrationState { .. }
         | NodeStep::ClaimImportedSlots { .. }
@@ -258,7 +260,7 @@ fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
 fn apply_reason(object: Object, new: bool) -> Option<&'static str> {
     Some(match (object, new) {
         // The budgets only follow the shards, whose changes have their own events.
-        (Object::Budget, _) => return None,
+        (Object::Budget | Object::Endpoints, _) => return None,
         (Object::Secret, true) => "SecretCreated",
         (Object::Secret, false) => "SecretUpdated",
         (Object::ConfigMap, true) => "ConfigMapCreated",
@@ -309,8 +311,9 @@ fn failure_event(d: &StepResult) -> Option<Note> {
         matches!(step, Step::Node(NodeStep::Configure { .. })) && d.proposal.why == Reason::Settings;
     let user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
     let refused = setting.then_some(StatusReason::SettingFailed).or(user.then_some(StatusReason::UserFailed));
-    let reason = reason_of(step.kind()).filter(|_| !step.is_prestart()).or(refused)?;
-    Some((warning_event(&reason, StepFailure::new(step, error).to_string()).0, pod_of(step).cloned()))
+    let failure = StepFailure::new(step, error);
+    let reason = reason_of(&failure).filter(|_| !step.is_prestart()).or(refused)?;
+    Some((warning_event(&reason, failure.to_string()).0, pod_of(step).cloned()))
 }
 
 /// Returns an event for each shard that has another primary than before.

@@ -21,16 +21,18 @@ pub(super) fn failing_steps(health: &Health<'_, '_>) -> impl Iterator<Item = Ste
     delayed.chain(just_failed(health.done))
 }
 
-/// Returns the reason for a failed step of this kind if it needs a user at once: a quota, a policy
+/// Returns the reason for a failed step if it needs a user at once: a quota, a policy
 /// or a webhook refuses it, or a key is too large to move. `None` for steps on a node, which
 /// usually recover by themselves.
-pub(super) fn reason_of(kind: StepKind) -> Option<StatusReason> {
-    Some(match kind {
+pub(super) fn reason_of(failure: &StepFailure) -> Option<StatusReason> {
+    Some(match failure.kind {
+        _ if failure.is_for_address => StatusReason::AddressUnusable,
         StepKind::CreatePod => StatusReason::PodCreateFailed,
         StepKind::DeletePod => StatusReason::PodDeleteFailed,
         StepKind::SetMetadata => StatusReason::PodUpdateFailed,
         StepKind::Apply
         | StepKind::ApplyService
+        | StepKind::RouteService
         | StepKind::DeleteService
         | StepKind::PublishCertificates => StatusReason::ApplyFailed,
         StepKind::MarkFormed => StatusReason::StatusFailed,

@@ -67,6 +67,7 @@ pub fn report(
         ready_shards: count(health.ready.len()),
         replicas: count(snapshot.kubernetes.pods.len()),
         selector: Some(primary_selector(&snapshot.desired.key)),
+        addresses: snapshot.desired.access.addresses.map(Into::into),
         endpoints: outside_endpoints(&view, previous),
         formed: snapshot.recorded.formation_started
             || marked_formed(done)

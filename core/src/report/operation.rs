@@ -233,7 +233,10 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
                 v.snapshot.desired.access.external.is_some() && outside::outside_endpoint(v, n).is_none()
             });
             let on_the_way = WantedEndpoints::new(v).count_members_on_the_way(v);
-            let left = host_names::count_members_to_switch(v).max(on_the_way).max(unreached.count());
+            let is_stable = v.snapshot.desired.access.has_stable_addresses();
+            let at_other = v.responding().filter(|(_, n)| n.announced_ip().is_some() != is_stable).count();
+            let left =
+                host_names::count_members_to_switch(v).max(on_the_way).max(unreached.count()).max(at_other);
             (count(left), count(v.all_members().count()), "nodes")
         }
         Stage::HandingOver | Stage::Restoring => (1, 1, "shards"),

@@ -65,6 +65,7 @@ fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
     use StepKind::{ClearMigrationState, Configure, GuardFork, MigrateSlots, MigrateSlotsByKey};
     let is_of_round = |p: &Proposal| {
         p.step.is_for_backup()
+            || p.step.is_for_address()
             || matches!(
                 p.step.kind(),
                 MigrateSlots | MigrateSlotsByKey | ClearMigrationState | GuardFork | Configure
@@ -236,7 +237,7 @@ pub(crate) fn persistent_problem(scheduling: &Scheduling, blocked: &Blocked) -> 
 
 /// Returns the problem of a failed step that needs a user.
 fn persistent_failure(scheduling: &Scheduling, failure: &StepFailure) -> Option<Problem> {
-    Some(Problem::new(reason_of(failure.kind)?, with_related_fields(&failure.to_string(), scheduling)))
+    Some(Problem::new(reason_of(failure)?, with_related_fields(&failure.to_string(), scheduling)))
 }
 
 impl From<BlockReason> for StatusReason {
@@ -264,6 +265,7 @@ impl From<BlockReason> for StatusReason {
             BlockReason::ForeignOperator => Self::ForeignOperator,
             BlockReason::CertificateRefused => Self::CertificateRefused,
             BlockReason::ExternalRefused => Self::ExternalRefused,
+            BlockReason::AddressUnusable => Self::AddressUnusable,
             BlockReason::Unproven => Self::Unproven,
             BlockReason::RestoreFailed => Self::RestoreFailed,
         }
@@ -337,7 +339,12 @@ mod tests {
         let problem = |kind, error: &str| {
             persistent_failure(
                 &Scheduling::default(),
-                &StepFailure { kind, activity: "Migrating".to_owned(), error: error.to_owned() },
+                &StepFailure {
+                    kind,
+                    activity: "Migrating".to_owned(),
+                    error: error.to_owned(),
+                    is_for_address: false,
+                },
             )
         };
         let message = "Migrating failed: c-0-0: the key \"a\" is too large".to_owned();

@@ -20,7 +20,7 @@ const SLOWEST_COPY: u64 = 2_000_000;
 /// Returns the problem of a step without a reason of its own that keeps failing.
 pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
     standstill_s(health)?;
-    let failure = failing_steps(health).filter(|failure| reason_of(failure.kind).is_none()).min()?;
+    let failure = failing_steps(health).filter(|failure| reason_of(failure).is_none()).min()?;
     let message = format!("{} fails again and again: {}", failure.activity, failure.error);
     Some(Problem::new(StatusReason::StepFails, message))
 }

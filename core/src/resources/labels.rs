@@ -38,6 +38,10 @@ pub const TASK: &str = "valkey.io/task";
 pub const FOLLOW: &str = "valkey.io/follow";
 /// Annotation of a Pod or of the Service: the labels and annotations that the spec added.
 pub const ADDED_METADATA: &str = "valkey.io/given";
+/// Annotation of a Service that the operator routes: the name of the Pod that it selects.
+pub const LEADS_TO: &str = "valkey.io/leads-to";
+/// Annotation of that Service: the id of a node and the address of its Pod, with a space between.
+pub const HOLDER: &str = "valkey.io/holder";
 /// Annotation of a Pod: the worker that was requested for it.
 pub const WORKER: &str = "valkey.io/worker";
 /// Annotation of a Pod: `spec.image` as it was written. A webhook may change the name in the
@@ -108,6 +112,13 @@ pub fn is_managed<K: Resource>(object: &K) -> bool {
     object.meta().labels.as_ref().and_then(|l| l.get(MANAGED_BY)).is_some_and(|m| m == OPERATOR)
 }
 
+/// Whether the object was made for this cluster.
+pub fn is_of_cluster<K: Resource>(object: &K, key: &ClusterKey) -> bool {
+    let meta = object.meta();
+    meta.labels.as_ref().and_then(|labels| labels.get(CLUSTER_UID)) == Some(&key.uid)
+        && meta.namespace.as_ref() == Some(&key.namespace)
+}
+
 /// Returns the label selector of the Pods of a cluster, whatever their role.
 pub fn pod_selector(key: &ClusterKey) -> String {
     format!("{CLUSTER}={},{CLUSTER_UID}={}", key.name, key.uid)
@@ -163,6 +174,11 @@ pub fn certificates_name(cluster: &str) -> String {
 /// refuses a second one for the same place as a duplicate.
 pub fn pod_name(cluster: &str, shard: Shard, index: u16) -> PodName {
     PodName::new(format!("valkey-{cluster}-{shard}-{index}"))
+}
+
+/// Returns the host name of a Pod whose own name belongs to a stable address in DNS.
+pub fn other_host_name(shard: Shard, index: u16) -> String {
+    format!("pod-{shard}-{index}")
 }
 
 /// Returns the name of the Pod of a transfer. It does not end in two numbers, as those of members

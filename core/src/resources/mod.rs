@@ -1,8 +1,10 @@
 //! Builds the Kubernetes objects of a cluster from its desired state. Pure: the same input gives
 //! the same bytes.
 
+pub mod addresses;
 pub mod diff;
 pub mod disruption_budgets;
+pub mod endpoint_slices;
 pub mod exposure;
 pub mod labels;
 pub mod metadata;

@@ -1,16 +1,21 @@
-//! The Services of single nodes, and the one for the first contact from outside. Pure.
+//! The Services of single nodes and of the primary, and the one for the first contact from outside.
+//! Pure.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde_json::{Value, json};
 
 use super::diff::has_drifted;
-use super::labels::{self, ADDED_METADATA, CLUSTER_UID, COMPONENT, NODE_INDEX, SHARD_INDEX};
+use super::labels::{
+    self, ADDED_METADATA, CLUSTER_UID, COMPONENT, HOLDER, LEADS_TO, NODE_INDEX, SHARD_INDEX,
+};
 use super::metadata;
-use crate::model::external::{External, PresentService, ServiceKind, ServiceTarget};
-use crate::model::tls_mode::CLIENT_PORT;
-use crate::model::{Desired, Metadata};
+use crate::model::addresses::{Holder, Route};
+use crate::model::external::{External, KnownAddress, PresentService, ServiceKind, ServiceTarget};
+use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
+use crate::model::{Desired, Metadata, NodeId};
 
 /// Annotation from which external-dns makes a DNS record for a load balancer.
 pub const DNS_NAME: &str = "external-dns.alpha.kubernetes.io/hostname";
@@ -18,10 +23,14 @@ pub const DNS_NAME: &str = "external-dns.alpha.kubernetes.io/hostname";
 /// Name of the client port, in the Pods and in the Services.
 const PORT_NAME: &str = "client";
 
-/// Returns the name of a Service. That of a node has the name of its Pod.
+/// The ports of a stable address. Nodes announce the second one while TLS is switched on or off.
+pub(super) const PORTS: [(&str, u16); 2] = [(PORT_NAME, CLIENT_PORT), ("switching", SEPARATE_TLS_PORT)];
+
+/// Returns the name of a Service. Those of nodes are named like Pods.
 pub fn service_name(cluster: &str, target: ServiceTarget) -> String {
     match target {
         ServiceTarget::AnyMember => format!("{}-external", labels::common_name(cluster)),
+        ServiceTarget::Primary => format!("{}-primary", labels::common_name(cluster)),
         ServiceTarget::Member(shard, index) => labels::pod_name(cluster, shard, index).to_string(),
     }
 }
@@ -29,63 +38,114 @@ pub fn service_name(cluster: &str, target: ServiceTarget) -> String {
 /// Returns where the Service with this name leads; `None` if it is none of these Services.
 pub fn target_of_service(cluster: &str, name: &str) -> Option<ServiceTarget> {
     let member = labels::shard_and_index(name).map(|(shard, index)| ServiceTarget::Member(shard, index));
-    Some(member.unwrap_or(ServiceTarget::AnyMember)).filter(|target| service_name(cluster, *target) == name)
+    let mut targets = member.into_iter().chain([ServiceTarget::AnyMember, ServiceTarget::Primary]);
+    targets.find(|target| service_name(cluster, *target) == name)
 }
 
 /// Returns the name under which clients from outside find a node, or any member.
 pub fn outside_name(cluster: &str, target: ServiceTarget, domain: &str) -> String {
     match target {
         ServiceTarget::AnyMember => format!("{}.{domain}", labels::common_name(cluster)),
-        ServiceTarget::Member(..) => format!("{}.{domain}", service_name(cluster, target)),
+        ServiceTarget::Primary | ServiceTarget::Member(..) => {
+            format!("{}.{domain}", service_name(cluster, target))
+        }
     }
 }
 
 /// Returns a Service. `publish_all` is as for the Service for clients.
 ///
-/// The Service of a node lists its Pod even if that is not ready: a terminating primary still
-/// serves. The traffic policy stays `Cluster`, because a balancer that checks the workers for a Pod
-/// may learn of it only after it has become a primary.
+/// A Service that selects one Pod lists it even if it is not ready: a terminating primary still
+/// serves. The traffic policy stays `Cluster`, so that the health checks of a load balancer pass on
+/// every worker as long as the Service has an endpoint.
 pub fn build_node_service(
     desired: &Desired,
     target: ServiceTarget,
-    kind: ServiceKind,
+    (kind, route): (ServiceKind, Option<&Route>),
     publish_all: bool,
 ) -> Service {
     let external = desired.access.external.as_ref().filter(|_| kind.is_outside());
-    let is_balanced = kind == ServiceKind::LoadBalancer;
-    let mut selector = BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
-    let mut component = "external";
-    if let ServiceTarget::Member(shard, index) = target {
-        selector.insert(SHARD_INDEX.to_owned(), shard.to_string());
-        selector.insert(NODE_INDEX.to_owned(), index.to_string());
-        component = "node-service";
-    }
+    let balanced = external.filter(|_| kind == ServiceKind::LoadBalancer);
+    let component = match target {
+        ServiceTarget::AnyMember => "external",
+        ServiceTarget::Primary => "primary-service",
+        ServiceTarget::Member(..) => "node-service",
+    };
     let mut meta = labels::object_metadata(desired, service_name(&desired.key.name, target));
     meta.owner_references = Some(labels::owned_by(&desired.key));
     meta.labels.get_or_insert_default().insert(COMPONENT.to_owned(), component.to_owned());
-    let annotations = external.map(|external| annotations(desired, external, target, is_balanced));
+    let annotations = external.map(|external| annotations(desired, external, target, balanced.is_some()));
     metadata::add_metadata(
         &mut meta,
         &Metadata { annotations: annotations.unwrap_or_default(), ..Metadata::default() },
     );
+    let own = meta.annotations.get_or_insert_default();
     // Always present, so that this annotation also shows when nothing is wanted any more.
-    meta.annotations.get_or_insert_default().entry(ADDED_METADATA.to_owned()).or_default();
-    let port = ServicePort {
-        name: Some(PORT_NAME.to_owned()),
-        port: i32::from(CLIENT_PORT),
-        protocol: Some("TCP".to_owned()),
-        target_port: Some(IntOrString::String(PORT_NAME.to_owned())),
-        ..Default::default()
-    };
+    own.entry(ADDED_METADATA.to_owned()).or_default();
+    let records = route_annotations(desired, route).into_iter();
+    own.extend(records.filter_map(|(key, value)| Some((key.to_owned(), value?))));
+    let ports = PORTS.into_iter().take(if route.is_some() && !kind.is_outside() { PORTS.len() } else { 1 });
     let spec = ServiceSpec {
         type_: Some(kind.to_string()),
         publish_not_ready_addresses: Some(publish_all || target != ServiceTarget::AnyMember),
-        selector: Some(selector),
-        ports: Some(vec![port]),
-        load_balancer_source_ranges: external.filter(|_| is_balanced).map(|e| e.source_ranges.clone()),
+        selector: Some(selector(desired, target, route)),
+        ports: Some(ports.map(|(name, port)| service_port(name, port)).collect()),
+        load_balancer_source_ranges: balanced.map(|external| external.source_ranges.clone()),
+        load_balancer_class: balanced.and_then(|external| external.load_balancer_class.clone()),
         ..Default::default()
     };
     Service { metadata: meta, spec: Some(spec), status: None }
+}
+
+/// Returns the merge patch that gives this route to a Service that still has this `version`.
+pub fn route_patch(
+    desired: &Desired,
+    target: ServiceTarget,
+    route: Option<&Route>,
+    version: Option<&str>,
+) -> Value {
+    json!({
+        "metadata": { "resourceVersion": version, "annotations": route_annotations(desired, route) },
+        "spec": { "selector": selector(desired, target, route) },
+    })
+}
+
+fn service_port(name: &str, port: u16) -> ServicePort {
+    let target =
+        if name == PORT_NAME { IntOrString::String(name.to_owned()) } else { IntOrString::Int(port.into()) };
+    ServicePort {
+        name: Some(name.to_owned()),
+        port: i32::from(port),
+        protocol: Some("TCP".to_owned()),
+        target_port: Some(target),
+        ..Default::default()
+    }
+}
+
+fn selector(desired: &Desired, target: ServiceTarget, route: Option<&Route>) -> BTreeMap<String, String> {
+    let mut selector = BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
+    let own = if let ServiceTarget::Member(shard, index) = target { Some((shard, index)) } else { None };
+    if let Some((shard, index)) = route.map(|route| route.to).or(own) {
+        selector.insert(SHARD_INDEX.to_owned(), shard.to_string());
+        selector.insert(NODE_INDEX.to_owned(), index.to_string());
+    }
+    selector
+}
+
+/// Returns the annotations that record a route. One without a value is to be absent.
+fn route_annotations(desired: &Desired, route: Option<&Route>) -> BTreeMap<&'static str, Option<String>> {
+    let pod = route.map(|route| labels::pod_name(&desired.key.name, route.to.0, route.to.1).to_string());
+    let holder = route.and_then(|route| route.holder.as_ref());
+    [(LEADS_TO, pod), (HOLDER, holder.map(|holder| format!("{} {}", holder.node, holder.pod_ip)))].into()
+}
+
+/// Returns the route that the annotations of a Service record.
+pub fn recorded_route(live: &Service) -> Option<Route> {
+    let annotations = live.metadata.annotations.as_ref()?;
+    let holder = annotations.get(HOLDER).and_then(|text| {
+        let (node, ip) = text.split_once(' ')?;
+        Some(Holder { node: NodeId::new(node), pod_ip: ip.parse().ok()? })
+    });
+    Some(Route { to: labels::shard_and_index(annotations.get(LEADS_TO)?)?, holder })
 }
 
 fn annotations(
@@ -101,10 +161,13 @@ fn annotations(
     all
 }
 
-/// Returns the same Service with a request for this node port.
-pub fn with_node_port(mut service: Service, node_port: u16) -> Service {
-    for port in service.spec.iter_mut().flat_map(|spec| spec.ports.iter_mut().flatten()) {
-        port.node_port = Some(i32::from(node_port));
+/// Returns the same Service with a request for what clients know of it.
+pub fn with_known_address(mut service: Service, known: KnownAddress) -> Service {
+    if let Some(spec) = &mut service.spec {
+        spec.cluster_ip = known.ip.map(|ip| ip.to_string());
+        for port in spec.ports.iter_mut().flatten() {
+            port.node_port = known.node_port.map(i32::from);
+        }
     }
     service
 }
@@ -126,8 +189,17 @@ pub fn observed_service(
         ServiceKind::LoadBalancer => has_balancer_address(live).then_some(CLIENT_PORT),
     };
     let terminating = live.metadata.deletion_timestamp.is_some();
-    let is_current = !has_drifted(&build_node_service(desired, target, kind, publish_all), live);
-    PresentService { kind, port: port.filter(|_| !terminating), is_current, terminating }
+    let route = recorded_route(live);
+    let wanted = build_node_service(desired, target, (kind, route.as_ref()), publish_all);
+    PresentService {
+        kind,
+        port: port.filter(|_| !terminating),
+        is_current: !has_drifted(&wanted, live),
+        terminating,
+        ip: live.spec.as_ref().and_then(|spec| spec.cluster_ip.as_ref()?.parse().ok()),
+        route,
+        version: live.metadata.resource_version.clone(),
+    }
 }
 
 fn node_port(live: &Service) -> Option<u16> {
@@ -159,6 +231,7 @@ mod tests {
             domain: "example.com".to_owned(),
             service_annotations: [("a".to_owned(), "b".to_owned())].into(),
             source_ranges: vec!["192.0.2.0/24".to_owned()],
+            load_balancer_class: Some("example.com/internal".to_owned()),
         });
         desired
     }
@@ -176,7 +249,9 @@ mod tests {
     fn a_service_has_a_port_once_clients_can_reach_it() {
         let desired = balanced();
         let port = |live: &Service| observed_service(&desired, MEMBER, live, false).port;
-        let build = |kind| with_node_port(build_node_service(&desired, MEMBER, kind, false), 30001);
+        let known = KnownAddress { ip: None, node_port: Some(30001) };
+        let build =
+            |kind| with_known_address(build_node_service(&desired, MEMBER, (kind, None), false), known);
         assert_eq!(port(&build(ServiceKind::NodePort)), Some(30001));
         let mut live = build(ServiceKind::LoadBalancer);
         assert_eq!(port(&live), None);
@@ -188,8 +263,22 @@ mod tests {
     }
 
     #[test]
+    fn a_route_is_read_back_and_decides_the_selector() {
+        let desired = balanced();
+        let holder = Holder { node: NodeId::new("a"), pod_ip: "fd00::7".parse().unwrap() };
+        let route = Route { to: (Shard(1), 0), holder: Some(holder) };
+        let mut live = build_node_service(&desired, MEMBER, (ServiceKind::ClusterIp, Some(&route)), false);
+        let observed = observed_service(&desired, MEMBER, &live, false);
+        assert_eq!((observed.route, observed.is_current), (Some(route), true));
+        let selector = live.spec.as_mut().unwrap().selector.as_mut().unwrap();
+        assert_eq!(selector.insert(NODE_INDEX.to_owned(), "2".to_owned()).as_deref(), Some("0"));
+        assert!(!observed_service(&desired, MEMBER, &live, false).is_current, "changed by hand");
+    }
+
+    #[test]
     fn what_is_removed_from_the_spec_makes_a_service_outdated() {
-        let live = build_node_service(&balanced(), MEMBER, ServiceKind::LoadBalancer, false);
+        let live = build_node_service(&balanced(), MEMBER, (ServiceKind::LoadBalancer, None), false);
+        assert_eq!(live.spec.as_ref().unwrap().load_balancer_class.as_deref(), Some("example.com/internal"));
         assert_eq!(live.metadata.annotations.as_ref().unwrap()[DNS_NAME], "valkey-c-1-2.example.com");
         let is_current_after = |change: fn(&mut External)| {
             let mut desired = balanced();

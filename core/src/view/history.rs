@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::{ClusterView, copy_history};
+use super::{ClusterView, client_history, copy_history};
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -28,7 +28,9 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     }
     if past.worker_of_node.is_empty() {
         copy_history::record_former_primaries(&mut past.copies, s);
+        client_history::take_over(&mut past.clients, s);
     }
+    client_history::record_clients(&mut past.clients, s);
     record_workers(past, s);
     record_replication(past, s, &reports);
     copy_history::record_copies(past, s);
@@ -53,6 +55,7 @@ fn drop_unlisted_nodes(past: &mut ObservationHistory, reports: &[&NodeReport]) {
     past.synced.retain(|id, _| is_known(id));
     past.worker_of_node.retain(|id, _| is_known(id));
     past.copies.retain(is_known);
+    past.clients.retain(is_known);
 }
 
 fn record_workers(past: &mut ObservationHistory, s: &Snapshot) {

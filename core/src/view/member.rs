@@ -4,6 +4,7 @@ use crate::model::ids::{NodeId, PodUid, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, ReplicationLink, Role};
 use crate::model::plan::Reason;
 use crate::model::pod::{Phase, Pod};
+use crate::model::snapshot::Snapshot;
 use crate::model::step::Target;
 
 /// A Pod together with its node.
@@ -70,6 +71,12 @@ impl<'a> Member<'a> {
     /// Whether the Pod is terminating, evicted, or on a worker that shuts down.
     pub fn is_stopping(&self) -> bool {
         self.pod.terminating || self.pod.disrupted
+    }
+
+    /// Whether the Pod was deleted although nothing is wrong with its worker, which can therefore
+    /// take its replacement.
+    pub fn is_deleted_in_place(&self, s: &Snapshot) -> bool {
+        self.pod.terminating && !self.pod.disrupted && s.worker_of(self.pod).is_some_and(|w| w.schedulable)
     }
 
     /// Whether the Pod is terminating and its address refuses connections: the node has ended.

@@ -2,6 +2,7 @@
 //!
 //! This is the only module that matches the state of Kubernetes with that of Valkey.
 
+mod client_history;
 mod copy_history;
 pub mod history;
 pub mod member;

@@ -70,6 +70,8 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("networking.clusterDomain", "the plan cases `host_names`"),
     ("networking.discovery.preferredEndpointType", "the plan cases `host_names`"),
     ("networking.perNodeServices", "the plan cases `outside`"),
+    ("networking.minReachableSeconds", "the plan cases `addresses`"),
+    ("networking.external.loadBalancerClass", "the tests of `resources::node_services`"),
     ("networking.external.mode", "the plan cases `outside`"),
     ("networking.external.domain", "the plan cases `outside`"),
     ("networking.external.port", "the plan cases `outside`"),

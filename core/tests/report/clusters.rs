@@ -99,6 +99,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     let slots_of = |shard: u16| Slots::share(shard, 3);
     let peers = places(replicas).filter(|at| *at != (shard, index)).map(|(s, i)| {
         let peer = Peer {
+            announced: None,
             ip: Some(ip(s, i)),
             replica_of: (i > 0).then(|| id(s, 0)),
             slots: if i == 0 { slots_of(s) } else { Slots::none() },
@@ -114,6 +115,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     });
     let link = ReplicationLink { up: true, syncing: false, offset: 100, idle_seconds: 0 };
     NodeReport {
+        redirects: 0,
         id: id(shard, index),
         version: Version::new(9, 1, 4),
         uptime_ms: 60_000,

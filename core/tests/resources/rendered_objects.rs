@@ -114,13 +114,14 @@ fn service() {
 fn services_for_outside_clients() {
     let mut desired = minimal();
     desired.access.external = Some(External {
+        load_balancer_class: None,
         mode: ExternalMode::LoadBalancer,
         domain: "valkey.example.com".to_owned(),
         service_annotations: [("example.com/scheme".to_owned(), "internal".to_owned())].into(),
         source_ranges: vec!["192.0.2.0/24".to_owned()],
     });
     let services = [ServiceTarget::Member(Shard(1), 2), ServiceTarget::AnyMember]
-        .map(|target| yaml(&build_node_service(&desired, target, ServiceKind::LoadBalancer, false)));
+        .map(|target| yaml(&build_node_service(&desired, target, (ServiceKind::LoadBalancer, None), false)));
     golden::check("core/tests/golden/services-external.yaml", &services.join("---\n"));
     assert_eq!(resources::pod_revision(&desired), resources::pod_revision(&minimal()));
 }

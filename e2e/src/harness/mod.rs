@@ -19,6 +19,7 @@ pub(crate) mod prometheus;
 pub(crate) mod quota;
 pub(crate) mod ready_watch;
 pub(crate) mod results;
+pub(crate) mod routes;
 pub(crate) mod server;
 pub(crate) mod setup;
 pub(crate) mod terminal_recording;

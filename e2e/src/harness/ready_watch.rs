@@ -128,10 +128,13 @@ async fn endpoint(client: &Client, cluster: &Cluster) -> Result<SocketAddr> {
     }
 }
 
-/// Returns the address of a node. A host name begins with the name of its Pod.
+/// Returns the address of a node.
 async fn address(cluster: &Cluster, node: &Endpoint) -> Result<SocketAddr> {
-    match node.host.parse() {
-        Ok(ip) => Ok(SocketAddr::new(ip, node.port)),
-        Err(_) => cluster.address(node.host.split('.').next().unwrap_or_default()).await,
-    }
+    let ip = match node.host.parse() {
+        Ok(ip) => ip,
+        Err(_) => {
+            cluster.routes().await?.resolve(&node.host).with_context(|| format!("{node} is unknown"))?
+        }
+    };
+    Ok(SocketAddr::new(ip, CLIENT_PORT))
 }

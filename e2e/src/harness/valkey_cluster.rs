@@ -23,6 +23,7 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
 use crate::harness::certificates::Pki;
 use crate::harness::environment::{Application, ClusterAccess};
+use crate::harness::routes::Routes;
 use crate::harness::wait::eventually;
 
 /// The client port of Valkey.
@@ -190,6 +191,11 @@ impl Cluster {
         let staying = self.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
         let address = |p: &Pod| p.status.as_ref()?.pod_ip.as_deref()?.parse().ok();
         Ok(staying.filter_map(|(name, p)| Some((name, SocketAddr::new(address(&p)?, CLIENT_PORT)))).collect())
+    }
+
+    /// Starts to follow where its stable addresses lead.
+    pub(crate) async fn routes(&self) -> Result<Routes> {
+        Routes::watch(&self.client, &self.namespace, &self.name).await
     }
 
     /// Returns the worker of each of its Pods.

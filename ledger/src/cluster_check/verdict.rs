@@ -103,7 +103,11 @@ impl ClusterCheck {
         let followers =
             self.answered().filter(|(_, _, me)| me.replica_of.as_deref() == Some(owner.id.as_str()));
         let replicas = followers.map(|(addr, facts, me)| {
-            let online = listed.is_some_and(|primary| is_online(me.place.as_ref(), &primary.replicas));
+            // A node that announces a Service replicates from the address at which it was asked.
+            let asked = Endpoint { host: addr.ip().to_string(), port: addr.port() };
+            let places = [me.place.as_ref(), Some(&asked)];
+            let online =
+                listed.is_some_and(|primary| places.iter().any(|place| is_online(*place, &primary.replicas)));
             let own = facts.replication.behind();
             let behind = own.or((!online).then_some("is not listed online by its primary"));
             Replica { id: me.id.clone(), addr, behind: behind.map(str::to_owned) }

@@ -3,6 +3,7 @@
 
 mod objects;
 pub(crate) mod purge_keys;
+mod services;
 pub(crate) mod system_secret;
 mod transfers;
 
@@ -52,8 +53,12 @@ impl Executor<'_> {
             ApiStep::Apply(Object::Service) => self.apply_services().await,
             ApiStep::Apply(Object::Policy) => self.apply_policies().await,
             ApiStep::Apply(Object::Budget) => self.apply_disruption_budgets().await,
-            ApiStep::ApplyService { target, kind, node_port, .. } => {
-                self.apply_node_service(*target, *kind, *node_port).await
+            ApiStep::Apply(Object::Endpoints) => self.apply_endpoint_slices().await,
+            ApiStep::ApplyService { target, kind, known, route, .. } => {
+                self.apply_node_service(*target, (*kind, route.as_ref()), *known).await
+            }
+            ApiStep::RouteService { name, target, route } => {
+                self.route_service(name, *target, route.as_ref()).await
             }
             ApiStep::DeleteService { name } => self.delete_node_service(name).await,
             ApiStep::PublishCertificates(given) => {

@@ -1,10 +1,9 @@
-//! Writes the Services, the `ConfigMap`, the `NetworkPolicies` and the `PodDisruptionBudgets`.
-//! Their owner was checked when they were read.
+//! Writes the headless Services, the `ConfigMap`, the `NetworkPolicies` and the
+//! `PodDisruptionBudgets`. Their owner was checked when they were read.
 
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams};
@@ -15,9 +14,8 @@ use serde_json::{Value, json};
 
 use crate::execute::Executor;
 use crate::model::Outcome;
-use crate::model::external::{ServiceKind, ServiceTarget};
 use crate::observe::surplus_budgets;
-use crate::resources::{self, disruption_budgets, labels, node_services};
+use crate::resources::{self, disruption_budgets, labels};
 
 impl Executor<'_> {
     /// Writes an object by server-side apply.
@@ -64,33 +62,6 @@ impl Executor<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Applies the Service of a node, or the one for the first contact. A node port that is taken
-    /// or outside the range of the API server is left for Kubernetes to choose.
-    pub(super) async fn apply_node_service(
-        &self,
-        target: ServiceTarget,
-        kind: ServiceKind,
-        node_port: Option<u16>,
-    ) -> kube::Result<Outcome> {
-        let service = node_services::build_node_service(
-            &self.snapshot.desired,
-            target,
-            kind,
-            self.snapshot.is_deserted(),
-        );
-        if let Some(port) = node_port {
-            match self.apply(&node_services::with_node_port(service.clone(), port), &[]).await {
-                Err(kube::Error::Api(refusal)) if refusal.is_invalid() => {}
-                applied => return applied,
-            }
-        }
-        self.apply(&service, &["loadBalancerSourceRanges"]).await
-    }
-
-    pub(super) async fn delete_node_service(&self, name: &str) -> kube::Result<Outcome> {
-        self.delete::<Service>(name).await
-    }
-
     /// Applies the policy of the members, and applies or deletes that of transfers.
     pub(super) async fn apply_policies(&self) -> kube::Result<Outcome> {
         let desired = &self.snapshot.desired;
@@ -124,7 +95,7 @@ impl Executor<'_> {
         Ok(Outcome::Done)
     }
 
-    async fn delete<K>(&self, name: &str) -> kube::Result<Outcome>
+    pub(super) async fn delete<K>(&self, name: &str) -> kube::Result<Outcome>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
     {

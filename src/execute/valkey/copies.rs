@@ -75,7 +75,7 @@ impl ValkeyExecutor {
     pub(super) async fn shut_down(&self, id: &NodeId, at: IpAddr) -> Done {
         let silent = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
         let node = self.node(at).await.map_err(silent)?;
-        let facts = guard::NodeFacts::read(node.as_ref()).await.map_err(silent)?;
+        let facts = self.read_facts(node.as_ref()).await.map_err(silent)?;
         guard::check_shutdown(&facts, id).map_err(StepError::Stale)?;
         let user = self.access.username.as_deref().unwrap_or("default");
         commands::shut_down(node.as_ref(), user)

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::guard::{self, NodeFacts};
+use super::guard;
 use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
 use super::{PARALLEL, ValkeyExecutor, forget_at};
 use crate::execute::valkey::failover_guard::{
@@ -123,7 +123,7 @@ impl ValkeyExecutor {
         let node = self.node(target.ip).await.map_err(|e| unreachable_error(target, &e))?;
         // In parallel: clients of a dead primary wait for every round trip.
         let (facts, info) =
-            tokio::join!(NodeFacts::read(node.as_ref()), commands::info(node.as_ref(), &["replication"]));
+            tokio::join!(self.read_facts(node.as_ref()), commands::info(node.as_ref(), &["replication"]));
         let facts = facts.map_err(|e| unreachable_error(target, &e))?;
         guard::check_identity(&facts, target).map_err(StepError::Stale)?;
         let replication = info.and_then(|i| i.replication()).map_err(|e| refusal_error(target, &e))?;

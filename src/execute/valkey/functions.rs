@@ -44,7 +44,7 @@ impl ValkeyExecutor {
     ) {
         for ip in possible_owners(facts) {
             let Ok(owner) = self.node(ip).await else { continue };
-            if !guard::NodeFacts::read(owner.as_ref()).await.is_ok_and(|its| !its.own.slots.is_empty()) {
+            if !self.read_facts(owner.as_ref()).await.is_ok_and(|its| !its.own.slots.is_empty()) {
                 continue;
             }
             let Ok(wanted) = functions::list_libraries(owner.as_ref()).await else { continue };

@@ -4,6 +4,7 @@
 //! All steps of a pass share one connection per node. It is bound to one process, so that no
 //! command reaches another node that gets the address in between.
 
+mod clients;
 mod copies;
 pub mod failover;
 pub mod failover_guard;
@@ -26,8 +27,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
+use crate::model::addresses::PodAddresses;
 use crate::model::step::DeletionPrecondition;
-use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
+use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
 use crate::model::{NodeId, NodeStep, Outcome, Slots, Target};
 use crate::resources::system_users::{IMPORT_RIGHT, IMPORT_RIGHTS, REPLICATION_USER};
 use crate::util::mutex::lock;
@@ -80,6 +82,7 @@ pub struct ValkeyExecutor {
     interrupt: Interrupt,
     large_key_limit: Duration,
     guards: ForkGuards,
+    pod_addresses: PodAddresses,
     lanes: Mutex<BTreeMap<NodeId, Arc<Lanes>>>,
     open: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
 }
@@ -108,6 +111,7 @@ impl ValkeyExecutor {
             interrupt: options.interrupt,
             large_key_limit: options.large_key_limit,
             guards: ForkGuards::default(),
+            pod_addresses: PodAddresses::default(),
             lanes: Mutex::default(),
             open: Mutex::default(),
         }
@@ -117,6 +121,12 @@ impl ValkeyExecutor {
     #[must_use]
     pub fn with_guards(self, guards: ForkGuards) -> Self {
         Self { guards, ..self }
+    }
+
+    /// Returns the executor for nodes that announce stable addresses instead of these.
+    #[must_use]
+    pub fn with_pod_addresses(self, pod_addresses: PodAddresses) -> Self {
+        Self { pod_addresses, ..self }
     }
 
     /// Executes one step.
@@ -156,6 +166,7 @@ impl ValkeyExecutor {
                 self.claim_imported_slots(on, from, *at, slots).await
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from).await,
+            NodeStep::CloseClients { on, after } => self.close_clients(on, after).await,
             NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if).await,
             NodeStep::Forget { id, on } => self.forget(id, on).await,
             NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } => {
@@ -174,7 +185,7 @@ impl ValkeyExecutor {
     pub async fn check_removable(&self, ip: IpAddr, only_if: DeletionPrecondition) -> Result<(), String> {
         let read = async |ip| {
             let node = self.node(ip).await?;
-            NodeFacts::read(node.as_ref()).await
+            self.read_facts(node.as_ref()).await
         };
         match (only_if, read(ip).await) {
             (
@@ -205,7 +216,7 @@ impl ValkeyExecutor {
                 };
                 let silent = |e: ValkeyError| format!("its primary {primary} could not be queried: {e}");
                 let node = self.node(at).await.map_err(silent)?;
-                guard::check_holds_data(&NodeFacts::read(node.as_ref()).await.map_err(silent)?, &primary)?;
+                guard::check_holds_data(&self.read_facts(node.as_ref()).await.map_err(silent)?, &primary)?;
                 let info = commands::info(node.as_ref(), &["replication"]).await.map_err(silent)?;
                 let online = info.replication().map_err(silent)?.online_replicas();
                 guard::check_enough_copies(online.into_iter().filter(|r| *r != ip).count(), others)
@@ -327,12 +338,15 @@ impl ValkeyExecutor {
 
     async fn replicate(&self, on: &Target, primary: &NodeId) -> Done {
         let (node, facts) = self.facts(on).await?;
-        match guard::check_replicate(&facts, primary).map_err(|why| stale_error(on, &why))? {
-            None => Ok(()),
-            Some(()) => {
-                commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(on, &e))
-            }
+        if guard::check_replicate(&facts, primary).map_err(|why| stale_error(on, &why))?.is_none() {
+            return Ok(());
         }
+        if facts.keys == 0 {
+            // Until its first sync it would say that existing keys do not exist.
+            let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), "no".to_owned())]);
+            commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))?;
+        }
+        commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(on, &e))
     }
 
     async fn retire(&self, on: &Target) -> Done {
@@ -417,9 +431,18 @@ impl ValkeyExecutor {
 
     pub(super) async fn facts(&self, on: &Target) -> Asked {
         let node = self.node(on.ip).await.map_err(|e| unreachable_error(on, &e))?;
-        let facts = NodeFacts::read(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?;
+        let facts = self.read_facts(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?;
         guard::check_identity(&facts, on).map_err(StepError::Stale)?;
         Ok((node, facts))
+    }
+
+    /// Reads the facts of a node, with the addresses of Pods in place of announced ones.
+    async fn read_facts(&self, node: &dyn Connection) -> Result<NodeFacts, ValkeyError> {
+        let mut facts = NodeFacts::read(node).await?;
+        for line in facts.others.iter_mut().chain([&mut facts.own]) {
+            line.ip = line.ip.map(|listed| self.pod_addresses.locate(&line.id, listed));
+        }
+        Ok(facts)
     }
 
     async fn identified(&self, on: &Target) -> Result<Arc<dyn Connection>, StepError> {

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Node, NodeStatus, Pod, Secret, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -28,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::WATCH_ROUND;
 use crate::api::{Salvage, ValkeyCluster};
-use crate::resources::labels;
+use crate::resources::{endpoint_slices, labels};
 use crate::telemetry::Metrics;
 use unreadable_items::{Item, Reader};
 
@@ -57,6 +58,9 @@ pub struct Stores {
     pub workers: Store<Node>,
     /// Every Service that this operator created.
     pub services: Store<Service>,
+    /// Every `EndpointSlice` that this operator created. Nothing waits until this store is filled:
+    /// the role of an earlier release does not allow it, and clusters need repairs all the same.
+    pub endpoint_slices: Store<EndpointSlice>,
     /// Every `ConfigMap` that this operator created.
     pub config_maps: Store<ConfigMap>,
     /// Every `PodDisruptionBudget` that this operator created.
@@ -111,6 +115,8 @@ pub fn start_watches(
     let pods = Cache::new(scopes.clone());
     let workers = Cache::<Node>::new([None]);
     let services = Cache::<Service>::new(scopes.clone());
+    let slices = Cache::<EndpointSlice>::new(scopes.clone());
+    let own_slices = watcher_config().labels(&endpoint_slices::managed_selector());
     let config_maps = Cache::<ConfigMap>::new(scopes.clone());
     let budgets = Cache::<PodDisruptionBudget>::new(scopes.clone());
     let policies = Cache::<NetworkPolicy>::new(scopes.clone());
@@ -122,6 +128,7 @@ pub fn start_watches(
         pods: pods.reader(),
         workers: workers.reader(),
         services: services.reader(),
+        endpoint_slices: slices.reader(),
         config_maps: config_maps.reader(),
         budgets: budgets.reader(),
         policies: policies.reader(),
@@ -147,6 +154,7 @@ pub fn start_watches(
             )),
             workers.follow(nodes, |c| w.on_worker(&c, &s.clusters, &s.pods)),
             services.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
+            slices.follow(from.watches(&scopes, &own_slices, keep_whole), |c| w.on_owned(&c)),
             config_maps.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             budgets.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
             policies.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),

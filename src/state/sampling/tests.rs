@@ -52,6 +52,7 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let line = |n| Peer {
+            announced: None,
             ip: Some(ip(n)),
             replica_of: primary(n).map(id),
             slots: own_slots(n),
@@ -78,6 +79,7 @@ impl Cluster {
             Some(of) => Role::Replica { of: id(of), link: UP },
         };
         NodeReport {
+            redirects: 0,
             id: id(n),
             version: Version::new(9, 1, 2),
             uptime_ms: 0,

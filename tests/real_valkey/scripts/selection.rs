@@ -49,6 +49,8 @@ pub(crate) const NOT: &[(&str, &str)] = &[
     ("scale_in_would_not_fit", "its maxmemory of 1,500 bytes is a size of the simulated world"),
     ("target_dies_half_way", "it kills only what the simulated world can answer for (gentle)"),
     ("hand_over_requested", "the sandbox requests hand-overs in `plugin_commands`"),
+    ("addresses_switched", "it needs kube-proxy; the sandbox runs it as `switched_addresses`"),
+    ("services_deleted", "it needs kube-proxy; the sandbox runs it in `stable_addresses`"),
     ("balance_classic_8_1", UNDER_A_DEMAND),
     ("balance_hot_key", UNDER_A_DEMAND),
     ("balance_memory", UNDER_A_DEMAND),

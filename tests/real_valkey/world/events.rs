@@ -71,6 +71,8 @@ impl World {
             Action::Stale(..)
             | Action::StalePods(..)
             | Action::Stranger
+            | Action::Addresses(_)
+            | Action::DeleteServices
             | Action::HandOver(_)
             | Action::Evict(_)
             | Action::Drain(_)

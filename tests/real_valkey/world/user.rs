@@ -38,6 +38,8 @@ impl User {
             "metadata": { "namespace": NAMESPACE, "name": NAME },
             "spec": {
                 "shards": start.shards, "replicas": start.replicas, "image": "valkey:9",
+                // Nothing routes the addresses of Services on the loopback network.
+                "networking": { "addresses": "Pod" },
                 "scheduling": {
                     "node": { "spread": mode(start.strict) }, "zone": { "spread": mode(start.strict_zones) },
                 },
@@ -85,7 +87,7 @@ impl User {
     /// Writes a certificate into a Secret and names it in the spec, or removes TLS from the spec.
     pub(crate) async fn certify(&mut self, leaf: &str, authorities: &[String]) {
         if leaf == "off" {
-            self.patch(json!({ "spec": { "networking": null } })).await;
+            self.patch(json!({ "spec": { "networking": { "tls": null } } })).await;
             return;
         }
         self.api.put(&self.issued.secret(leaf, authorities));

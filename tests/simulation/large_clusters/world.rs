@@ -351,6 +351,9 @@ impl Large {
                 self.known.remove(id);
                 self.s.valkey.podless_nodes.remove(id);
             }
+            Step::Node(NodeStep::CloseClients { on, .. }) => {
+                self.s.history.clients.closed_at.insert(on.node.clone(), self.s.now);
+            }
             Step::Api(ApiStep::Apply(object)) => drop(self.s.kubernetes.outdated_objects.remove(object)),
             _ => panic!("a step that no large run needs: {step}"),
         }

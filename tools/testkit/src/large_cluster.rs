@@ -134,6 +134,7 @@ pub fn line(id: &NodeId) -> Peer {
         suspected: false,
         connected: true,
         answers: true,
+        announced: None,
         endpoint: None,
     }
 }
@@ -243,6 +244,7 @@ pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
         modules: LoadedModules::default(),
         writes: WriteState::default(),
         keys: 10,
+        redirects: 0,
         loading: false,
         replication_enabled: true,
         users: Some(users_of_acl_file(&SystemUserHashes::default())),

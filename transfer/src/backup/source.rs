@@ -12,7 +12,7 @@ use super::survey::SurveyedShard;
 use crate::archive::{ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::node::{
-    Access, Connection, Position, introduce_replica, own_line, read_full_resync, request_snapshot,
+    Access, Connection, Position, introduce_replica, own_id, own_line, read_full_resync, request_snapshot,
 };
 
 /// How long a replica may take to receive what its primary has written.
@@ -49,12 +49,19 @@ impl Source {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
         let (modules, slots) = (primary.modules()?, shard.whole_slots());
-        let replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
+        let primary_id = Some(shard.nodes.id.clone());
+        let mut replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
             let mut replica = Connection::open(address, access).ok()?;
+            own_id(&mut replica).ok().filter(|id| *id != primary_id)?;
             replica.modules().ok().filter(|own| own.is_superset(&modules))?;
             wait_for_writes(&mut replica, &primary.info(&["replication"]).ok()?).ok().map(|()| replica)
         });
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;
+        if own_id(&mut stream)? != replica.as_mut().map_or(Ok(primary_id), own_id)? {
+            return Err(
+                stream.failure(Error::Interrupted("its address leads to another node now".to_owned()))
+            );
+        }
         let info = stream.info(&["server", "memory"])?;
         introduce_replica(&mut stream, true)?;
         let facts = ShardFacts { access, slots: &slots, memory, size: info.count("used_memory") };

@@ -89,6 +89,11 @@ pub(crate) fn own_line(primary: &mut Connection, shard: &ShardNodes) -> Result<N
     })
 }
 
+/// Returns the id of the node. A stable address can lead to another one at any time.
+pub(crate) fn own_id(node: &mut Connection) -> Result<Option<NodeId>> {
+    Ok(read_lines(node)?.into_iter().find(|line| line.has_flag(Flag::Myself)).map(|own| own.id))
+}
+
 fn read_lines(node: &mut Connection) -> Result<Vec<NodeLine>> {
     Ok(parse_cluster_nodes(&node.call(&["CLUSTER", "NODES"])?.text())?)
 }

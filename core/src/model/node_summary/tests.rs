@@ -14,6 +14,7 @@ fn id(n: u8) -> NodeId {
 
 fn line(n: u8, slots: &str, of: Option<u8>) -> (NodeId, Peer) {
     let line = Peer {
+        announced: None,
         ip: Some(ip(n)),
         replica_of: of.map(id),
         slots: slots.parse().unwrap(),
@@ -37,6 +38,7 @@ const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 
 
 fn last(n: u8) -> NodeReport {
     NodeReport {
+        redirects: 0,
         id: id(n),
         version: Version::new(9, 1, 2),
         uptime_ms: 1000,

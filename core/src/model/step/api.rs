@@ -5,9 +5,10 @@ use std::fmt;
 
 use super::preconditions::DeletionPrecondition;
 use super::target::{Object, Target};
+use crate::model::addresses::Route;
 use crate::model::certificates::PublishedCertificates;
 use crate::model::data_layout::DataLayout;
-use crate::model::external::{ServiceKind, ServiceTarget};
+use crate::model::external::{KnownAddress, ServiceKind, ServiceTarget};
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
@@ -20,7 +21,8 @@ pub enum ApiStep {
     MarkFormed,
     /// Creates or updates one object as the spec requires.
     Apply(Object),
-    /// Creates or updates the Service of a node, or the one for the first contact from outside.
+    /// Creates or updates the Service of a node, of the primary, or for the first contact from
+    /// outside.
     ApplyService {
         /// Its name.
         name: String,
@@ -28,8 +30,19 @@ pub enum ApiStep {
         target: ServiceTarget,
         /// Its type.
         kind: ServiceKind,
-        /// The node port that clients know already. The Service gets another one if it is taken.
-        node_port: Option<u16>,
+        /// What clients know of it already.
+        known: KnownAddress,
+        /// Its route; `None` if its target decides what it selects.
+        route: Option<Route>,
+    },
+    /// Changes the route of such a Service, and nothing else of it.
+    RouteService {
+        /// Its name.
+        name: String,
+        /// Which Service it is.
+        target: ServiceTarget,
+        /// The new route; `None` if its target is to decide what it selects.
+        route: Option<Route>,
     },
     /// Deletes such a Service.
     DeleteService {
@@ -151,6 +164,7 @@ impl ApiStep {
             Self::MarkFormed
             | Self::Apply(_)
             | Self::ApplyService { .. }
+            | Self::RouteService { .. }
             | Self::DeleteService { .. }
             | Self::PublishCertificates(_)
             | Self::PurgeKeys { .. }
@@ -171,6 +185,8 @@ impl ApiStep {
             }
             Self::Apply(Object::ConfigMap) => "Writing the ConfigMap",
             Self::Apply(Object::Service) | Self::ApplyService { .. } => "Writing the Services",
+            Self::RouteService { .. } => "Changing the selector of a Service",
+            Self::Apply(Object::Endpoints) => "Writing the EndpointSlices",
             Self::DeleteService { .. } => "Deleting a Service",
             Self::Apply(Object::Policy) => "Writing the NetworkPolicy",
             Self::Apply(Object::Budget) => "Writing the PodDisruptionBudgets",
@@ -202,6 +218,7 @@ impl ApiStep {
             Self::MarkFormed
             | Self::Apply(_)
             | Self::ApplyService { .. }
+            | Self::RouteService { .. }
             | Self::DeleteService { .. }
             | Self::RotatePasswords
             | Self::DropPreviousPassword
@@ -223,10 +240,14 @@ impl fmt::Display for ApiStep {
         match self {
             Self::MarkFormed => write!(f, "mark formed"),
             Self::Apply(object) => write!(f, "apply {object:?}"),
-            Self::ApplyService { name, kind, node_port, .. } => {
+            Self::ApplyService { name, kind, known, route, .. } => {
                 write!(f, "apply Service {name} {kind}")?;
-                node_port.map_or(Ok(()), |port| write!(f, " at {port}"))
+                known.ip.map_or(Ok(()), |ip| write!(f, " at {ip}"))?;
+                known.node_port.map_or(Ok(()), |port| write!(f, " at {port}"))?;
+                route.as_ref().map_or(Ok(()), |route| write!(f, " {route}"))
             }
+            Self::RouteService { name, route: Some(route), .. } => write!(f, "route {name} {route}"),
+            Self::RouteService { name, route: None, .. } => write!(f, "route {name} by its name"),
             Self::DeleteService { name } => write!(f, "delete Service {name}"),
             Self::PublishCertificates(added) => {
                 let list: Vec<&str> = added.current.authorities.iter().map(Fingerprint::as_str).collect();

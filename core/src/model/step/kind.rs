@@ -47,6 +47,7 @@ step_kinds! {
         MarkFormed = "Latch", "Records that the formation has started";
         Apply = "Apply", "Creates or updates an object other than a Pod";
         ApplyService = "ApplyService", "Creates or updates a Service of a node or for outside clients";
+        RouteService = "RouteService", "Points a stable address or the Service of the primary at another Pod";
         DeleteService = "DeleteService", "Deletes a Service of a node or for outside clients";
         PublishCertificates = "Certify", "Writes the Secret with the certificates of the nodes";
         CreatePod = "CreatePod", "Creates the Pod of a member";
@@ -89,6 +90,7 @@ step_kinds! {
         Retire = "Retire", "Excludes a replica from elections before its removal";
         CancelRetirement = "Keep", "Undoes the retirement of a replica";
         HandOver = "HandOver", "Fails over to a replica without losing a write";
+        CloseClients = "CloseClients", "Closes the connections of clients that have to go to another node";
         AllowTermination = "Release", "Lets the process of a terminating Pod end";
         ForceFailover = "Promote", "Makes a replica replace a dead primary";
         ForgetLostPrimary = "Abandon", "Forgets a dead primary that is still listed with slots";

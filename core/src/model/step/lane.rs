@@ -25,7 +25,7 @@ impl Step {
     pub fn lane(&self) -> ExecutionLane {
         match self {
             Step::Api(
-                ApiStep::Apply(Object::Budget | Object::Policy)
+                ApiStep::Apply(Object::Budget | Object::Policy | Object::Endpoints)
                 | ApiStep::PurgeKeys { .. }
                 | ApiStep::RotatePasswords
                 | ApiStep::DropPreviousPassword,
@@ -58,8 +58,9 @@ impl Step {
                     | ApiStep::CreatePod { .. }
                     | ApiStep::DeletePod { .. }
                     | ApiStep::PurgeKeys { .. }
-                    | ApiStep::Apply(Object::Budget)
+                    | ApiStep::Apply(Object::Budget | Object::Endpoints)
                     | ApiStep::ApplyService { .. }
+                    | ApiStep::RouteService { .. }
                     | ApiStep::DeleteService { .. }
                     | ApiStep::StartTransfer(_)
                     | ApiStep::StopTransfer { .. }
@@ -71,6 +72,7 @@ impl Step {
                     | NodeStep::UpdateReplicationPassword { .. }
                     | NodeStep::Library { .. }
                     | NodeStep::MarkStale { .. }
+                    | NodeStep::CloseClients { .. }
                     | NodeStep::GuardFork { sync_except: Some(_), .. }
                     | NodeStep::MigrateSlots { .. }
                     | NodeStep::MigrateSlotsByKey { .. }

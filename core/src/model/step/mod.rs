@@ -13,6 +13,7 @@ mod target;
 
 use std::fmt;
 
+use super::announcement::address_in;
 use super::ids::{PodName, Shard};
 use super::transfer::TransferKind;
 
@@ -66,6 +67,17 @@ impl Step {
         match self {
             Self::Api(ApiStep::StartTransfer(task)) => task.work.kind() == TransferKind::Backup,
             Self::Api(ApiStep::StopTransfer { kind, .. }) => *kind == TransferKind::Backup,
+            _ => false,
+        }
+    }
+
+    /// Whether the step only provides a stable address. Clients can use those of the Pods without
+    /// it, so the cluster stays Ready if it fails.
+    pub fn is_for_address(&self) -> bool {
+        match self {
+            Self::Api(ApiStep::ApplyService { kind, route, .. }) => !kind.is_outside() && route.is_some(),
+            Self::Api(ApiStep::Apply(object)) => *object == Object::Endpoints,
+            Self::Node(NodeStep::Configure { settings, .. }) => address_in(settings).is_some(),
             _ => false,
         }
     }

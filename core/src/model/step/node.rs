@@ -213,6 +213,13 @@ pub enum NodeStep {
         /// The present primary.
         from: Target,
     },
+    /// Closes the connections of all users but the operator's own.
+    CloseClients {
+        /// The node.
+        on: Target,
+        /// Services that must lead to these nodes first. Otherwise the clients would come back.
+        after: Vec<(IpAddr, Target)>,
+    },
     /// Lets the process of a terminating Pod end; its preStop hook waits for this. Cannot be
     /// undone.
     AllowTermination {
@@ -301,6 +308,7 @@ impl NodeStep {
             | Self::CancelRetirement { on }
             | Self::ForceFailover { on, .. }
             | Self::HandOver { on, .. }
+            | Self::CloseClients { on, .. }
             | Self::AllowTermination { on, .. } => Some((&on.pod, on.shard)),
             Self::SwitchTlsMode { .. }
             | Self::Shutdown { .. }
@@ -334,6 +342,7 @@ impl NodeStep {
             Self::AcceptStale { .. } | Self::CancelRetirement { .. } => "Ending the retirement of",
             Self::Shutdown { .. } => "Shutting down a node without a Pod",
             Self::HandOver { .. } | Self::ForceFailover { .. } => "Failing over to",
+            Self::CloseClients { .. } => "Closing the connections of clients to",
             Self::AllowTermination { .. } => "Allowing the termination of",
             Self::Forget { .. } | Self::ForgetLostPrimary { .. } => "Forgetting a removed node",
         }
@@ -349,6 +358,7 @@ impl NodeStep {
             Self::SetUser { on, user, rules } => format!("user {} {user} {}", on.uid, rules.join(" ")),
             Self::Library { on, name, .. } => format!("library {name} on {}", on.uid),
             Self::Meet { on, .. } => format!("meet {}", on.uid),
+            Self::CloseClients { on, .. } => format!("close clients of {}", on.uid),
             Self::Forget { id, .. } => format!("forget {id}"),
             Self::MigrateSlots { on, to, .. } => format!("migrate {} to {}", on.uid, to.uid),
             Self::MigrateSlotsByKey { on, to, .. } => format!("migrate keys {} to {}", on.uid, to.uid),
@@ -425,6 +435,10 @@ impl fmt::Display for NodeStep {
             Self::Retire { on } => write!(f, "retire {}", on.pod),
             Self::CancelRetirement { on } => write!(f, "keep {}", on.pod),
             Self::HandOver { on, from } => write!(f, "hand over {} to {}", from.pod, on.pod),
+            Self::CloseClients { on, after } => {
+                write!(f, "close clients of {}", on.pod)?;
+                after.iter().try_for_each(|(ip, node)| write!(f, ", once {ip} leads to {}", node.pod))
+            }
             Self::AllowTermination { on, only_if: Some(only_if) } => {
                 write!(f, "release {} ({only_if:?})", on.pod)
             }

@@ -33,4 +33,6 @@ pub enum Object {
     Policy,
     /// The `PodDisruptionBudgets`: how many members of each shard an eviction must leave.
     Budget,
+    /// The `EndpointSlices` with the host names and the fallbacks of stable addresses.
+    Endpoints,
 }

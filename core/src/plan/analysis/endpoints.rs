@@ -52,17 +52,34 @@ impl<'a> WantedEndpoints<'a> {
     /// Returns what this node is to announce, with an empty host for no name; `None` if it stays as
     /// it is.
     pub(crate) fn of(&self, v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Endpoint> {
-        if let Some(endpoint) = self.outside.as_ref().and_then(|names| names.endpoint_of(v, member.pod, node))
-        {
+        self.with_service(v, member, node, outside::target_of(v, member))
+    }
+
+    /// Returns the same for a node that clients reach through this Service, or through none.
+    pub(crate) fn with_service(
+        &self,
+        v: &ClusterView<'_>,
+        member: &Member<'_>,
+        node: &NodeReport,
+        target: Option<ServiceTarget>,
+    ) -> Option<Endpoint> {
+        let outside = self.outside.as_ref().zip(target);
+        if let Some(endpoint) = outside.and_then(|(names, target)| names.endpoint_of(v, target, node)) {
             return Some(endpoint);
         }
-        let name_in = |domain: &str| format!("{}.{domain}", member.pod.name);
+        let name_in = |domain: &str| match target {
+            Some(target) => {
+                format!("{}.{domain}", node_services::service_name(&v.snapshot.desired.key.name, target))
+            }
+            None => format!("{}.{domain}", labels::other_host_name(member.pod.shard, member.pod.index)),
+        };
         let host = match &self.inside {
             InsideNames::InDomain(domain) => name_in(domain),
             InsideNames::Kept(domain) => {
                 let is_inside =
                     |name: &&String| !name.is_empty() && !is_outside_name(&v.snapshot.desired.key, name);
-                node.config.get(HOST_NAME).filter(is_inside).cloned().unwrap_or_else(|| name_in(domain))
+                let own = node.config.get(HOST_NAME).filter(is_inside).and_then(|name| name.split_once('.'));
+                name_in(own.map_or(domain, |(_, own_domain)| own_domain))
             }
             InsideNames::Without => String::new(),
             InsideNames::AsTheyAre => return None,

@@ -19,24 +19,25 @@
 //! Valkey 9.1.2, with a replica that had been attached 0.2 s before).
 //!
 //! Nor is it a candidate while a node that refers clients to host names does not know its name,
-//! while clients from outside cannot reach it, or while it lacks users that the other members have.
+//! while clients cannot reach it at its address, or while it lacks users that the other members have.
 
-use super::outside;
 use super::settings::host_names;
 use super::slot_ownership::is_migrating_slots;
 use super::users::admits_clients;
+use super::{addresses, reach};
 use crate::model::{NodeReport, NodeStep, Peer, Proposal, Reason, Role, Shard};
 use crate::view::{ClusterView, Member};
 
 /// Returns the replicas of the shard that would win an election, the best first: those that need no
-/// replacement before the others, then those on the workers with the fewest primaries.
+/// replacement before the others, then those at an address that clients know, then those on the
+/// workers with the fewest primaries.
 pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let mut found = last_resort_candidates(v, shard);
-    found.retain(|m| outside::can_take_clients(v, m));
+    found.retain(|m| reach::can_take_clients(v, m));
     found
 }
 
-/// Returns the same replicas, followed by those that clients from outside cannot reach yet. For a
+/// Returns the same replicas, followed by those that clients cannot reach yet. For a
 /// primary that is about to end, one of them is better than none.
 pub(crate) fn last_resort_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let Some((_, primary)) = v.primary(shard) else { return Vec::new() };
@@ -65,7 +66,13 @@ pub(crate) fn electable_replicas<'v, 'a>(
     let mut found: Vec<_> = replicas.into_iter().filter(would_win).collect();
     found.sort_by_key(|m| {
         let load = m.pod.worker.as_ref().map_or(0, |w| v.primaries_on(w));
-        (!outside::can_take_clients(v, m), v.replacement_reason(m).is_some(), load, m.pod.index)
+        (
+            !reach::can_take_clients(v, m),
+            v.replacement_reason(m).is_some(),
+            addresses::is_at_spare(v, m),
+            load,
+            m.pod.index,
+        )
     });
     found
 }

@@ -1,8 +1,10 @@
 //! Queries about the cluster that several rules share. Nothing here proposes a step.
 
+pub(crate) mod addresses;
 pub mod backups;
 pub(crate) mod closed_layout;
 pub mod closed_shards;
+pub(crate) mod connections;
 pub mod declared_dead;
 pub(crate) mod endpoints;
 pub(crate) mod failover_candidates;
@@ -17,6 +19,7 @@ pub(crate) mod modules;
 pub(crate) mod outside;
 pub(crate) mod prestarted;
 pub mod purge;
+pub(crate) mod reach;
 pub mod requested_hand_over;
 pub mod services;
 pub(crate) mod settings;

@@ -1,14 +1,16 @@
 //! Access from outside: what keeps a cluster from being exposed, and which outside name and port
 //! each node gets. See docs/contribute/design/external-access.md.
 
+use super::addresses;
 use super::settings::host_names;
 use super::users::user_problems;
 use crate::api::external::OPEN;
 use crate::model::endpoint::Endpoint;
 use crate::model::external::{CLIENT_PORTS_SINCE, External, ExternalMode, Hold, ServiceTarget};
 use crate::model::tls_mode::CLIENT_PORT;
-use crate::model::{BlockReason, NodeReport, Object, Pod, TlsMode, Version, known_faults};
+use crate::model::{BlockReason, NodeReport, Object, TlsMode, Version, known_faults};
 use crate::resources::exposure::{is_outside_name, may_have_open_user, may_run, requires_certificates};
+use crate::resources::node_services::outside_name;
 use crate::view::{ClusterView, Member};
 
 /// Why the cluster does not get the outside access of its spec.
@@ -32,8 +34,8 @@ pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
         && v.responding().any(|(_, node)| outside_endpoint(v, node).is_some())
 }
 
-/// Whether clients can be sent to this member: those from outside, if there are any, reach it.
-pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+/// Whether clients from outside, if there are any, reach this member.
+pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     is_in_use(v).then(|| OutsideNames::wanted(v)).flatten().is_none_or(|names| names.reach(v, member))
 }
 
@@ -46,9 +48,9 @@ fn are_ports_in_use(v: &ClusterView<'_>) -> bool {
     v.responding().any(|(_, node)| node.endpoint().is_some_and(|own| own.port != CLIENT_PORT))
 }
 
-/// Returns the target of the Service of this Pod.
-pub(crate) fn target_of(pod: &Pod) -> ServiceTarget {
-    ServiceTarget::Member(pod.shard, pod.index)
+/// Returns the Service that clients reach this member through, if it has one.
+pub(crate) fn target_of(v: &ClusterView<'_>, member: &Member<'_>) -> Option<ServiceTarget> {
+    addresses::service_index(v, member).map(|index| ServiceTarget::Member(member.pod.shard, index))
 }
 
 /// Returns the port for clients from outside; `None` while its Service has no address.
@@ -131,7 +133,7 @@ pub(crate) fn exposure_obstacle(v: &ClusterView<'_>, external: &External) -> Opt
 /// Whether the first nodes may get outside names. A port must not be announced while a node refers
 /// clients to addresses, because it would name that port beside the address of a Pod.
 fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
-    let targets = v.responding().map(|(m, _)| target_of(m.pod));
+    let targets = v.responding().filter_map(|(m, _)| target_of(v, m));
     host_names::are_in_use(v)
         && v.responding().all(|(m, node)| node.refers_to_names() || m.is_unused())
         && is_certified(v)
@@ -180,20 +182,26 @@ impl<'a> OutsideNames<'a> {
     /// Whether clients from outside reach this member by what it announces.
     pub(crate) fn reach(&self, v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         let own = member.node().and_then(|node| outside_endpoint(v, node));
-        own.is_some_and(|own| {
-            self.is_frozen || port_of(v, self.external, target_of(member.pod)) == Some(own.port)
-        })
+        let port = || port_of(v, self.external, target_of(v, member)?);
+        own.is_some_and(|own| self.is_frozen || port() == Some(own.port))
     }
 
-    /// Returns what this node is to announce; `None` while nothing leads to it from outside.
-    pub(crate) fn endpoint_of(&self, v: &ClusterView<'_>, pod: &Pod, node: &NodeReport) -> Option<Endpoint> {
-        let present = outside_endpoint(v, node);
+    /// Returns what this node is to announce with the Service `target`; `None` while nothing leads
+    /// to it from outside.
+    pub(crate) fn endpoint_of(
+        &self,
+        v: &ClusterView<'_>,
+        target: ServiceTarget,
+        node: &NodeReport,
+    ) -> Option<Endpoint> {
+        let cluster = &v.snapshot.desired.key.name;
+        let is_of_target = |own: &Endpoint| own.host.starts_with(&outside_name(cluster, target, ""));
+        let present = outside_endpoint(v, node).filter(is_of_target);
         if self.is_frozen && present.is_some() {
             return present;
         }
-        let port =
-            if self.keeps_usual_port { Some(CLIENT_PORT) } else { port_of(v, self.external, target_of(pod)) };
+        let port = if self.keeps_usual_port { Some(CLIENT_PORT) } else { port_of(v, self.external, target) };
         let port = port.filter(|port| *port == CLIENT_PORT || node.version >= CLIENT_PORTS_SINCE);
-        port.map(|port| Endpoint { host: format!("{}.{}", pod.name, self.domain), port }).or(present)
+        port.map(|port| Endpoint { host: outside_name(cluster, target, &self.domain), port }).or(present)
     }
 }

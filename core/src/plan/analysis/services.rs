@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use super::addresses;
 use super::outside::{self, OutsideNames};
 use crate::model::external::{ServiceKind, ServiceState, ServiceTarget};
 use crate::model::{Desired, Phase, Shard};
@@ -26,19 +27,29 @@ pub struct WantedServices {
 /// Returns the wanted Services; `None` if the cluster is to have none.
 ///
 /// They exist ahead for the names that replacements get, so that no upgrade waits for a load
-/// balancer. A Pod with another name has one while it exists.
+/// balancer. A Pod with another name has one while it exists, unless a stable address can lead to
+/// it.
 pub fn wanted_services(v: &ClusterView<'_>) -> Option<WantedServices> {
     let desired = &v.snapshot.desired;
     let is_frozen = outside::is_in_use(v) && OutsideNames::wanted(v).is_some_and(|names| names.is_frozen);
-    let kind =
-        outside_kind(v, is_frozen).or(desired.access.has_node_services.then_some(ServiceKind::ClusterIp))?;
-    let pods = || v.all_members().map(|m| m.pod).filter(|pod| !matches!(pod.phase, Phase::Finished { .. }));
-    let shards: BTreeSet<Shard> = desired.shards().chain(pods().map(|pod| pod.shard)).collect();
+    let is_stable = addresses::are_wanted(v);
+    let inside = (is_stable || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
+    let kind = outside_kind(v, is_frozen).or(inside)?;
+    let members = || v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. }));
+    let shards: BTreeSet<Shard> = desired.shards().chain(members().map(|m| m.pod.shard)).collect();
+    let by_name = members().filter(|m| !is_stable || addresses::is_bound_to_name(v, m));
+    let by_name = by_name.map(|m| ServiceTarget::Member(m.pod.shard, m.pod.index));
+    let in_use = members().filter_map(|m| addresses::best_held(v, m)).map(|address| address.target());
     let ahead = |shard| usual_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
     let first_contact = kind.is_outside().then_some(ServiceTarget::AnyMember);
-    let targets =
-        shards.into_iter().flat_map(ahead).chain(pods().map(outside::target_of)).chain(first_contact);
+    let targets = shards.into_iter().flat_map(ahead).chain(by_name).chain(in_use).chain(first_contact);
     Some(WantedServices { kind, targets: targets.collect(), is_frozen })
+}
+
+/// Returns all Services that the cluster is to have now, that of the primary included.
+pub fn wanted_targets(v: &ClusterView<'_>) -> BTreeSet<ServiceTarget> {
+    let primary = v.snapshot.desired.access.has_primary_service.then_some(ServiceTarget::Primary);
+    wanted_services(v).into_iter().flat_map(|wanted| wanted.targets).chain(primary).collect()
 }
 
 /// Returns the type of the Services that are to expose the cluster now.

@@ -11,9 +11,9 @@ use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::{RestoreReason, Work};
 use crate::model::valkey_config::{
-    CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY, SYNC_DELAY,
-    SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value, is_in_effect, is_live, is_live_on,
-    is_marked_by_guard, is_read_once, stored_refusal,
+    CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
+    SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
+    is_in_effect, is_live, is_live_on, is_marked_by_guard, is_read_once, stored_refusal,
 };
 use crate::model::{NodeReport, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
@@ -104,6 +104,22 @@ fn maxmemory_refusal(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value:
     ))
 }
 
+/// Whether the member is a replica that has no keys yet. It must refuse reads, because it would say
+/// that existing keys do not exist.
+fn lacks_data(member: &Member<'_>) -> bool {
+    member.link().is_some_and(|(_, link)| !link.in_sync()) && member.node().is_some_and(|node| node.keys == 0)
+}
+
+/// Returns the setting that keeps a replica from answering before its first sync, or the default
+/// after it. `None` if the spec decides.
+pub(crate) fn stale_data_setting(v: &ClusterView<'_>, member: &Member<'_>) -> Option<&'static str> {
+    if lacks_data(member) {
+        return Some("no");
+    }
+    let has_data = member.link().is_none_or(|(_, link)| link.in_sync());
+    (has_data && !v.snapshot.desired.config.contains_key(SERVE_STALE_DATA)).then_some("yes")
+}
+
 /// Returns the settings that keep a node within its memory and without files, except those that the
 /// spec sets instead.
 pub(crate) fn memory_settings(
@@ -170,10 +186,11 @@ pub(crate) fn restore_settings(
 }
 
 /// Whether the operator sets this key on the member whatever the spec says, because a full sync
-/// could otherwise kill it or never end.
+/// could otherwise kill it or never end, or because it would give wrong answers.
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,
+        SERVE_STALE_DATA => lacks_data(member),
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
         SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),

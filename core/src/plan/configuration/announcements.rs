@@ -1,5 +1,5 @@
-//! What nodes announce to clients: their zones, host names and ports, and whether clients are
-//! referred to host names or to addresses.
+//! What nodes announce to clients: their addresses, zones, host names and ports, and whether clients
+//! are referred to host names or to addresses.
 //!
 //! A node answers `?` instead of a host name that it does not know. Therefore every node gets its
 //! name first, and a node refers clients to names only when it lists those of all others. In the
@@ -7,21 +7,28 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::announcement::{BY_ADDRESS, BY_NAME, ENDPOINT_TYPE, HOST_NAME, ZONE};
+use crate::model::announcement::{BY_ADDRESS, BY_NAME, ENDPOINT_TYPE, HOST_NAME, ZONE, address_settings};
 use crate::model::endpoint::Endpoint;
-use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
+use crate::model::{NodeReport, NodeStep, Object, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::endpoints::WantedEndpoints;
 use crate::plan::analysis::settings::host_names;
+use crate::plan::analysis::{addresses, outside, reach};
 use crate::view::{ClusterView, Member};
+
+/// How long a node keeps announcing an address that it does not hold, in milliseconds. A deleted
+/// Service is created again within that time.
+const ORPHANED_MS: i64 = 3_000;
 
 pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let names = WantedEndpoints::new(v);
     for (member, node) in v.responding() {
-        let endpoint = names.of(v, member, node).into_iter().flat_map(Endpoint::settings);
+        let endpoint = names.of(v, member, node).filter(|_| !is_orphaned(v, member, node));
+        let endpoint = endpoint.into_iter().flat_map(Endpoint::settings);
         let zone = v.snapshot.worker_of(member.pod).and_then(|worker| worker.zone.as_ref());
         let settings = endpoint.chain(zone.map(|zone| (ZONE, zone.as_str().to_owned())));
         plan.steps.extend(configure_step(v, member, node, settings, "what the node announces to clients"));
+        plan.steps.extend(address_step(v, &names, member, node));
     }
     switch_endpoint_type(v, &names, &mut plan);
     let left = names.count_members_on_the_way(v);
@@ -34,6 +41,45 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
         );
     }
     plan
+}
+
+/// Whether the node announces an address that it does not hold. It keeps the name that goes with it.
+fn is_orphaned(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    node.announced_ip().is_some() && addresses::announced_by(v, member).is_none()
+}
+
+/// Returns the step that changes the address of the node, together with the name and the port that
+/// belong to it. The executor first checks that a stable address leads to the node.
+fn address_step(
+    v: &ClusterView<'_>,
+    names: &WantedEndpoints<'_>,
+    member: &Member<'_>,
+    node: &NodeReport,
+) -> Option<Proposal> {
+    let s = v.snapshot;
+    let wanted = addresses::wanted_for(v, member);
+    let ip = wanted.map(|address| address.ip);
+    if ip == node.announced_ip() {
+        return None;
+    }
+    let is_due = match wanted {
+        Some(address) => {
+            let lacks_name = names.are_names() && s.kubernetes.outdated_objects.contains(&Object::Endpoints);
+            // An attempt that times out delays the whole pass.
+            let tried_at = s.history.clients.tried_at.get(&node.id).filter(|_| reach::is_overdue(v, node));
+            address.leads_to(member)
+                && !lacks_name
+                && tried_at.is_none_or(|at| s.now.since(*at) >= reach::PATIENCE_MS)
+        }
+        None => !addresses::are_wanted(v) || reach::unsettled_ms(v, node) >= ORPHANED_MS,
+    };
+    let target = wanted.map(|address| address.target()).or_else(|| outside::target_of(v, member));
+    let endpoint = names.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
+    let why = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
+    let step =
+        configure_step(v, member, node, endpoint.chain(address_settings(ip)), why).filter(|_| is_due)?;
+    let is_routine = member.pod.gate != Some(true) || (ip.is_some() && node.announced_ip().is_some());
+    Some(if is_routine { Proposal { why: Reason::Capacity, ..step } } else { step })
 }
 
 /// Makes nodes refer clients to host names or to addresses, and reports how many are left.

@@ -2,9 +2,11 @@
 
 pub(crate) mod announcements;
 pub mod certificates;
+pub(crate) mod connections;
 pub(crate) mod functions;
 pub(crate) mod objects;
 mod password_rotation;
+pub(crate) mod routes;
 pub(crate) mod services;
 pub(crate) mod settings;
 pub mod tls_mode;

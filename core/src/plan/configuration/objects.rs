@@ -29,6 +29,7 @@ pub(crate) fn apply_objects(v: &ClusterView<'_>) -> Plan {
             Object::Service => "the Service differs from the spec",
             Object::Policy => "the allowed clients differ from the spec",
             Object::Budget => "the disruption budgets differ from the spec",
+            Object::Endpoints => "the stable addresses or the members have changed",
         };
         plan.steps.push(Proposal::new(ApiStep::Apply(*object), Reason::Settings, note));
     }

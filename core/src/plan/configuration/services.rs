@@ -1,9 +1,12 @@
-//! Services of single nodes: creates them once the cluster may be exposed, and removes them when no
-//! node refers clients to them any more. Also reports what keeps the cluster from being exposed.
+//! Services of single nodes and of the primary: creates them once the cluster may be exposed, and
+//! removes them when no node refers clients to them any more. Also reports what keeps the cluster
+//! from being exposed.
 
-use crate::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
+use crate::model::addresses::Route;
+use crate::model::external::{KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget};
 use crate::model::tls_mode::CLIENT_PORT;
-use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Stage};
+use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
+use crate::plan::analysis::addresses;
 use crate::plan::analysis::endpoints::WantedEndpoints;
 use crate::plan::analysis::outside::{self, Obstacle};
 use crate::plan::analysis::services::{self, MOST_IN_A_PASS, WantedServices};
@@ -14,6 +17,9 @@ use crate::view::ClusterView;
 pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     report_obstacle(v, &mut plan);
+    if v.snapshot.desired.access.has_primary_service {
+        write_service(v, ServiceTarget::Primary, ServiceKind::ClusterIp, true, &mut plan);
+    }
     let wanted = services::wanted_services(v);
     let is_withdrawn = has_outside_services(&v.snapshot.kubernetes)
         && wanted.as_ref().is_none_or(|wanted| !wanted.kind.is_outside());
@@ -26,9 +32,12 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     }
     if let Some(wanted) = &wanted {
         write_services(v, wanted, &mut plan);
-        wait_for_addresses(v, wanted, &mut plan);
+        // The rule for routes waits for stable addresses, and does so for a limited time.
+        if wanted.kind.is_outside() || !addresses::are_wanted(v) {
+            wait_for_addresses(v, wanted, &mut plan);
+        }
     }
-    delete_needless_services(v, wanted.as_ref(), &mut plan);
+    remove_needless_services(v, &mut plan);
     plan.steps.truncate(MOST_IN_A_PASS);
     plan
 }
@@ -49,39 +58,73 @@ fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
 
 fn write_services(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut Plan) {
     let may_expose = !wanted.kind.is_outside() || outside::open_node(v).is_none();
-    let differs = |service: &PresentService| {
-        let is_outdated = service.kind != wanted.kind || !service.is_current;
-        is_outdated && !service.terminating && !wanted.is_frozen
-    };
     for target in &wanted.targets {
-        let (note, node_port) = match v.snapshot.kubernetes.services.get(target) {
-            Some(ServiceState::Absent) if may_expose => {
-                let node_port = announced_port(v, *target).filter(|_| wanted.kind == ServiceKind::NodePort);
-                ("the Service is missing", node_port)
-            }
-            Some(ServiceState::Present(service))
-                if differs(service) && (may_expose || service.kind.is_outside()) =>
-            {
-                ("the Service differs from the spec", None)
-            }
-            Some(ServiceState::Foreign(sentence)) => {
-                plan.block(BlockReason::ForeignOperator, None, sentence.clone());
-                continue;
-            }
-            Some(ServiceState::Absent | ServiceState::Present(_)) | None => continue,
+        let may_write = match v.snapshot.kubernetes.services.get(target).and_then(ServiceState::present) {
+            Some(service) => !wanted.is_frozen && (may_expose || service.kind.is_outside()),
+            None => may_expose,
         };
-        let name = service_name(&v.snapshot.desired.key.name, *target);
-        let step = ApiStep::ApplyService { name, target: *target, kind: wanted.kind, node_port };
-        plan.steps.push(Proposal::new(step, Reason::Settings, note));
+        write_service(v, *target, wanted.kind, may_write, plan);
     }
 }
 
+/// Creates the Service, or corrects it, and reports one that belongs to somebody else.
+fn write_service(
+    v: &ClusterView<'_>,
+    target: ServiceTarget,
+    kind: ServiceKind,
+    may_write: bool,
+    plan: &mut Plan,
+) {
+    let (note, known, route) = match v.snapshot.kubernetes.services.get(&target) {
+        Some(ServiceState::Absent) if may_write => {
+            let last = v.snapshot.history.clients.services.get(&target);
+            let route = last.map(|(_, route)| route.clone()).or_else(|| first_route(v, target));
+            let node_port =
+                announced_port(v, target, route.as_ref()).filter(|_| kind == ServiceKind::NodePort);
+            ("the Service is missing", KnownAddress { ip: last.map(|(ip, _)| *ip), node_port }, route)
+        }
+        Some(ServiceState::Present(service)) if may_write && differs(service, target, kind) => {
+            let route = service.route.clone().or_else(|| first_route(v, target));
+            ("the Service differs from the spec", KnownAddress::default(), route)
+        }
+        Some(ServiceState::Foreign(sentence)) => {
+            let is_optional = !kind.is_outside() && first_route(v, target).is_some();
+            let reason =
+                if is_optional { BlockReason::AddressUnusable } else { BlockReason::ForeignOperator };
+            return plan.block(reason, None, sentence.clone());
+        }
+        Some(ServiceState::Absent | ServiceState::Present(_)) | None => return,
+    };
+    let name = service_name(&v.snapshot.desired.key.name, target);
+    let step = ApiStep::ApplyService { name, target, kind, known, route };
+    plan.steps.push(Proposal::new(step, Reason::Settings, note));
+}
+
+fn differs(service: &PresentService, target: ServiceTarget, kind: ServiceKind) -> bool {
+    let lacks_route = target == ServiceTarget::Primary && service.route.is_none();
+    (service.kind != kind || !service.is_current || lacks_route) && !service.terminating
+}
+
+/// Returns the route that a Service begins with, if the operator is to route it.
+fn first_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
+    let to = match target {
+        ServiceTarget::AnyMember => None,
+        ServiceTarget::Primary => Some(v.primary(Shard(0)).map_or((Shard(0), 0), |(m, _)| m.pod.place())),
+        ServiceTarget::Member(shard, index) => addresses::are_wanted(v).then_some((shard, index)),
+    };
+    to.map(|to| Route { to, holder: None })
+}
+
 /// Returns the port that clients know for this target. A Service that was deleted gets it again.
-fn announced_port(v: &ClusterView<'_>, target: ServiceTarget) -> Option<u16> {
+fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Route>) -> Option<u16> {
     let port = match target {
         ServiceTarget::AnyMember => v.snapshot.recorded.outside_port,
+        ServiceTarget::Primary => None,
         ServiceTarget::Member(shard, index) => {
-            let member = v.members(shard).iter().find(|m| m.pod.index == index)?;
+            let member = match route {
+                Some(route) => v.by_id(&route.holder.as_ref()?.node)?,
+                None => v.members(shard).iter().find(|m| m.pod.index == index)?,
+            };
             Some(member.node()?.endpoint()?.port)
         }
     };
@@ -99,16 +142,22 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
         count => format!(" and of {count} more"),
     };
     // A member that joins an exposed cluster is not complete without it.
-    let is_awaited =
-        |(m, node)| outside::outside_endpoint(v, node).is_none() && !outside::can_take_clients(v, m);
+    let is_awaited = |(m, node)| outside::outside_endpoint(v, node).is_none() && !outside::is_reached(v, m);
     let stage = if v.responding().any(is_awaited) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
     plan.wait(None, stage, format!("Waiting for an address of Service {name}{more}"));
 }
 
-fn delete_needless_services(v: &ClusterView<'_>, wanted: Option<&WantedServices>, plan: &mut Plan) {
-    for (target, state) in &v.snapshot.kubernetes.services {
-        let is_wanted = wanted.is_some_and(|wanted| wanted.targets.contains(target));
-        if !is_wanted && state.present().is_some_and(|service| !service.terminating) {
+/// Deletes the Services that are not wanted. A stable address stays, since a client may know no
+/// other one, but it gives up its node port and its load balancer.
+fn remove_needless_services(v: &ClusterView<'_>, plan: &mut Plan) {
+    let (wanted, are_routed) = (services::wanted_targets(v), addresses::are_routed(v));
+    for (target, state) in
+        v.snapshot.kubernetes.services.iter().filter(|(target, _)| !wanted.contains(target))
+    {
+        let Some(service) = state.present().filter(|service| !service.terminating) else { continue };
+        if are_routed && service.route.is_some() && *target != ServiceTarget::Primary {
+            write_service(v, *target, ServiceKind::ClusterIp, true, plan);
+        } else {
             let step = ApiStep::DeleteService { name: service_name(&v.snapshot.desired.key.name, *target) };
             plan.steps.push(Proposal::new(step, Reason::Settings, "no client needs it any more"));
         }

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLogin};
 use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
 use crate::model::valkey_config::{
-    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, PING_INTERVAL, SLOT_STATISTICS, is_in_effect,
-    managed_settings,
+    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
+    is_in_effect, managed_settings,
 };
 use crate::model::{
     ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Version,
@@ -40,6 +40,7 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
         let empty = forming || (few && leads_new_shard(v, member, node));
         apply_managed_settings(v, member, node, empty, &mut known, &mut plan);
         apply_memory_settings(v, member, node, closed.contains(&member.pod.shard), &mut plan);
+        plan.steps.extend(stale_data_step(v, member, node));
         load_certificates(v, member, node, &mut plan);
         // One message for all nodes of a version.
         if let Some(problem) = apply_certificate_login(v, member, node, &mut plan)
@@ -160,6 +161,15 @@ fn apply_memory_settings(
     ));
 }
 
+/// Returns the step that makes a replica refuse reads until its first sync, or ends that.
+fn stale_data_step(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
+    let wanted = settings::stale_data_setting(v, member)?;
+    node.config.get(SERVE_STALE_DATA).filter(|shown| *shown != wanted)?;
+    let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), wanted.to_owned())]);
+    let step = NodeStep::Configure { on: member.target()?, settings, only_empty: false };
+    Some(Proposal::new(step, Reason::Capacity, "only a replica with data may answer reads"))
+}
+
 /// Returns the settings that the spec asks of a node: `spec.config`, and what `spec.balance` and a
 /// change of `spec.modules` need.
 fn spec_settings<'a>(
@@ -230,7 +240,7 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
         member.pod.original_config.iter().filter(|(key, _)| !still.contains_key(key.as_str()))
     {
         if ours.contains_key(key)
-            || key == PING_INTERVAL
+            || [PING_INTERVAL, SERVE_STALE_DATA].contains(&key.as_str())
             || settings::is_overridden(v, member, key)
             || !node.config.contains_key(key)
             || is_in_effect(node, key, before, &v.snapshot.valkey.applied)

@@ -1,17 +1,17 @@
 //! Balance: hands over primaries until they are spread evenly over the workers and zones, when
 //! nothing else is to be done.
 //!
-//! Failovers leave some workers with more primaries than others, and a hand-over to a replica in
-//! sync takes only tens of milliseconds. There is one hand-over at a time, and only as many as the
-//! most even spread needs. If the spec requires an even spread that no hand-over can reach, this is
-//! reported.
+//! Failovers leave some workers with more primaries than others, so that the loss of one worker
+//! could take the majority that elections need. Every hand-over ends the connections of clients, so
+//! there is one at a time, and only as many as the most even spread needs. If the spec requires an
+//! even spread that no hand-over can reach, this is reported.
 
 use std::collections::BTreeMap;
 
 use crate::model::{BlockReason, Blocked, Plan, Reason, Shard, SpreadMode, Stage};
 use crate::plan::algorithms::even_spread::{Location, even_out};
 use crate::plan::analysis::failover_candidates::{failover_candidates, hand_over_step, has_stalled_link};
-use crate::plan::analysis::{requested_hand_over, shards};
+use crate::plan::analysis::{reach, requested_hand_over, shards};
 use crate::plan::placement::initial_primaries::{balance_scope, location_of};
 use crate::view::{ClusterView, Member};
 
@@ -21,21 +21,30 @@ pub(crate) fn balance_primaries(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let Some(ready) = possible_primaries(v, |shard| failover_candidates(v, shard)) else { return plan };
-    if let Some((from, to)) = next_hand_over(v, &ready) {
+    // Without such a replica, the same spread may take more hand-overs.
+    let awaits_clients = has_replica(v, |m| !reach::can_take_clients(v, m));
+    let is_held_up = awaits_clients || has_replica(v, has_stalled_link);
+    if let Some((from, to)) = next_hand_over(v, &ready).filter(|_| !awaits_clients) {
         let (here, there) = (location_of(v, from), location_of(v, to));
         let note = format!("balance primaries: from worker {} to {}", here.worker, there.worker);
         plan.steps.extend(hand_over_step(from, to, Reason::Balance, note));
-    } else if let Some((from, to)) = stalled_hand_over(v) {
+    } else if let Some((from, to)) = is_held_up.then(|| later_hand_over(v)).flatten() {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
-        plan.wait(
-            Some(shard),
-            Stage::HandingOver,
-            format!("Failover of shard {shard} from {from} to {to} waits until replication to {to} resumes"),
-        );
+        let until = if awaits_clients {
+            "clients reach all replicas".to_owned()
+        } else {
+            format!("replication to {to} resumes")
+        };
+        let message = format!("Failover of shard {shard} from {from} to {to} waits until {until}");
+        plan.wait(Some(shard), Stage::HandingOver, message);
     } else {
         plan.blocked.extend(uneven_spread_problem(v));
     }
     plan
+}
+
+fn has_replica(v: &ClusterView<'_>, like: impl Fn(&Member<'_>) -> bool) -> bool {
+    v.shards().any(|(shard, _)| v.synced_replicas(shard).iter().any(&like))
 }
 
 /// The members that may lead each shard that has slots, the current primary first.
@@ -75,11 +84,9 @@ fn next_hand_over<'v, 'a>(
     Some((members.first()?, members.get(chosen)?))
 }
 
-/// Returns the change that will be possible when stalled replication links work again.
-fn stalled_hand_over<'v, 'a>(v: &'v ClusterView<'a>) -> Option<(&'v Member<'a>, &'v Member<'a>)> {
-    if !v.shards().any(|(shard, _)| v.synced_replicas(shard).iter().any(has_stalled_link)) {
-        return None;
-    }
+/// Returns the change that will be possible when stalled replication links work again, and clients
+/// reach all replicas.
+fn later_hand_over<'v, 'a>(v: &'v ClusterView<'a>) -> Option<(&'v Member<'a>, &'v Member<'a>)> {
     next_hand_over(v, &possible_primaries(v, |shard| v.synced_replicas(shard).iter().collect())?)
 }
 

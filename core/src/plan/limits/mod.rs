@@ -44,8 +44,11 @@ pub(super) fn apply_limits(v: &ClusterView<'_>, mut proposed: Plan, attempts: &F
     let is_mistake = |b: &Blocked| {
         matches!(
             b.code,
-            BlockReason::SettingRefused | BlockReason::UserRefused | BlockReason::ExternalRefused
-        )
+            BlockReason::SettingRefused
+                | BlockReason::UserRefused
+                | BlockReason::ExternalRefused
+                | BlockReason::AddressUnusable
+        ) || b.failure.as_ref().is_some_and(|failure| failure.is_for_address)
     };
     let has_other_work = limits.busy || !blocked.iter().all(is_mistake);
     balance_record.take_if(|record| record.is_running_round() && has_other_work);
@@ -247,6 +250,7 @@ fn shards_with_leaving_primary(steps: &[Proposal]) -> BTreeSet<Shard> {
 fn is_independent(p: &Proposal) -> bool {
     p.why == Reason::Balance
         || p.step.is_for_backup()
+        || p.step.is_for_address()
         || matches!(
             p.step,
             Step::Api(ApiStep::SetGate { .. } | ApiStep::SetMetadata { .. } | ApiStep::Apply(_))
@@ -306,7 +310,9 @@ fn refusal_of_step(v: &ClusterView<'_>, p: &Proposal, attempts: &FailureBackoff)
 /// Whether the step protects the data or the clients, and changes no member.
 fn goes_on_in_a_pause(v: &ClusterView<'_>, p: &Proposal) -> bool {
     match &p.step {
-        Step::Api(ApiStep::SetGate { .. }) => true,
+        Step::Api(ApiStep::SetGate { .. } | ApiStep::Apply(Object::Endpoints))
+        | Step::Node(NodeStep::CloseClients { .. }) => true,
+        Step::Api(ApiStep::RouteService { .. }) => p.why == Reason::Repair,
         Step::Api(ApiStep::Apply(Object::Budget)) => v.snapshot.recorded.formation_complete,
         // Without a guard no replica could sync again, as Valkey would do by itself.
         Step::Node(NodeStep::GuardFork { .. }) => p.why == Reason::Repair,

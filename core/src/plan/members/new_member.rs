@@ -2,7 +2,7 @@
 
 use crate::model::external::ServiceTarget;
 use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, known_faults};
-use crate::plan::analysis::{outside, services};
+use crate::plan::analysis::{addresses, outside, services};
 use crate::plan::limits::replacement_backoff;
 use crate::resources::exposure::has_outside_services;
 use crate::resources::labels::pod_name;
@@ -35,22 +35,38 @@ pub(crate) fn create_step(
 /// that has just left is not free: clients would connect to the old address, which may belong to
 /// another cluster by now.
 ///
-/// If clients come through the Services of the nodes, the indexes that have one go first. A planned
-/// replacement waits for one with an address, whereas a missing copy never waits.
+/// Nor is an index free that a stable address still selects, or whose name a member still announces
+/// while the cluster returns to Pod addresses.
+///
+/// If clients come through Services that select Pods by name, the indexes that have one go first. A
+/// planned replacement waits for one with an address, whereas a missing copy never waits.
 fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Option<u16> {
     let s = v.snapshot;
     let name = |index: &u16| pod_name(&s.desired.key.name, shard, *index);
-    let is_cached = |index: &u16| s.desired.host_names.is_some() && s.history.is_cached(&name(index), s.now);
+    let is_stable = addresses::are_wanted(v);
+    let is_cached = |index: &u16| {
+        !is_stable && s.desired.host_names.is_some() && s.history.is_cached(&name(index), s.now)
+    };
+    let is_taken_by_address = |index: u16| {
+        addresses::of_shard(v, shard).filter_map(|address| Some((address.index, address.route?))).any(
+            |(own, route)| {
+                let is_selected = route.to == (shard, index) && (route.holder.is_some() || own != index);
+                is_selected || (!is_stable && own == index && route.holder.is_some())
+            },
+        )
+    };
     let is_free = |index: &u16| {
         let name = name(index);
-        !s.kubernetes.pods.contains_key(&name) && !s.kubernetes.unavailable_pod_names.contains(&name)
+        !s.kubernetes.pods.contains_key(&name)
+            && !s.kubernetes.unavailable_pod_names.contains(&name)
+            && !is_taken_by_address(*index)
     };
     let mut unused = (0..=u16::MAX).filter(|index| is_free(index) && !is_cached(index));
     let version = || known_faults::version_of_image(&s.desired.template.image);
     if why == Reason::Upgrade && version().is_some_and(|version| outside::ignores_ports(v, version)) {
         return None;
     }
-    if !services::carry_clients(v) {
+    if is_stable || !services::carry_clients(v) {
         return unused.nth(nth);
     }
     let has_address = |index: &u16| services::has_address(v, ServiceTarget::Member(shard, *index));

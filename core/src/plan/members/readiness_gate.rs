@@ -10,9 +10,9 @@
 
 use crate::model::{ApiStep, Plan, Proposal, Reason};
 use crate::plan::analysis::members::check_serving;
-use crate::plan::analysis::outside;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::users::UserRules;
+use crate::plan::analysis::{outside, reach};
 use crate::view::ClusterView;
 
 pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
@@ -30,6 +30,9 @@ pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
         // A member that is already in service stays in service while this changes.
         if by_name && member.pod.gate != Some(true) && host_names::needs_switch(v, by_name, member, node) {
             verdict = verdict.and(Err("it does not refer clients to host names yet"));
+        }
+        if member.pod.gate != Some(true) && !reach::has_stable_address(v, member) {
+            verdict = verdict.and(Err("it has no stable address yet"));
         }
         if outside::ignores_ports(v, node.version) {
             verdict = verdict.and(Err("its version cannot refer clients to the outside ports"));

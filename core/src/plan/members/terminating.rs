@@ -10,15 +10,15 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{
     NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Slots, Stage, Waiting,
 };
-use crate::plan::analysis::failover_candidates::{
-    failover_candidates, hand_over_step, last_resort_candidates,
-};
+use crate::plan::analysis::connections::is_still_redirecting;
+use crate::plan::analysis::failover_candidates::{hand_over_step, last_resort_candidates};
 use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shards::has_slots;
+use crate::plan::placement::successor::successor;
 use crate::view::{ClusterView, Member};
 
 /// Milliseconds before the end of its grace period from which a primary also hands over to a
-/// replica that clients from outside cannot reach. The preStop hook gives up after half of them.
+/// replica that clients cannot reach. The preStop hook gives up after half of them.
 const LAST_RESORT_MS: i64 = 30_000;
 
 pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
@@ -32,6 +32,9 @@ pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
         }
         let holds_nothing = node.slots().is_empty() && node.keys == 0;
         match &node.role {
+            _ if is_still_redirecting(v, node) => {
+                plan.waiting.push(keeps_serving(m, Stage::RemovingPods, "until its clients have moved"));
+            }
             // Before the formation is complete, nothing waits for the member, whichever node it
             // replicates from: that one may be missing.
             _ if holds_nothing
@@ -69,12 +72,12 @@ fn is_isolated_duplicate_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 }
 
 /// Lets a stopping primary hand over first, to a replica that stays.
-fn hand_over_stopping_primary(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
+fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mut Plan) {
     let leads = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
     let has_time = m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_MS);
-    let candidates = if has_time { failover_candidates } else { last_resort_candidates };
-    let candidate = candidates(v, m.pod.shard).first().copied().filter(|_| leads);
-    match candidate {
+    let candidate =
+        if has_time { successor(v, m) } else { last_resort_candidates(v, m.pod.shard).first().copied() };
+    match candidate.filter(|_| leads) {
         Some(to) => plan.steps.extend(hand_over_step(m, to, Reason::Repair, "the primary is terminating")),
         None => plan.waiting.push(keeps_serving(m, Stage::Syncing, "until a replica can take over")),
     }

@@ -149,7 +149,7 @@ pub(crate) fn score_worker(
     leads: Option<&WorkerName>,
 ) -> Score {
     let counts = colocation_counts(v, occupancy, shard, place);
-    let all = occupancy.members_on(place) + occupancy.leaving_on(None, place);
+    let all = occupancy.members_on(place) + occupancy.leaving_on(place);
     Score {
         full: w.capacity.is_some_and(|room| all >= room),
         shard_on_worker: counts.shard_on_worker,
@@ -157,21 +157,22 @@ pub(crate) fn score_worker(
         shard_in_zone: counts.shard_in_zone,
         avoided: w.avoid,
         beside_primary: leads == Some(&w.name),
-        leaving_on_worker: occupancy.leaving_on(Some(shard), place),
+        leaving_on_worker: occupancy.leaving_of_shard_on(shard, place),
         members_on_worker: counts.members_on_worker,
         members_in_zone: counts.members_in_zone,
         ring_distance: occupancy.ring_distance(place),
     }
 }
 
-/// Returns the current or next primary of the shard: a stopping primary hands over at once.
+/// Returns the current or next primary of the shard; `None` if that may be the new member itself.
 pub(crate) fn current_or_next_primary<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
 ) -> Option<&'v Member<'a>> {
     let (primary, _) = v.primary(shard)?;
     let candidate = || failover_candidates(v, shard).first().copied();
-    if primary.is_staying() { Some(primary) } else { candidate().or(Some(primary)) }
+    let last_copy = (!primary.is_deleted_in_place(v.snapshot)).then_some(primary);
+    if primary.is_staying() { Some(primary) } else { candidate().or(last_copy) }
 }
 
 /// Members near a place, as far as the spec asks to spread them. The relocation of a member is

@@ -5,4 +5,5 @@ pub(crate) mod choice;
 pub mod initial_primaries;
 pub(crate) mod occupancy;
 pub mod relocate;
+pub(crate) mod successor;
 pub(crate) mod unschedulable;

@@ -33,6 +33,9 @@ pub(crate) struct Occupancy<'a> {
     in_zone: Counts,
     /// Members that are about to be replaced. They count only between otherwise equal workers.
     leaving: Counts,
+    /// Those of them that were merely deleted. A replacement that avoided their workers would upset
+    /// the spread, and another member would have to move later.
+    deleted: Counts,
     /// The number of members that each worker has killed a moment ago.
     killed: Vec<usize>,
     /// The open worker that got a member last.
@@ -138,6 +141,7 @@ impl<'a> Occupancy<'a> {
             on_worker: Counts::default(),
             in_zone: Counts::default(),
             leaving: Counts::default(),
+            deleted: Counts::default(),
             killed: Vec::new(),
             last: None,
         };
@@ -148,7 +152,11 @@ impl<'a> Occupancy<'a> {
             if m.is_staying() && v.replacement_reason(m).is_none() {
                 occupancy.add(m.pod.shard, actual_or_requested_worker(m), m.pod.placement.pinned.as_ref());
             } else if let Some(worker) = actual_or_requested_worker(m) {
-                occupancy.leaving.add(m.pod.shard, occupancy.workers.number_for(worker));
+                let worker = occupancy.workers.number_for(worker);
+                occupancy.leaving.add(m.pod.shard, worker);
+                if m.is_deleted_in_place(v.snapshot) {
+                    occupancy.deleted.add(m.pod.shard, worker);
+                }
             }
         }
         occupancy
@@ -221,9 +229,14 @@ impl<'a> Occupancy<'a> {
         self.in_zone.total(zone)
     }
 
-    /// Counts the members on the worker that are about to leave, of this shard or of all.
-    pub(crate) fn leaving_on(&self, shard: Option<Shard>, worker: usize) -> usize {
-        shard.map_or_else(|| self.leaving.total(worker), |shard| self.leaving.of_shard(shard, worker))
+    /// Counts the members on the worker that are about to leave.
+    pub(crate) fn leaving_on(&self, worker: usize) -> usize {
+        self.leaving.total(worker)
+    }
+
+    /// Counts those of this shard that a replacement should keep away from.
+    pub(crate) fn leaving_of_shard_on(&self, shard: Shard, worker: usize) -> usize {
+        self.leaving.of_shard(shard, worker) - self.deleted.of_shard(shard, worker)
     }
 
     /// Counts the members that the worker has just killed for lack of memory, or evicted.

@@ -12,7 +12,7 @@ use super::open_slots::stale_slots;
 use crate::model::{MigrationState, NodeReport, Plan, Reason, Role, Shard, Stage, Waiting, valkey_config};
 use crate::plan::algorithms::slot_moves::SlotMove;
 use crate::plan::analysis::members;
-use crate::plan::analysis::outside;
+use crate::plan::analysis::reach;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::shards::primary_or_designated;
 use crate::plan::analysis::slot_ownership::slots_left;
@@ -110,8 +110,8 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     if !node.state_ok {
         return Some(format!("{} does not report the cluster as ok yet", member.pod.name));
     }
-    if let Some(m) = v.staying(shard).find(|m| m.node().is_some() && !outside::can_take_clients(v, m)) {
-        return Some(format!("clients from outside cannot reach {} yet", m.pod.name));
+    if let Some(m) = v.staying(shard).find(|m| m.node().is_some() && !reach::can_take_clients(v, m)) {
+        return Some(format!("clients cannot reach {} yet", m.pod.name));
     }
     if !host_names::is_known_by_name(v, node) {
         return Some(format!("not all nodes know the host name of {}", member.pod.name));

@@ -7,7 +7,7 @@
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Stage, Waiting};
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{forks, modules, shards};
+use crate::plan::analysis::{addresses, forks, modules, reach, shards};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
@@ -42,7 +42,7 @@ fn replicate_step(
     by_name: bool,
 ) -> Option<Proposal> {
     let node = m.node()?;
-    if m.is_prestarted() || (by_name && !is_presentable(v, node)) {
+    if m.is_prestarted() || awaits_address(v, m, node) || (by_name && !is_presentable(v, node)) {
         return None;
     }
     let knows = || node.peers.get(&primary.id).is_some_and(|p| !p.handshake);
@@ -58,6 +58,19 @@ fn replicate_step(
         let reason = format!("replica of shard {}", on.shard);
         Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, why, reason)
     })
+}
+
+/// How long a new node waits for its stable address before it replicates, in milliseconds. That
+/// usually takes half a second, and a copy is worth more than an address.
+const LONGEST_WITHOUT_ADDRESS_MS: i64 = 3_000;
+
+/// Whether the node is about to announce the address that it holds. If none is free yet, it syncs
+/// meanwhile.
+fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
+    v.snapshot.recorded.formation_complete
+        && addresses::wanted_for(v, m).is_some()
+        && addresses::announced_by(v, m).is_none()
+        && reach::unsettled_ms(v, node) < LONGEST_WITHOUT_ADDRESS_MS
 }
 
 /// Whether clients may learn of this node in a cluster that refers them to host names. They do so

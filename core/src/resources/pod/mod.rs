@@ -22,7 +22,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::labels::{
     APART, FAILURES, IMAGE, INSTEAD_OF, MODULES, PRESTARTED, READINESS_GATE, REVISION, WORKER,
-    certificates_name, common_name, member_labels, nodes_name, object_metadata, owned_by, secret_name,
+    certificates_name, common_name, member_labels, nodes_name, object_metadata, other_host_name, owned_by,
+    secret_name,
 };
 use super::metadata::add_metadata;
 use super::tls::secret;
@@ -70,10 +71,13 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
     let secrets = &template.image_pull_secrets;
     let scheduling = &template.scheduling;
     let changed = template.containers.iter().find(|c| c.name == SERVER);
+    let has_stable_names = desired.access.has_stable_addresses() && desired.host_names.is_some();
+    let hostname =
+        if has_stable_names { other_host_name(plan.shard, plan.index) } else { plan.name.to_string() };
     PodSpec {
         // DNS has a name only for Pods with both. They are set whatever the spec says now, so that
         // it can change without new Pods.
-        hostname: Some(plan.name.to_string()),
+        hostname: Some(hostname),
         subdomain: Some(nodes_name(&desired.key.name)),
         containers: vec![sidecars::with_user_changes(server_container(desired), changed)],
         init_containers: unless_empty(&sidecars::sidecar_containers(desired), Vec::is_empty),

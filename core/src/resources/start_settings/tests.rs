@@ -32,6 +32,7 @@ impl Cluster {
             ..Pod::new(PodName::new(name), PodUid::new(name), (Shard(0), 0), Revision::new("r"))
         };
         let node = |name: &str| NodeReport {
+            redirects: 0,
             id: NodeId::new(name),
             version: version.parse().unwrap(),
             uptime_ms: 0,

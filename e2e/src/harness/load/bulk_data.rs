@@ -96,7 +96,9 @@ impl BulkData {
     pub(crate) async fn in_shard(mut self, cluster: &Cluster, shard: u16) -> Result<Self> {
         let primary = cluster.address(&cluster.primary_of(shard).await?).await?;
         let pipelines = Pipelines::new(cluster, ANSWER).await?;
-        self.tags.retain(|tag| pipelines.owner(tag.slot) == Some(primary));
+        let routes = cluster.routes().await?;
+        let is_primary = |owner: SocketAddr| routes.pod_behind(&owner.ip().to_string()) == Some(primary.ip());
+        self.tags.retain(|tag| pipelines.owner(tag.slot).is_some_and(is_primary));
         ensure!(!self.tags.is_empty(), "shard {shard} has no slots");
         Ok(self)
     }

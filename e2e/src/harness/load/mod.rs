@@ -1,6 +1,7 @@
 //! What applications do during a scenario, and what they notice.
 
 pub(crate) mod bulk_data;
+pub(crate) mod client_library;
 pub(crate) mod client_programs;
 pub(crate) mod cpu_load;
 pub(crate) mod every_type;

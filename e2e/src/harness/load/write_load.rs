@@ -14,6 +14,7 @@ use valkey_cluster_operator::model::tls_mode::SEPARATE_TLS_PORT;
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
 use crate::harness::environment::RunningChecker;
+use crate::harness::routes::Routes;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 
 /// The longest time that a write may wait for a planned change of roles.
@@ -76,7 +77,9 @@ impl Load {
             access.slack += SHARED_SLACK;
         }
         let checker = context.kubernetes().start_write_checker(application, &nodes, copies).await?;
-        let sampler = Sampler::start(access, nodes, Some(Arc::new(address_in_pod_network)));
+        let routes = cluster.routes().await?;
+        let sampler =
+            Sampler::start(access, nodes, Some(Arc::new(move |node| address_of_pod(&routes, node))));
         checker.flowing().await?;
         Ok(Self { checker, sampler })
     }
@@ -153,11 +156,11 @@ impl Load {
     }
 }
 
-/// Returns where a node of `CLUSTER NODES` listens. That reply has the address of the Pod, but the
-/// port for clients outside if the node announces one.
-fn address_in_pod_network(listed: &Endpoint) -> Option<SocketAddr> {
+/// Returns where a node of `CLUSTER NODES` listens. That reply has its stable address, and the
+/// port for clients outside, if the node announces them.
+fn address_of_pod(routes: &Routes, listed: &Endpoint) -> Option<SocketAddr> {
     let port = if listed.port == SEPARATE_TLS_PORT { SEPARATE_TLS_PORT } else { CLIENT_PORT };
-    Some(SocketAddr::new(listed.host.parse().ok()?, port))
+    Some(SocketAddr::new(routes.pod_behind(&listed.host)?, port))
 }
 
 /// Returns the options of a write checker on the sandbox that leaves the processor to others. A

@@ -110,7 +110,7 @@ impl<'a> ExposedCluster<'a> {
         Ok(endpoint)
     }
 
-    /// Returns the Services of single Pods and the one for the first contact, by name.
+    /// Returns the Services of single nodes and the one for the first contact, by name.
     pub(super) async fn services(&self) -> Result<BTreeMap<String, Service>> {
         let api: Api<Service> = Api::namespaced(self.context.client.clone(), &self.cluster.namespace);
         let own =
@@ -119,8 +119,17 @@ impl<'a> ExposedCluster<'a> {
         Ok(list.items.into_iter().map(|service| (service.name_any(), service)).collect())
     }
 
+    /// Checks that no Service can be reached from outside Kubernetes.
+    pub(super) async fn ensure_no_service_is_exposed(&self) -> Result<()> {
+        for (name, service) in self.services().await? {
+            let kind = service.spec.and_then(|spec| spec.type_);
+            ensure!(kind.as_deref() == Some("ClusterIP"), "Service {name} has the type {kind:?}");
+        }
+        Ok(())
+    }
+
     /// Checks that the client outside has no route to any Pod, finds every member from the first
-    /// contact, reaches under each name the node of that Pod, and needs its password there.
+    /// contact, reaches under each name the node that holds it, and needs its password there.
     pub(super) async fn ensure_reachable(&self) -> Result<()> {
         let (pods, first) = (self.cluster.addresses().await?, self.first_contact().await?);
         // `CLUSTER SLOTS` leaves out a replica until gossip has brought an offset above 0 for it.
@@ -132,9 +141,12 @@ impl<'a> ExposedCluster<'a> {
             Ok(listed)
         })
         .await?;
+        let routes = self.cluster.routes().await?;
         for (pod, address) in pods {
             self.client.ensure_no_route(address).await?;
-            let endpoint = listed.iter().find(|endpoint| endpoint.host == format!("{pod}.{DOMAIN}"));
+            let endpoint = listed.iter().find(|endpoint| {
+                endpoint.host.ends_with(DOMAIN) && routes.pod_behind(&endpoint.host) == Some(address.ip())
+            });
             let endpoint = endpoint.with_context(|| format!("{first} lists {listed:?}, without {pod}"))?;
             self.ensure_leads_to(endpoint, address).await?;
         }

@@ -10,7 +10,7 @@ use super::changes::{Change, VALKEY_8};
 use super::exposed_cluster::ExposedCluster;
 use super::sample::{apply_gateway, wait_for_gateway};
 use crate::harness::context::TestContext;
-use crate::harness::load::client_programs::LIBRARIES;
+use crate::harness::load::client_programs::{Application, LIBRARIES};
 use crate::scenarios::scenario::Scenario;
 use crate::scenarios::tls::client_libraries::Report;
 
@@ -43,7 +43,7 @@ async fn run(context: &TestContext) -> Result<()> {
         shell.env("HOST", &first.host).env("CA", &exposed.pki.first().pem);
         shell.envs(login.user.iter().map(|user| ("VALKEY_USER", user)));
         shell.envs(login.password.iter().map(|password| ("VALKEY_PASSWORD", password)));
-        applications.push(library.start_in(shell, sandbox, program)?);
+        applications.push(Application::start_in(library, shell, sandbox, program)?);
     }
     let mut report = Report::new(context);
     report.after("connection", &mut applications).await?;

@@ -51,8 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = InsideLoad::start(&exposed).await?;
     exposed.change(json!({ "networking": { "external": null, "perNodeServices": null } })).await?;
     ensure_inside_only(&exposed.cluster).await?;
-    let left = exposed.services().await?;
-    ensure!(left.is_empty(), "these Services are left: {:?}", left.keys());
+    exposed.ensure_no_service_is_exposed().await?;
     load.judge(&exposed, "switched off").await
 }
 
@@ -103,8 +102,7 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.context.say(format_args!("status.endpoints is {endpoints:?} {took:.1} s after the certificate"));
     exposed.ensure_reachable().await?;
     exposed.settled().await?;
-    let services = exposed.services().await?;
-    ensure!(services.is_empty(), "a gateway needs no Services, and there are {:?}", services.keys());
+    exposed.ensure_no_service_is_exposed().await?;
     load.judge(exposed, "switched on").await
 }
 
@@ -129,7 +127,7 @@ async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Adds the Services that routes of Gateway API need, and checks that each one leads to its Pod.
+/// Asks for the Services that routes of Gateway API need, and checks that one leads to each node.
 async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(json!({ "networking": { "perNodeServices": {} } })).await?;
     let (cluster, services) = (&exposed.cluster, exposed.services().await?);
@@ -137,8 +135,10 @@ async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let mut access = cluster.open_access();
     let worker = sandbox.workers().next().context("there is no worker")?;
     access.connector = exposed.pki.connector(worker_connector(sandbox, worker));
+    let routes = cluster.routes().await?;
     for (pod, address) in cluster.addresses().await? {
-        let ip = services.get(&pod).and_then(|service| service.spec.as_ref()?.cluster_ip.as_ref());
+        let service = routes.service_of(address.ip()).and_then(|name| services.get(&name));
+        let ip = service.and_then(|service| service.spec.as_ref()?.cluster_ip.as_ref());
         let service =
             SocketAddr::new(ip.with_context(|| format!("{pod} has no Service"))?.parse()?, CLIENT_PORT);
         exposed.client.ensure_no_route(service).await?;
@@ -147,7 +147,7 @@ async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
         });
         let found = opened.await?.call(&["CLUSTER", "MYID"], PATIENCE).await?;
         let wanted = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
-        ensure!(found == wanted, "the Service {pod} leads to another Pod");
+        ensure!(found == wanted, "the Service of {pod} leads to another Pod");
     }
     Ok(())
 }

@@ -50,8 +50,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = InsideLoad::start(&exposed).await?;
     exposed.change(json!({ "networking": { "external": null } })).await?;
     ensure_inside_only(&exposed.cluster).await?;
-    let left = exposed.services().await?;
-    ensure!(left.is_empty(), "these Services are left: {:?}", left.keys());
+    exposed.ensure_no_service_is_exposed().await?;
     load.judge(&exposed, "switched off").await
 }
 
@@ -107,7 +106,10 @@ async fn scale_in(exposed: &mut ExposedCluster<'_>) -> Result<()> {
 
 async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, services: usize) -> Result<()> {
     eventually(&format!("{addresses} of {services} Services to have an address"), LIMIT, async || {
-        let all = exposed.services().await?;
+        let mut all = exposed.services().await?;
+        all.retain(|_, service| {
+            service.spec.iter().any(|spec| spec.type_.as_deref() == Some("LoadBalancer"))
+        });
         let served = all.values().filter_map(address_of).count();
         ensure!((served, all.len()) == (addresses, services), "{served} of {:?} have one", all.keys());
         Ok(())

@@ -85,8 +85,7 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     let load = InsideLoad::start(&exposed).await?;
     exposed.change(off).await?;
     ensure_inside_only(&exposed.cluster).await?;
-    let left = exposed.services().await?;
-    ensure!(left.is_empty(), "these Services are left: {:?}", left.keys());
+    exposed.ensure_no_service_is_exposed().await?;
     load.judge(&exposed, "switched off").await
 }
 
@@ -109,10 +108,12 @@ async fn back_up_to_volume(exposed: &mut ExposedCluster<'_>) -> Result<()> {
 
 /// Deletes a Service that is in use, and waits until clients reach its Pod again.
 async fn delete_service_of_primary(exposed: &ExposedCluster<'_>) -> Result<()> {
-    let (namespace, pod) = (&exposed.cluster.namespace, exposed.cluster.primary_of(0).await?);
-    exposed.context.kubectl(&["delete", "service", "-n", namespace, &pod]).await?;
+    let cluster = &exposed.cluster;
+    let primary = cluster.address(&cluster.primary_of(0).await?).await?;
+    let service = cluster.routes().await?.service_of(primary.ip()).context("the primary has no Service")?;
+    exposed.context.kubectl(&["delete", "service", "-n", &cluster.namespace, &service]).await?;
     eventually("the Service to be back", LIMIT, async || {
-        exposed.services().await?.get(&pod).context("it is missing")?;
+        exposed.services().await?.get(&service).context("it is missing")?;
         exposed.ensure_reachable().await
     })
     .await

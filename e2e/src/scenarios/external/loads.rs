@@ -69,7 +69,7 @@ impl OutsideLoad {
     }
 }
 
-/// A write checker inside. It finds a name outside at the address of its Pod, as with a rewrite in
+/// A write checker inside. It finds a name outside at its address inside, as with a rewrite in
 /// the DNS of Kubernetes.
 pub(super) struct InsideLoad {
     load: Load,
@@ -81,16 +81,13 @@ pub(super) struct InsideLoad {
 impl InsideLoad {
     pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
         let mut cluster = exposed.cluster.clone();
-        let (addresses, mixed) = (cluster.addresses().await?, Arc::<Mutex<BTreeSet<String>>>::default());
+        let (routes, mixed) = (cluster.routes().await?, Arc::<Mutex<BTreeSet<String>>>::default());
         let noticed = Arc::clone(&mixed);
         cluster.address_map = Some(Arc::new(move |endpoint| {
             if !endpoint.host.ends_with(DOMAIN) && endpoint.port != CLIENT_PORT {
                 lock(&noticed).insert(endpoint.to_string());
             }
-            match endpoint.host.parse() {
-                Ok(ip) => Some(SocketAddr::new(ip, CLIENT_PORT)),
-                Err(_) => addresses.get(endpoint.host.split('.').next()?).copied(),
-            }
+            Some(SocketAddr::new(routes.resolve(&endpoint.host)?, CLIENT_PORT))
         }));
         Ok(Self {
             pods: staying_pods(exposed).await?,

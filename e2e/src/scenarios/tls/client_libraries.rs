@@ -47,7 +47,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let host = format!("valkey-demo.{namespace}.svc.cluster.local");
     let mut applications = Vec::new();
     for (library, program) in &programs {
-        applications.push(library.start(sandbox, program, &host, &pki.first().pem)?);
+        applications.push(Application::start(library, sandbox, program, &host, &pki.first().pem)?);
     }
     let mut report = Report::new(context);
     report.after("connection", &mut applications).await?;

@@ -7,20 +7,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt};
-use ledger::AddressMap;
+use kube::{Api, Client};
 use ledger::resp::{Access, Connection, Connector, Redirect, Reply, tag_for};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::encryption::replace_primary;
 use crate::harness::certificates::Pki;
@@ -41,7 +39,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 /// Limit for a connection and for a reply.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Pause between two writes of the client, and between two reads of the addresses of Pods.
+/// Pause between two writes of the client.
 const PAUSE: Duration = Duration::from_millis(20);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -51,11 +49,10 @@ async fn run(context: &TestContext) -> Result<()> {
     pki.issue(&context.client, pki.first()).await?;
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
     cluster.pki = Some(Arc::clone(&pki));
-    let (names, reader) = address_map(cluster.pod_api());
-    cluster.address_map = Some(names);
-    let outcome = there_and_back(context, &cluster, &pki).await;
-    reader.abort();
-    outcome
+    let routes = cluster.routes().await?;
+    cluster.address_map =
+        Some(Arc::new(move |place| Some(SocketAddr::new(routes.resolve(&place.host)?, place.port))));
+    there_and_back(context, &cluster, &pki).await
 }
 
 async fn there_and_back(context: &TestContext, cluster: &Cluster, pki: &Arc<Pki>) -> Result<()> {
@@ -63,6 +60,7 @@ async fn there_and_back(context: &TestContext, cluster: &Cluster, pki: &Arc<Pki>
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
+    let names: BTreeSet<String> = cluster.addresses().await?.into_keys().collect();
     let load = Load::start(context, cluster).await?;
     load.mark("host names");
     switch_endpoint_type(context, cluster, pki, "Hostname").await?;
@@ -76,9 +74,9 @@ async fn there_and_back(context: &TestContext, cluster: &Cluster, pki: &Arc<Pki>
     replace_primary(context, cluster, &load).await?;
     drop(stop);
     let mut client = client.await?;
-    eventually("the client to reach every Pod by its name", LIMIT, async || {
-        let (found, pods) = (client.visit().await?, cluster.addresses().await?);
-        ensure!(pods.keys().eq(&found), "it was referred to {found:?}, and there are {:?}", pods.keys());
+    eventually("the client to reach every node by the name that it had before", LIMIT, async || {
+        let found = client.visit().await?;
+        ensure!(found == names, "it was referred to {found:?} instead of {names:?}");
         Ok(())
     })
     .await?;
@@ -146,29 +144,6 @@ fn hosts(reply: &Reply) -> Vec<String> {
     let rows = reply.items().unwrap_or_default().iter().filter_map(Reply::items);
     let nodes = rows.flat_map(|row| row.iter().skip(2)).filter_map(Reply::items);
     nodes.filter_map(|node| node.first()?.text().map(str::to_owned)).collect()
-}
-
-/// Returns the addresses of Pods by host name, for the write load, and the task that reads them.
-fn address_map(pods: Api<Pod>) -> (AddressMap, JoinHandle<()>) {
-    let known: Arc<Mutex<BTreeMap<String, IpAddr>>> = Arc::default();
-    let read = Arc::clone(&known);
-    let reader = tokio::spawn(async move {
-        loop {
-            let listed = pods.list(&ListParams::default()).await.map(|list| list.items).unwrap_or_default();
-            let address = |pod: &Pod| pod.status.as_ref()?.pod_ip.as_deref()?.parse().ok();
-            let found = listed.iter().filter_map(|pod| Some((pod.name_any(), address(pod)?)));
-            if let Ok(mut known) = read.lock() {
-                known.extend(found);
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-    });
-    let map: AddressMap = Arc::new(move |place| {
-        let pod = place.host.split('.').next().unwrap_or_default();
-        let ip = place.host.parse().ok().or_else(|| known.lock().ok()?.get(pod).copied())?;
-        Some(SocketAddr::new(ip, place.port))
-    });
-    (map, reader)
 }
 
 /// The DNS server of the sandbox.
@@ -285,8 +260,8 @@ impl NameClient {
         Ok(false)
     }
 
-    /// Connects to every node that is listed, as clients do that read from replicas. Returns their
-    /// Pods.
+    /// Connects to every node that is listed, as clients do that read from replicas. Returns the
+    /// first labels of their names.
     async fn visit(&mut self) -> Result<BTreeSet<String>> {
         let service = self.service.clone();
         let listed = hosts(&self.call(&service, &["CLUSTER", "SLOTS"]).await?);

@@ -100,8 +100,10 @@ async fn sampler(plain: &Cluster, secured: &Cluster) -> Result<SamplerHandle> {
     let access = plain.access().await?;
     let connector = plain_or_tls_connector(access.connector.clone(), secured.open_access().connector);
     let nodes = plain.addresses().await?.into_values().collect();
+    let routes = plain.routes().await?;
     // For a while, the port that a node announces is that of the other transport.
-    let follow: AddressMap = Arc::new(|place| Some(SocketAddr::new(place.host.parse().ok()?, CLIENT_PORT)));
+    let follow: AddressMap =
+        Arc::new(move |place| Some(SocketAddr::new(routes.pod_behind(&place.host)?, CLIENT_PORT)));
     Ok(Sampler::start(Access { connector, ..access }, nodes, Some(follow)))
 }
 

@@ -958,6 +958,13 @@ versions:
               description: How nodes, clients and the operator connect to each other.
               nullable: true
               properties:
+                addresses:
+                  description: Which addresses the nodes give to clients.
+                  enum:
+                  - Service
+                  - Pod
+                  nullable: true
+                  type: string
                 allowedClients:
                   description: |-
                     The peers that may connect as clients, as in a NetworkPolicy (`namespaceSelector`, `podSelector`, `ipBlock`). By default all may connect. The field has an effect only on a network that enforces NetworkPolicies. A change is applied live.
@@ -991,7 +998,7 @@ versions:
                     preferredEndpointType:
                       default: IP
                       description: |-
-                        What redirects and `CLUSTER SLOTS` tell clients to connect to. `IP`, the default, is the address of each Pod. `Hostname` is its host name, which TLS clients can verify. With TLS and `Hostname`, the certificate needs the DNS name `*.internal-NAME-nodes.NAMESPACE.svc.cluster.local`.
+                        What redirects and `CLUSTER SLOTS` tell clients to connect to. `IP`, the default, is the address of each node. `Hostname` is its host name, which TLS clients can verify. With TLS and `Hostname`, the certificate needs the DNS name `*.internal-NAME-nodes.NAMESPACE.svc.cluster.local`.
                         
                         A change is applied live, but Pods that an earlier release of the operator has created are replaced first.
                       enum:
@@ -1134,8 +1141,8 @@ versions:
                     domain:
                       description: >-
                         The DNS domain of the nodes, without a dot at its end. Each node announces
-                        `POD.DOMAIN`. You provide the DNS records. With TLS, the certificate needs the DNS
-                        name `*.DOMAIN` beside that for `Hostname`.
+                        `valkey-NAME-SHARD-INDEX.DOMAIN`. You provide the DNS records. With TLS, the
+                        certificate needs the DNS name `*.DOMAIN` beside that for `Hostname`.
                       maxLength: 189
                       type: string
                       x-kubernetes-validations:
@@ -1144,6 +1151,14 @@ versions:
                           a dot at its end, such as valkey.example.com
                         rule: >-
                           self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$')
+                    loadBalancerClass:
+                      description: >-
+                        The implementation of the load balancers, such as `service.k8s.aws/nlb`, for
+                        the mode `LoadBalancer`. Kubernetes cannot change it on an existing load balancer.
+                      maxLength: 317
+                      minLength: 1
+                      nullable: true
+                      type: string
                     loadBalancerSourceRanges:
                       description: >-
                         The networks that may connect, such as `192.0.2.0/24`, for the mode
@@ -1193,8 +1208,23 @@ versions:
                     rule: "!has(self.serviceAnnotations) || self.serviceAnnotations.size() == 0 || self.mode != 'SNI'"
                   - message: "networking.external: loadBalancerSourceRanges are only for mode LoadBalancer, and would restrict nothing here; remove them"
                     rule: "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'"
+                  - message: "networking.external: loadBalancerClass is only for mode LoadBalancer; remove it"
+                    rule: "!has(self.loadBalancerClass) || self.mode == 'LoadBalancer'"
+                  - message: "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again"
+                    rule: "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))"
+                minReachableSeconds:
+                  description: >-
+                    For how many seconds a node must have announced the address of its Service
+                    before it gets slots or a planned failover. Raise it for load balancers whose health
+                    checks take long to pass. The default is 1, which kube-proxy may need. A crashed
+                    primary is replaced at once.
+                  format: int32
+                  maximum: 120.0
+                  minimum: 0.0
+                  nullable: true
+                  type: integer
                 perNodeServices:
-                  description: "Creates a Service of the type `ClusterIP` for each Pod, with the name of the Pod. Write it as `perNodeServices: {}`. The Services exist ahead for the indexes from 0 to `replicas` + 1, so that routes of a gateway can name them. A change is applied live."
+                  description: "With `addresses: Pod`, creates a Service of the type `ClusterIP` for each Pod, with the name of the Pod. Write it as `perNodeServices: {}`. The Services exist ahead for the indexes from 0 to `replicas` + 1, so that routes of a gateway can name them. With `addresses: Service`, they exist in any case. A change is applied live."
                   nullable: true
                   type: object
                 preferredEndpointType:
@@ -2538,6 +2568,13 @@ versions:
             observedGeneration: -1
           description: State of the cluster as last observed. Written by the operator only.
           properties:
+            addresses:
+              description: Which addresses the nodes give to clients.
+              enum:
+              - Service
+              - Pod
+              nullable: true
+              type: string
             backup:
               description: The state of the backups. The field is absent without `spec.backup`.
               nullable: true

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::model::Moment;
+use crate::model::addresses::PodAddresses;
 use crate::observe::sampled::{ProbeContext, ProbeOptions, observe_sampled};
 use crate::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use crate::valkey::ConnectionPool;
@@ -31,6 +32,7 @@ pub(super) async fn shows_what_a_whole_one_does(w: &World) {
         .collect();
     let (mut looks, kept) = (ReportSampler::default(), ConnectionPool::default());
     let asking = ProbeOptions {
+        pod_addresses: &PodAddresses::default(),
         settings: &["cluster-node-timeout".to_owned(), RETIRED.to_owned()],
         access: &w.executor.access,
         connector: w.executor.connector.as_ref(),

@@ -54,6 +54,7 @@ impl World {
             | Action::Replicas(_)
             | Action::Image(_)
             | Action::Config(..)
+            | Action::Addresses(_)
             | Action::Paused(_)
             | Action::User(..)
             | Action::Disrupted(_)
@@ -156,6 +157,7 @@ impl World {
             Action::OneWayCut(from, to, is_cut) => self.cut_one_way((worker(*from), worker(*to)), *is_cut),
             Action::Certificate(leaf, authorities) => self.issue(authorities, leaf),
             Action::Rotate => self.system_secret.asked += 1,
+            Action::DeleteServices => self.services.all.clear(),
             Action::Drift => {
                 self.kube.drifted.insert(Object::ConfigMap);
                 self.kube.pods.values_mut().take(2).for_each(|o| o.pod.mislabelled = true);
@@ -220,6 +222,7 @@ impl World {
                 desired.config.remove(key);
             }
             Action::Balance(settings) => desired.balance = *settings,
+            Action::Addresses(addresses) => desired.access.addresses = Some(*addresses),
             Action::Paused(yes) => desired.paused = *yes,
             Action::Memory(mib) => {
                 let limit = Quantity(format!("{mib}Mi"));

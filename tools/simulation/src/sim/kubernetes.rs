@@ -214,6 +214,7 @@ impl Kubernetes {
         let latest = now + ticks((self.grace_seconds - AFTER_HOOK_SECONDS) * 1000);
         if let Some(object) = self.pods.get_mut(name).filter(|o| !o.pod.terminating) {
             object.pod.terminating = true;
+            object.pod.grace_ends = Some(Moment(now * TICK_MS + self.grace_seconds * 1000));
             let runs = object.pod.phase == Phase::Running;
             object.stops_at = runs.then(|| object.stops_at.map_or(latest, |at| at.min(latest)));
             object.gone_at = (!runs).then(|| now + rng.random_range(1..=5));

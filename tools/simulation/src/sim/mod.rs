@@ -15,6 +15,7 @@ pub mod kubernetes;
 pub mod operator;
 mod operator_network;
 pub mod run;
+mod services;
 mod startup;
 pub mod state;
 mod traffic;

@@ -63,6 +63,8 @@ impl World {
                     | Action::Rotate
                     | Action::Memory(_)
                     | Action::AddWorker
+                    | Action::Addresses(_)
+                    | Action::DeleteServices
                     | Action::Drift
             )
     }

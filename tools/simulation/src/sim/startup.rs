@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use valkey_cluster_operator::model::announcement::CLIENT_IPV4;
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
 use valkey_cluster_operator::model::valkey_config::{
-    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PING_INTERVAL, SLOT_STATISTICS, ping_interval_ms,
+    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
+    ping_interval_ms,
 };
 use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName};
 use valkey_cluster_operator::plan::configuration::users::users_of_acl_file;
@@ -109,6 +111,8 @@ impl World {
             ("maxmemory-policy", "noeviction"),
             ("timeout", "0"),
             (SLOT_STATISTICS, "no"),
+            (SERVE_STALE_DATA, "yes"),
+            (CLIENT_IPV4, ""),
         ]
         .into_iter()
         .map(|(k, v)| (k.to_owned(), v.to_owned()))

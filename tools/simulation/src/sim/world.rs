@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use testkit::defaults;
 use valkey_cluster_operator::api::ValkeyClusterStatus;
+use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::BalanceRecord;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::{
@@ -27,6 +28,7 @@ use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::state::operator::Away;
 use crate::sim::state::operator::Operator;
 use crate::sim::state::secrets::SystemSecret;
+use crate::sim::state::services::Services;
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 use crate::sim::state::transfers::TransferWorld;
@@ -83,6 +85,7 @@ pub struct World {
     pub resource: Resource,
     /// The API server and the workers.
     pub kube: Kubernetes,
+    pub(crate) services: Services,
     /// The Valkey processes.
     pub valkey: Valkey,
     /// The clients that write.
@@ -145,8 +148,10 @@ impl World {
         if let Some(load) = start.load {
             let limit = Quantity(format!("{}Mi", load.limit_mib));
             desired.template.resources.limits = Some([("memory".to_owned(), limit)].into());
-            desired.template.termination_grace_period_seconds = load.grace_seconds;
         }
+        desired.template.termination_grace_period_seconds = kube.grace_seconds;
+        desired.access.addresses = start.pod_addresses.then_some(Addresses::Pod);
+        desired.access.min_reachable_ms = 1000;
         Self {
             now: 0,
             rng: StdRng::seed_from_u64(start.seed),
@@ -162,6 +167,7 @@ impl World {
                 hand_over: None,
             },
             kube,
+            services: Services::default(),
             valkey,
             clients: Clients::default(),
             operators: vec![Operator::default()],

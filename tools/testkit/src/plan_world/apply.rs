@@ -9,6 +9,7 @@ use valkey_cluster_core::model::{
 };
 
 use super::accounts::{passwords, user};
+use super::addresses::{address, addresses, clients};
 use super::base::{NOW, State, acquaint, ip, listed, member, node_id, one_more, pod_name, worker};
 use super::certificates::tls;
 use super::functions::functions;
@@ -45,6 +46,9 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         ["layout", purpose, rest @ ..] => layout(s, purpose, rest),
         ["names", state] => names(s, state),
         ["outside", rest @ ..] => rest.iter().try_for_each(|w| outside(s, w)),
+        ["addresses", rest @ ..] => rest.iter().try_for_each(|w| addresses(s, w)),
+        ["address", at, rest @ ..] => rest.iter().try_for_each(|w| address(s, at, w)),
+        ["clients", at, rest @ ..] => rest.iter().try_for_each(|w| clients(s, at, w)),
         ["service", at, word] => service(s, at, word),
         ["suspected", at] => place(at).map(|at| change_lines_about(s, at, |line| line.suspected = true)),
         ["unanswered", at] => place(at).map(|at| change_lines_about(s, at, |line| line.answers = false)),
@@ -63,12 +67,10 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
             s.kubernetes.unavailable_pod_names.insert(PodName::new(*name));
             Ok(())
         }
-        ["drifted", "Secret"] => {
-            s.kubernetes.outdated_objects.insert(Object::Secret);
-            Ok(())
-        }
-        ["drifted", "ConfigMap"] => {
-            s.kubernetes.outdated_objects.insert(Object::ConfigMap);
+        ["drifted", name] => {
+            let mut all = [Object::Secret, Object::ConfigMap, Object::Endpoints].into_iter();
+            let object = all.find(|object| format!("{object:?}") == *name).ok_or("unknown object")?;
+            s.kubernetes.outdated_objects.insert(object);
             Ok(())
         }
         ["tls", rest @ ..] => rest.iter().try_for_each(|w| tls(s, w)),
@@ -242,6 +244,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
         "killed" => pod.killed = true,
         "bare" => pod.has_certificates = false,
         "nameless" => pod.has_host_name = false,
+        "unnamed" => pod.has_own_name = false,
         "no-exporter" => pod.has_exporter = false,
         "nudged" => pod.notified_certificates = Some(value.into()),
         "trouble" => {
@@ -344,6 +347,7 @@ fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> Done {
         suspected: false,
         connected: false,
         answers: true,
+        announced: None,
         endpoint: None,
     };
     let (mut by, mut seen) = (None, None);

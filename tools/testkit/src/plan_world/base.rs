@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
 use valkey_cluster_core::model::balance::{SizeObservation, SlotSizes};
+use valkey_cluster_core::model::external::ServiceTarget;
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
@@ -125,6 +126,16 @@ pub(super) fn ip(shard: Shard, index: u16) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, u8::try_from(shard.0).unwrap_or(255), u8::try_from(index).unwrap_or(255)))
 }
 
+/// Returns the cluster IP of a Service: 10.96.SHARD.INDEX, and 10.96.255.x for the others.
+pub(super) fn service_ip(target: ServiceTarget) -> IpAddr {
+    let [high, low] = match target {
+        ServiceTarget::Member(shard, index) => [shard.0, index].map(|n| u8::try_from(n).unwrap_or(255)),
+        ServiceTarget::AnyMember => [255, 0],
+        ServiceTarget::Primary => [255, 1],
+    };
+    IpAddr::V4(Ipv4Addr::new(10, 96, high, low))
+}
+
 pub(super) fn node_id(shard: Shard, index: u16) -> NodeId {
     NodeId::new(format!("n{shard}-{index}"))
 }
@@ -204,6 +215,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
             BTreeSet::new()
         },
         keys: if healthy { 10 } else { 0 },
+        redirects: 0,
         loading: false,
         replication_enabled: state >= State::Latched,
         users: Some(shown(&["old"], version, state >= State::Latched)),
@@ -242,6 +254,7 @@ pub(super) fn listed(ip: IpAddr, r: &NodeReport) -> Peer {
         suspected: false,
         connected: true,
         answers: true,
+        announced: r.announced_ip(),
         endpoint: r.endpoint().map(Into::into),
     }
 }

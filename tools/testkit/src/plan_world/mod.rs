@@ -43,7 +43,14 @@
 //! outside unlisted=app           # all nodes have this user with a password, and the spec does not
 //! service 0-1 pending            # or external; absent, foreign, served, outdated, terminating,
 //!                                # port=<node port>
-//! pod 0-0 nameless               # created by an earlier release
+//! pod 0-0 nameless               # created by an earlier release; unnamed: with stable host names
+//! addresses Service used served  # in this order. The spec: Service, Pod, primary: with a Service
+//!                                # of the primary, reachable=<ms>. used: all members announce the
+//!                                # addresses of their names. Other Services: absent, served.
+//!                                # unused=<ms>: no node has announced one for so long
+//! address 0-1 of=0-2             # or primary; that member announces it. to=, holder=, deleted
+//! clients 0-0 led=500            # it was a primary so many ms ago; redirected, closed, announced,
+//!                                # unsettled, tried, through=<Service>:<ms>
 //! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago
 //! past lost                      # the operator has just started: the cluster memory is empty
 //! past unowned 3000              # some slots have had no owner for so many ms
@@ -70,6 +77,7 @@
 //! ```
 
 mod accounts;
+mod addresses;
 mod apply;
 mod base;
 mod certificates;

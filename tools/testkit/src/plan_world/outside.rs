@@ -11,7 +11,7 @@ use valkey_cluster_core::plan::analysis::users::rules_of_user;
 use valkey_cluster_core::resources::{Credentials, build_password_secret, exposure, labels};
 use valkey_cluster_core::view::ClusterView;
 
-use super::base::acquaint;
+use super::base::{acquaint, service_ip};
 use super::words::{Done, pair, parse, place};
 
 /// Applies one word of an `outside` line.
@@ -58,8 +58,13 @@ pub(super) fn outside(s: &mut Snapshot, word: &str) -> Done {
 
 fn set_mode(s: &mut Snapshot, mode: ExternalMode) {
     let (domain, service_annotations) = ("example.com".to_owned(), [].into());
-    s.desired.access.external =
-        Some(External { mode, domain, service_annotations, source_ranges: Vec::new() });
+    s.desired.access.external = Some(External {
+        mode,
+        domain,
+        service_annotations,
+        source_ranges: Vec::new(),
+        load_balancer_class: None,
+    });
     for node in reports(s).filter(|node| node.version >= CLIENT_PORTS_SINCE) {
         for (key, value) in (Endpoint { host: String::new(), port: 6379 }).settings() {
             node.config.entry(key.to_owned()).or_insert(value);
@@ -67,7 +72,7 @@ fn set_mode(s: &mut Snapshot, mode: ExternalMode) {
     }
 }
 
-fn reports(s: &mut Snapshot) -> impl Iterator<Item = &mut NodeReport> {
+pub(super) fn reports(s: &mut Snapshot) -> impl Iterator<Item = &mut NodeReport> {
     s.valkey
         .nodes
         .values_mut()
@@ -86,13 +91,21 @@ fn close_default_user(s: &mut Snapshot) {
 }
 
 /// Returns a Service with an address. Its node port is 30000 + 10 × shard + index.
-fn served(target: ServiceTarget, kind: ServiceKind) -> PresentService {
+pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> PresentService {
     let port = match (kind, target) {
         (ServiceKind::NodePort, ServiceTarget::Member(shard, index)) => 30000 + 10 * shard.0 + index,
         (ServiceKind::NodePort, ServiceTarget::AnyMember) => 31000,
         _ => 6379,
     };
-    PresentService { kind, port: Some(port), is_current: true, terminating: false }
+    PresentService {
+        kind,
+        port: Some(port),
+        is_current: true,
+        terminating: false,
+        ip: Some(service_ip(target)),
+        route: None,
+        version: None,
+    }
 }
 
 fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> ServiceState) -> Done {

@@ -2,20 +2,22 @@
 
 use crate::model::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use crate::model::{NodeReport, Phase};
+use crate::plan::analysis::addresses;
 use crate::plan::analysis::tls::nodes_with_old_certificates;
 use crate::resources::exposure::is_outside_name;
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
-/// Whether nodes are to refer clients to host names: the spec asks for it, DNS has a name for every
-/// member, and with TLS all certificates contain the names.
+/// Whether nodes are to refer clients to host names: the spec asks for it, DNS has a name of its
+/// own for every member, and with TLS all certificates contain the names.
 ///
 /// Once host names are in use, a problem with a certificate does not end that.
 pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
     let has_name = |m: &Member<'_>| m.pod.has_host_name || matches!(m.pod.phase, Phase::Finished { .. });
     v.snapshot.desired.host_names.is_some()
         && v.all_members().all(has_name)
-        && (are_in_use(v) || are_certified(v))
+        && (are_in_use(v)
+            || (are_certified(v) && !v.all_members().any(|m| addresses::has_ambiguous_name(v, m))))
 }
 
 /// Whether some node refers clients to host names.
@@ -25,9 +27,9 @@ pub(crate) fn are_in_use(v: &ClusterView<'_>) -> bool {
 
 /// Returns the common domain of the inside names that clients are referred to now.
 pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
-    let domain = |(m, n): (&Member<'a>, &'a NodeReport)| {
+    let domain = |(_, n): (&Member<'a>, &'a NodeReport)| {
         let name = n.config.get(HOST_NAME).filter(|name| !is_outside_name(&v.snapshot.desired.key, name))?;
-        name.strip_prefix(m.pod.name.as_str())?.strip_prefix('.')
+        Some(name.split_once('.')?.1)
     };
     v.responding().filter(|(_, n)| n.refers_to_names()).find_map(domain)
 }

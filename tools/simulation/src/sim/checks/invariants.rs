@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use valkey_cluster_operator::model::pod::RoleLabel;
-use valkey_cluster_operator::model::valkey_config::{FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS};
+use valkey_cluster_operator::model::valkey_config::{
+    FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, SERVE_STALE_DATA,
+};
 use valkey_cluster_operator::model::{
     Blocked, NodeId, Phase, Plan, PodName, Shard, Slots, SpreadMode, WorkerName,
 };
@@ -232,6 +234,10 @@ impl World {
                 return Some(why);
             }
         }
+        let members: Vec<&Node> = self.ours().collect();
+        if let Some(why) = self.wrong_address(&members).filter(|_| !going) {
+            return Some(why);
+        }
         if !self.kube.drifted.is_empty() {
             return Some(format!("{:?} differ from the spec", self.kube.drifted));
         }
@@ -266,7 +272,7 @@ impl World {
         let (first, config) = (self.first_config(), &self.resource.desired.config);
         let wanted =
             |key: &String| config.get(key).map(|v| as_shown_by_server(v)).or_else(|| first.get(key).cloned());
-        let free = ["maxmemory", "maxmemory-policy", "timeout"];
+        let free = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA];
         let differs = |(k, v): &(&String, &String)| {
             free.contains(&k.as_str()) && wanted(k).is_some_and(|w| w != **v && w != "nonsense")
         };
@@ -302,6 +308,7 @@ impl World {
             | BlockReason::CredentialsLost
             | BlockReason::ForeignOperator
             | BlockReason::ExternalRefused
+            | BlockReason::AddressUnusable
             | BlockReason::ModuleMissing
             | BlockReason::RestoreFailed
             | BlockReason::Unproven => false,

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use testkit::defaults;
+use valkey_cluster_operator::model::addresses::PodAddresses;
+use valkey_cluster_operator::model::announcement::address_in;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
@@ -42,8 +44,10 @@ impl World {
         history: &mut PassHistory,
     ) -> Snapshot {
         let PassHistory { observations: past, sampler: looks, .. } = history;
-        let nodes = self.ask_pods(&pods, past, looks);
-        let podless_nodes = self.podless_nodes(&nodes);
+        let routes = self.services.all.values().filter_map(|service| service.route.as_ref());
+        let located = past.clients.pod_addresses.with_holders(routes);
+        let nodes = self.ask_pods(&pods, past, &located, looks);
+        let podless_nodes = self.podless_nodes(&nodes, &located);
         let (desired, certificates) = self.secured(&pods);
         let mut snapshot = Snapshot {
             now: self.moment(),
@@ -83,13 +87,14 @@ impl World {
                     .map(|wanted| hand_over_request(wanted, self.resource.status.as_ref())),
             },
         };
+        self.observe_services(&mut snapshot);
         if self.kube.budgets != wanted_budgets(&snapshot) {
             snapshot.kubernetes.outdated_objects.insert(Object::Budget);
         }
         if !past.departed.is_empty() {
             let view = ClusterView::new(&snapshot);
             let returned: Vec<_> =
-                returned_nodes(&view).map(|(id, ip)| (id.clone(), self.ask_for(id, ip))).collect();
+                returned_nodes(&view).map(|(id, ip)| (id.clone(), self.ask_for(id, ip, &located))).collect();
             snapshot.valkey.podless_nodes.extend(returned);
         }
         snapshot
@@ -100,6 +105,7 @@ impl World {
         &self,
         pods: &BTreeMap<PodName, Pod>,
         past: &ObservationHistory,
+        located: &PodAddresses,
         looks: &mut ReportSampler,
     ) -> BTreeMap<PodUid, Observed<NodeReport>> {
         let at = running_pods_by_address(pods);
@@ -112,16 +118,17 @@ impl World {
             Sampling { above, ..self.sampling },
             self.moment(),
         ) {
-            None => at.iter().map(|(uid, (ip, _))| (uid.clone(), self.ask(*ip))).collect(),
+            None => at.iter().map(|(uid, (ip, _))| (uid.clone(), self.ask(*ip, located))).collect(),
             Some(first) => {
-                let answers = at
-                    .iter()
-                    .map(|(uid, (ip, _))| (uid.clone(), self.answer(*ip, !first.whole.contains(uid))));
+                let answers = at.iter().map(|(uid, (ip, _))| {
+                    (uid.clone(), self.answer(*ip, located, !first.whole.contains(uid)))
+                });
                 let answers: BTreeMap<PodUid, ProbeResult> = answers.collect();
                 let shards = ShardMembership::new(pods.values(), self.resource.desired.copies());
                 let long = |uid: &PodUid| past.silent_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
                 let second = looks.second_round(&first, &answers, &shards, long);
-                let more = second.whole.iter().map(|uid| (uid.clone(), self.answer(at[uid].0, false)));
+                let more =
+                    second.whole.iter().map(|uid| (uid.clone(), self.answer(at[uid].0, located, false)));
                 let more = more.collect();
                 looks.finish(second, answers, more)
             }
@@ -134,8 +141,8 @@ impl World {
     }
 
     /// Returns the short or the full reply of a node.
-    fn answer(&self, ip: IpAddr, briefly: bool) -> ProbeResult {
-        let report = match self.ask(ip) {
+    fn answer(&self, ip: IpAddr, located: &PodAddresses, briefly: bool) -> ProbeResult {
+        let report = match self.ask(ip, located) {
             Observed::Reported(report) => report,
             Observed::Unreachable(why) => return ProbeResult::Silent(why),
             Observed::NotProbed => unreachable!("it was asked"),
@@ -157,7 +164,7 @@ impl World {
 
     /// Returns the report of the process at an address. A process of another cluster refuses the
     /// operator's password.
-    fn ask(&self, ip: IpAddr) -> Observed<NodeReport> {
+    fn ask(&self, ip: IpAddr, located: &PodAddresses) -> Observed<NodeReport> {
         match self.valkey.nodes.values().find(|n| n.ip == ip) {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None if !self.valkey.refuses(ip) => Observed::Unreachable(ProbeFailure::Timeout),
@@ -166,7 +173,11 @@ impl World {
             Some(n) if n.cluster != 0 || !self.system_secret.opens(&n.users) => {
                 Observed::Unreachable(ProbeFailure::Auth)
             }
-            Some(n) => Observed::Reported(self.report(n)),
+            Some(n) => {
+                let mut report = self.report(n);
+                located.locate_peers(&mut report.peers);
+                Observed::Reported(report)
+            }
         }
     }
 
@@ -174,6 +185,7 @@ impl World {
     fn podless_nodes(
         &self,
         nodes: &BTreeMap<PodUid, Observed<NodeReport>>,
+        located: &PodAddresses,
     ) -> BTreeMap<NodeId, Observed<NodeReport>> {
         let reports: Vec<&NodeReport> = nodes.values().filter_map(Observed::reported).collect();
         let known: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
@@ -182,14 +194,14 @@ impl World {
             reports.iter().flat_map(|n| n.peers.iter()).filter(|(id, p)| !p.handshake && !known.contains(id))
         {
             let Some(ip) = peer.ip else { continue };
-            out.insert(id.clone(), self.ask_for(id, ip));
+            out.insert(id.clone(), self.ask_for(id, ip, located));
         }
         out
     }
 
     /// Returns the report of the node with this id, if it still has this address.
-    fn ask_for(&self, id: &NodeId, ip: IpAddr) -> Observed<NodeReport> {
-        match self.ask(ip) {
+    fn ask_for(&self, id: &NodeId, ip: IpAddr, located: &PodAddresses) -> Observed<NodeReport> {
+        match self.ask(ip, located) {
             Observed::Reported(other) if other.id != *id => Observed::Unreachable(ProbeFailure::Refused),
             seen => seen,
         }
@@ -222,6 +234,7 @@ impl World {
             modules: LoadedModules::default(),
             writes: WriteState::default(),
             keys: node.key_count(self.valkey.load),
+            redirects: 0,
             loading: node.repl.loading,
             replication_enabled: node.admitted,
             users: Some(node.users.clone()),
@@ -240,7 +253,8 @@ pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
 /// Returns the peer list of a node, with the entry for itself.
 fn peers(node: &Node) -> Peers {
     let itself = Peer {
-        ip: Some(node.ip),
+        ip: address_in(&node.config).or(Some(node.ip)),
+        announced: None,
         replica_of: node.of.clone(),
         slots: node.slots.clone(),
         epoch: node.epoch,
@@ -257,7 +271,8 @@ fn peers(node: &Node) -> Peers {
 
 fn peer(e: &crate::sim::valkey::Entry) -> Peer {
     Peer {
-        ip: e.ip,
+        ip: e.ip.map(|ip| e.announced.unwrap_or(ip)),
+        announced: None,
         replica_of: e.replica_of.clone(),
         slots: e.slots.clone(),
         epoch: e.epoch,

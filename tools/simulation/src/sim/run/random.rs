@@ -4,6 +4,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use valkey_cluster_operator::model::Version;
+use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 
 use crate::sim::run::full_nodes::{self, FULL_AT};
@@ -36,6 +37,7 @@ pub fn random_script(seed: u64) -> Script {
         version: versions[rng.random_range(0..2)],
         seed,
         reuse_addresses: rng.random_bool(0.6),
+        pod_addresses: seed % 4 == 3,
         brief: more.random_bool(0.4) || std::env::var_os("BRIEF").is_some(),
         load: seed.is_multiple_of(5).then(|| full_nodes::random_load(&mut full)),
     };
@@ -60,6 +62,7 @@ pub fn random_script(seed: u64) -> Script {
     }
     let mut newest = StdRng::seed_from_u64(seed ^ 0x0AFE);
     events.extend(out_of_reach(&mut newest, &start, span));
+    events.extend(changes_of_addresses(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
     if start.load.is_some() {
         events = on_full_nodes(&mut full, &start, events, span);
     } else if full.random_bool(0.1) {
@@ -273,4 +276,15 @@ pub fn shrink_script(script: &Script) -> Script {
         }
     }
     small
+}
+
+/// Returns switches between the two kinds of addresses and deletions of Services, in every fifth
+/// run.
+fn changes_of_addresses(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
+    let actions =
+        [Action::Addresses(Addresses::Service), Action::Addresses(Addresses::Pod), Action::DeleteServices];
+    let count = if rng.random_bool(0.2) { rng.random_range(1..=3) } else { 0 };
+    let mut event =
+        || (When::At(rng.random_range(0..span)), actions[rng.random_range(0..actions.len())].clone());
+    (0..count).map(|_| event()).collect()
 }

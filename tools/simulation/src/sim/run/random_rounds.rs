@@ -109,6 +109,7 @@ fn random_start(rng: &mut StdRng, seed: u64) -> Start {
         },
         seed,
         reuse_addresses: rng.random_bool(0.6),
+        pod_addresses: seed % 4 == 3,
         brief: rng.random_bool(0.3),
         load,
     }

@@ -8,6 +8,7 @@ pub mod load;
 pub(crate) mod memory;
 pub(crate) mod operator;
 pub(crate) mod secrets;
+pub(crate) mod services;
 pub mod start;
 pub mod trace;
 pub(crate) mod transfers;

@@ -25,6 +25,8 @@ pub struct Start {
     pub seed: u64,
     /// Whether new Pods get the address that was released last.
     pub reuse_addresses: bool,
+    /// Whether the spec asks for Pod addresses instead of the default.
+    pub pod_addresses: bool,
     /// Whether the operator uses sampled observations, as in large clusters.
     pub brief: bool,
     /// The memory limit and the data. Without a load the nodes are nearly empty and have no limit.

@@ -10,6 +10,7 @@
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
+use valkey_cluster_operator::model::announcement::address_in;
 use valkey_cluster_operator::model::{NodeId, Slots};
 
 use crate::sim::ticks;
@@ -20,6 +21,7 @@ use crate::sim::valkey::{Entry, Node, Valkey};
 struct Packet {
     from: NodeId,
     ip: std::net::IpAddr,
+    announced: Option<std::net::IpAddr>,
     of: Option<NodeId>,
     slots: Slots,
     epoch: u64,
@@ -140,6 +142,7 @@ impl Valkey {
         Packet {
             from: from.clone(),
             ip: node.ip,
+            announced: address_in(&node.config),
             of: node.of.clone(),
             slots: node.slots.clone(),
             epoch: node.epoch,
@@ -209,7 +212,7 @@ impl Valkey {
         let node = self.get_mut(at);
         node.current_epoch = node.current_epoch.max(p.current_epoch);
         let Some(entry) = node.view.get_mut(&p.from) else { return Vec::new() };
-        entry.ip = Some(p.ip);
+        (entry.ip, entry.announced) = (Some(p.ip), p.announced);
         entry.epoch = entry.epoch.max(p.epoch);
         entry.replica_of.clone_from(&p.of);
         if p.of.is_some() {

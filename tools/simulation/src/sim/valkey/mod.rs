@@ -39,6 +39,8 @@ pub(crate) enum Cause {
 #[allow(clippy::struct_excessive_bools, reason = "they are the flags of a line of CLUSTER NODES")]
 pub struct Entry {
     pub(crate) ip: Option<IpAddr>,
+    /// The address that is shown instead of `ip`.
+    pub(crate) announced: Option<IpAddr>,
     pub(crate) replica_of: Option<NodeId>,
     pub(crate) slots: Slots,
     pub(crate) epoch: u64,
@@ -63,6 +65,7 @@ impl Entry {
     pub(crate) fn new(ip: IpAddr, now: i64) -> Self {
         Self {
             ip: Some(ip),
+            announced: None,
             replica_of: None,
             slots: Slots::none(),
             epoch: 0,

@@ -4,6 +4,7 @@ use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::{ApiStep, Desired, Object, PodRef, Snapshot, SpreadMode};
 use valkey_cluster_operator::resources;
+use valkey_cluster_operator::resources::node_services::service_name;
 
 use super::No;
 use crate::sim::evictions::wanted_budgets;
@@ -19,8 +20,14 @@ impl World {
             ApiStep::Apply(object) => {
                 self.kube.drifted.remove(object);
             }
-            ApiStep::ApplyService { .. } | ApiStep::DeleteService { .. } => {
-                return Err(stale("no simulated spec asks for Services of nodes".to_owned()));
+            ApiStep::ApplyService { target, known, route, .. } => {
+                self.apply_service(*target, known.ip, route.clone());
+            }
+            ApiStep::RouteService { target, route, .. } => {
+                self.route_service(*target, route.clone(), facts).map_err(stale)?;
+            }
+            ApiStep::DeleteService { name } => {
+                self.services.all.retain(|target, _| service_name(&desired.key.name, *target) != *name);
             }
             ApiStep::NotifyKubelet { pod, of } => self.notify_kubelet(&pod.name, of),
             ApiStep::PublishCertificates(given) => {

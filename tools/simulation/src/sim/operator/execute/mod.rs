@@ -8,8 +8,10 @@ use rand::Rng;
 use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverRequest};
 use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::acl::encode_refusal;
+use valkey_cluster_operator::model::announcement::address_in;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
+use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
     DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
 };
@@ -102,6 +104,9 @@ impl World {
             NodeStep::Configure { on, settings, only_empty } => {
                 let facts = self.identity(on).map_err(stale)?;
                 self.unless("configure", guard::check_configure(&facts, *only_empty), || ())?;
+                if let Some(ip) = address_in(settings) {
+                    self.check_route(ip, on)?;
+                }
                 self.may_load(on, settings).map_err(No::Failed)?;
                 for (key, value) in settings {
                     if let Err(why) = self.configure(&on.node, key, value) {
@@ -149,6 +154,9 @@ impl World {
                 let facts = self.identity(on).map_err(stale)?;
                 let said = guard::check_replicate(&facts, primary);
                 if self.unless("replicate", said, || Some(()))?.is_some() {
+                    if facts.keys == 0 {
+                        self.valkey.config_set(&on.node, SERVE_STALE_DATA, "no").map_err(No::Failed)?;
+                    }
                     self.valkey.replicate(&on.node, primary, self.now).map_err(No::Failed)?;
                 }
             }
@@ -170,6 +178,11 @@ impl World {
                 self.watch.upset_at = self.now;
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from)?,
+            // The simulated clients keep no connections.
+            NodeStep::CloseClients { on, after } => {
+                after.iter().try_for_each(|(ip, to)| self.check_route(*ip, to))?;
+                self.identity(on).map_err(stale)?;
+            }
             NodeStep::AllowTermination { on, only_if } => self.release(on, *only_if, desired)?,
             NodeStep::ForceFailover { .. } => self.promote(step)?,
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
@@ -189,6 +202,11 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn check_route(&self, service: IpAddr, to: &Target) -> Result<(), No> {
+        let arrives = self.node_behind(service).is_some_and(|node| node.id == to.node);
+        if arrives { Ok(()) } else { Err(No::Stale(format!("{service} does not lead to {}", to.pod))) }
     }
 
     /// Reads the spec again, drops all keys, and records that in the status. The operator may crash

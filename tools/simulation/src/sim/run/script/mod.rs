@@ -3,7 +3,8 @@
 //! ```text
 //! cluster 3x1 workers 3 seed 7          # shards x replicas; zones 2; strict-zones;
 //!                                       # strict: copies of a shard never share a worker;
-//!                                       # brief: sampled observations, as in large clusters
+//!                                       # brief: sampled observations, as in large clusters;
+//!                                       # pod-addresses: instead of stable ones
 //! load limit 256 filled 90 values 300   # optional: MiB; percent of maxmemory; bytes; writes 9000:
 //!                                       # per second; copy 50: MiB/s; grace 20; cache; old-pods;
 //!                                       # skew 20: percent of the data in the first 100 slots
@@ -21,6 +22,7 @@ mod parse;
 
 use std::fmt;
 
+use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 
 use crate::sim::state::demand::Demand;
@@ -92,6 +94,10 @@ pub enum Action {
     Image(String),
     /// Sets or removes an entry of `spec.config`.
     Config(String, Option<String>),
+    /// Sets `spec.networking.addresses`.
+    Addresses(Addresses),
+    /// Deletes the Services of all nodes and of the primary.
+    DeleteServices,
     /// Sets `spec.paused`.
     Paused(bool),
     /// Sets `spec.maxDisruptedShards`.
@@ -252,6 +258,7 @@ impl Action {
                 | Action::HandOver(_)
                 | Action::Certificate(..)
                 | Action::Subscribers(..)
+                | Action::Addresses(_)
                 | Action::Paused(_)
                 | Action::Operators(_)
                 | Action::Capacity(..)
@@ -306,6 +313,9 @@ impl fmt::Display for Action {
             Action::Image(name) => write!(f, "image {name}"),
             Action::Config(k, Some(v)) => write!(f, "config {k}={v}"),
             Action::Config(k, None) => write!(f, "config {k}"),
+            Action::Addresses(Addresses::Service) => write!(f, "addresses of services"),
+            Action::Addresses(Addresses::Pod) => write!(f, "addresses of pods"),
+            Action::DeleteServices => write!(f, "delete the services"),
             Action::Paused(yes) => write!(f, "paused {yes}"),
             Action::Purge(yes) => write!(f, "purge {yes}"),
             Action::Balance(None) => write!(f, "balance off"),
@@ -385,10 +395,11 @@ impl fmt::Display for Script {
         let strict = if s.strict { " strict" } else { "" };
         let zoned = if s.strict_zones { " strict-zones" } else { "" };
         let brief = if s.brief { " brief" } else { "" };
+        let pods = if s.pod_addresses { " pod-addresses" } else { "" };
         let zones = if s.zones > 0 { format!(" zones {}", s.zones) } else { String::new() };
         writeln!(
             f,
-            "cluster {}x{} workers {} seed {} version {}{reuse}{gentle}{zones}{strict}{zoned}{brief}",
+            "cluster {}x{} workers {} seed {} version {}{reuse}{gentle}{zones}{strict}{zoned}{brief}{pods}",
             s.shards, s.replicas, s.workers, s.seed, s.version
         )?;
         if let Some(load) = s.load {

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use valkey_cluster_operator::model::Version;
+use valkey_cluster_operator::model::addresses::Addresses;
 
 use super::{Action, Command, MEASURES, Script, TransferAction, When, Who, short_window};
 use crate::sim::state::start::Start;
@@ -45,6 +46,7 @@ fn start(line: &str) -> Result<(Start, bool), String> {
         version: Version::new(9, 1, 2),
         seed: 1,
         reuse_addresses: false,
+        pod_addresses: false,
         brief: false,
         load: None,
     };
@@ -57,6 +59,7 @@ fn start(line: &str) -> Result<(Start, bool), String> {
             "strict" => start.strict = true,
             "strict-zones" => start.strict_zones = true,
             "reuse-addresses" => start.reuse_addresses = true,
+            "pod-addresses" => start.pod_addresses = true,
             "brief" => start.brief = true,
             "gentle" => gentle = true,
             _ => return Err(format!("unknown word {word:?} in {line:?}")),
@@ -104,6 +107,9 @@ fn action(text: &str) -> Result<Action, String> {
             Some((k, v)) => Action::Config(k.to_owned(), Some(v.to_owned())),
             None => Action::Config((*pair).to_owned(), None),
         },
+        ["addresses", "of", "services"] => Action::Addresses(Addresses::Service),
+        ["addresses", "of", "pods"] => Action::Addresses(Addresses::Pod),
+        ["delete", "the", "services"] => Action::DeleteServices,
         ["paused", yes] => Action::Paused(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
         ["purge", yes] => Action::Purge(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
         ["balance", "off"] => Action::Balance(None),

@@ -1,0 +1,67 @@
+//! What a spec or a change means for the addresses that clients are given. Pure.
+
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::model::addresses::Addresses;
+
+/// Returns the note about the Services of a new cluster.
+pub(super) fn in_creation(new: &Desired) -> Option<String> {
+    (new.access.addresses != Some(Addresses::Pod)).then(|| needed_services(new))
+}
+
+/// Returns the notes about a change of the addresses, or of the number of their Services.
+pub(super) fn in_change(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
+    let recorded = old.status.as_ref().and_then(|status| status.addresses).map(Addresses::from);
+    let was = before.access.addresses.or(recorded).unwrap_or(Addresses::Pod);
+    let is = after.access.addresses.unwrap_or(was);
+    let grows = count_services(after) > count_services(before);
+    let loses_primary = before.access.has_primary_service && !after.access.has_primary_service;
+    let all = [
+        (is == Addresses::Service && (was != is || grows)).then(|| needed_services(after)),
+        (was != is).then(|| {
+            "all addresses change once: afterwards, restart applications that never refresh the topology"
+                .to_owned()
+        }),
+        loses_primary.then(|| "clients without cluster mode lose the Service of the primary".to_owned()),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn count_services(desired: &Desired) -> usize {
+    usize::from(desired.shards) * (desired.copies() + 1)
+}
+
+fn needed_services(desired: &Desired) -> String {
+    format!("stable addresses take {} Services, which a quota has to allow", count_services(desired))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+    use valkey_cluster_core::api::desired;
+
+    use super::*;
+
+    fn notes(recorded: &str, before: &Value, after: &Value) -> String {
+        let cluster = |spec: &Value| -> ValkeyCluster {
+            let metadata = json!({"name": "c", "namespace": "n", "uid": "u"});
+            from_value(json!({"metadata": metadata, "spec": spec, "status": {"addresses": recorded}}))
+                .unwrap()
+        };
+        let (old, new) = (cluster(before), cluster(after));
+        in_change(&old, &desired(&old).unwrap(), &desired(&new).unwrap()).join("; ")
+    }
+
+    #[test]
+    fn a_change_names_the_services_and_what_clients_lose() {
+        let spec = |shards: u16| json!({"shards": shards, "replicas": 1});
+        let with = |addresses| json!({"shards": 3, "replicas": 1, "networking": {"addresses": addresses}});
+        assert_eq!(notes("Pod", &spec(3), &spec(4)), "");
+        assert_eq!(notes("Service", &with("Service"), &spec(3)), "");
+        assert!(notes("Service", &spec(3), &spec(4)).starts_with("stable addresses take 12 Services"));
+        let switched = notes("Pod", &spec(3), &with("Service"));
+        assert!(switched.contains("9 Services") && switched.contains("all addresses change once"));
+        assert!(notes("Service", &spec(3), &with("Pod")).starts_with("all addresses change once"));
+        assert!(notes("Pod", &spec(1), &spec(2)).contains("lose the Service of the primary"));
+    }
+}

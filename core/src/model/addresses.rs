@@ -1,0 +1,96 @@
+//! Stable addresses: Services whose cluster IPs the nodes announce, and that outlive every Pod.
+//! See docs/contribute/design/stable-addresses.md.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+
+use super::ids::{NodeId, Shard};
+use super::node::{NodeReport, Observed, share_equal_peer_lists};
+use super::peers::Peers;
+
+/// Which addresses the nodes announce to clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Addresses {
+    /// Those of Services.
+    Service,
+    /// Those of their Pods.
+    Pod,
+}
+
+/// Where the operator has pointed a Service.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Route {
+    /// The shard and the index of the Pod that the Service selects.
+    pub to: (Shard, u16),
+    /// The node that may announce the address. For the Service of the primary, it is the node that
+    /// clients may still be connected to.
+    pub holder: Option<Holder>,
+}
+
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "to {}-{}", self.to.0, self.to.1)?;
+        self.holder.as_ref().map_or(Ok(()), |holder| write!(f, " for {}", holder.node))
+    }
+}
+
+/// A node, with the address of its Pod.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Holder {
+    /// Its id.
+    pub node: NodeId,
+    /// The address at which other nodes and the operator reach it.
+    pub pod_ip: IpAddr,
+}
+
+/// The Pod addresses of nodes that announce another one. `CLUSTER NODES` shows only the announced
+/// address (`clusterNodeIp` of Valkey 8.0 to 9.1). A process never changes its own.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PodAddresses(pub BTreeMap<NodeId, IpAddr>);
+
+impl PodAddresses {
+    /// Returns these addresses together with those of the holders of these routes.
+    #[must_use]
+    pub fn with_holders<'r>(&self, routes: impl Iterator<Item = &'r Route>) -> Self {
+        let holders = routes.filter_map(|route| route.holder.as_ref());
+        Self(
+            self.0
+                .clone()
+                .into_iter()
+                .chain(holders.map(|holder| (holder.node.clone(), holder.pod_ip)))
+                .collect(),
+        )
+    }
+
+    /// Returns the address at which the node runs that is listed with this one.
+    pub fn locate(&self, id: &NodeId, listed: IpAddr) -> IpAddr {
+        self.0.get(id).copied().unwrap_or(listed)
+    }
+
+    /// Replaces the announced addresses in a list by those of the Pods, and keeps them in
+    /// [`Peer::announced`](super::Peer::announced).
+    pub fn locate_peers(&self, peers: &mut Peers) {
+        if self.0.is_empty() {
+            return;
+        }
+        for (id, peer) in peers.lines_mut() {
+            if let Some(listed) = peer.ip.filter(|listed| self.locate(id, *listed) != *listed) {
+                (peer.ip, peer.announced) = (Some(self.locate(id, listed)), Some(listed));
+            }
+        }
+    }
+
+    /// Does the same for the lists of these reports.
+    pub fn locate_in_reports<K>(&self, reports: &mut BTreeMap<K, Observed<NodeReport>>) {
+        if self.0.is_empty() {
+            return;
+        }
+        for seen in reports.values_mut() {
+            if let Observed::Reported(node) = seen {
+                self.locate_peers(&mut node.peers);
+            }
+        }
+        share_equal_peer_lists(reports.values_mut());
+    }
+}

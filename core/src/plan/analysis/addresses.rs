@@ -1,0 +1,142 @@
+//! The stable addresses of a shard: who holds which, and which one suits a member best.
+//! See docs/contribute/design/stable-addresses.md.
+//!
+//! Those with the indexes up to `replicas` are the usual ones, which a settled shard announces. The
+//! next one is the spare, for a member that is being added.
+
+use std::net::IpAddr;
+
+use crate::model::addresses::Route;
+use crate::model::external::ServiceTarget;
+use crate::model::history::DNS_CACHE_MS;
+use crate::model::{Phase, Shard};
+use crate::view::{ClusterView, Member};
+
+/// The Service of a node, with its cluster IP.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Address<'a> {
+    pub(crate) shard: Shard,
+    pub(crate) index: u16,
+    pub(crate) ip: IpAddr,
+    /// `None` for a Service that still selects the Pod of its name.
+    pub(crate) route: Option<&'a Route>,
+}
+
+impl Address<'_> {
+    pub(crate) fn target(&self) -> ServiceTarget {
+        ServiceTarget::Member(self.shard, self.index)
+    }
+
+    pub(crate) fn is_held_by(&self, member: &Member<'_>) -> bool {
+        let holder = self.route.and_then(|route| route.holder.as_ref());
+        holder.zip(member.node()).is_some_and(|(holder, node)| holder.node == node.id)
+    }
+
+    pub(crate) fn leads_to(&self, member: &Member<'_>) -> bool {
+        self.route.is_some_and(|route| route.to == member.pod.place())
+    }
+}
+
+/// How well an address suits a member. Smaller is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Fit {
+    /// The member can keep it for good.
+    Lasting,
+    /// It serves until a lasting one is free.
+    Interim,
+    /// It has the name of another Pod that needs it.
+    Reserved,
+}
+
+/// Whether the nodes are to announce stable addresses.
+pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
+    v.snapshot.desired.access.has_stable_addresses()
+}
+
+/// Whether the operator routes the Services of the nodes. After a switch to Pod addresses it goes
+/// on for as long as a DNS cache can hold a stable one.
+pub(crate) fn are_routed(v: &ClusterView<'_>) -> bool {
+    let s = v.snapshot;
+    let is_recent = s.history.clients.last_used.is_none_or(|at| s.now.since(at) < DNS_CACHE_MS);
+    are_wanted(v) || (is_recent && s.kubernetes.has_stable_addresses())
+}
+
+/// Returns the addresses of a shard, by index.
+pub(crate) fn of_shard<'a>(v: &ClusterView<'a>, shard: Shard) -> impl Iterator<Item = Address<'a>> + use<'a> {
+    let range = ServiceTarget::Member(shard, 0)..=ServiceTarget::Member(shard, u16::MAX);
+    v.snapshot.kubernetes.services.range(range).filter_map(move |(target, state)| {
+        let ServiceTarget::Member(_, index) = *target else { return None };
+        let service = state.present().filter(|service| !service.terminating)?;
+        Some(Address { shard, index, ip: service.ip?, route: service.route.as_ref() })
+    })
+}
+
+/// Returns the address that the member holds and announces.
+pub(crate) fn announced_by<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
+    let ip = member.node()?.announced_ip()?;
+    of_shard(v, member.pod.shard).find(|address| address.ip == ip && address.is_held_by(member))
+}
+
+/// Returns the best address that the member holds.
+pub(crate) fn best_held<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
+    let announced = member.node()?.announced_ip();
+    let held = of_shard(v, member.pod.shard).filter(|address| address.is_held_by(member));
+    held.min_by_key(|address| (fit(v, member, address.index), Some(address.ip) != announced))
+}
+
+/// Returns the address that the member is to announce.
+pub(crate) fn wanted_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
+    best_held(v, member).filter(|_| are_needed(v, member.pod.shard))
+}
+
+/// Whether the members of the shard are to hold addresses. With host names, a switch to Pod
+/// addresses waits until each member has the address with the name of its Pod. No name then changes
+/// its node, which would mislead clients for as long as DNS caches last.
+pub(crate) fn are_needed(v: &ClusterView<'_>, shard: Shard) -> bool {
+    are_wanted(v) || (has_names(v, shard) && v.members(shard).iter().any(|m| has_name_of_other(v, m)))
+}
+
+/// Whether the member announces an address with another index than that of its Pod.
+fn has_name_of_other(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    announced_by(v, member).is_some_and(|address| address.index != member.pod.index)
+}
+
+fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
+    v.snapshot.desired.host_names.is_some()
+        || v.members(shard).iter().filter_map(Member::node).any(|node| node.refers_to_names())
+}
+
+/// Whether only the address with the name of its Pod suits the member for good, because DNS has or
+/// will have the address of the Pod under that name.
+pub(crate) fn is_bound_to_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let has_ended = matches!(member.pod.phase, Phase::Finished { .. });
+    (member.pod.has_own_name || !are_wanted(v)) && !has_ended && has_names(v, member.pod.shard)
+}
+
+/// Returns how well the address with this index suits the member.
+pub(crate) fn fit(v: &ClusterView<'_>, member: &Member<'_>, index: u16) -> Fit {
+    let namesake =
+        v.members(member.pod.shard).iter().find(|m| m.pod.index == index && is_bound_to_name(v, m));
+    match namesake {
+        Some(namesake) if namesake.pod.uid == member.pod.uid => Fit::Lasting,
+        Some(_) => Fit::Reserved,
+        None if index <= v.snapshot.desired.replicas && !is_bound_to_name(v, member) => Fit::Lasting,
+        None => Fit::Interim,
+    }
+}
+
+/// Whether the member announces an address that most clients do not know.
+pub(crate) fn is_at_spare(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    announced_by(v, member).is_some_and(|address| fit(v, member, address.index) != Fit::Lasting)
+}
+
+/// Whether DNS would have two nodes under the name of the member's address.
+pub(crate) fn has_ambiguous_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    announced_by(v, member).is_some_and(|address| fit(v, member, address.index) == Fit::Reserved)
+}
+
+/// Returns the index of the Service that clients reach the member through, if it has one.
+pub(crate) fn service_index(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u16> {
+    let own = (member.pod.has_own_name || !are_wanted(v)).then_some(member.pod.index);
+    announced_by(v, member).map(|address| address.index).or(own)
+}

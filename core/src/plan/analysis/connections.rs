@@ -1,0 +1,57 @@
+//! Clients that stay connected to a node which is no longer the right one for them.
+//!
+//! A connection outlasts a change of its Service. A client that is redirected to an address to
+//! which it has a connection already uses that one again, and would be redirected for ever.
+
+use super::addresses;
+use super::shards::primary_or_designated;
+use crate::model::client_history::PROXY_LAG_MS;
+use crate::model::external::ServiceTarget;
+use crate::model::{Moment, NodeId, NodeReport, Shard};
+use crate::view::{ClusterView, Member};
+
+/// How long a former primary must have redirected no client before it may end, in milliseconds.
+const QUIET_MS: i64 = 5_000;
+
+/// How long it goes on redirecting at most, in milliseconds. Lettuce reads the topology at most
+/// every 30 s (`adaptiveRefreshTriggersTimeout`).
+const LONGEST_REDIRECTING_MS: i64 = 35_000;
+
+/// Returns the primary that clients expect behind this Service, once it leads there.
+pub(crate) fn primary_behind<'v, 'a>(
+    v: &'v ClusterView<'a>,
+    target: ServiceTarget,
+) -> Option<&'v Member<'a>> {
+    let route = v.snapshot.kubernetes.services.get(&target)?.present()?.route.as_ref()?;
+    let primary = match target {
+        ServiceTarget::AnyMember => None,
+        ServiceTarget::Primary => v.primary(Shard(0)),
+        ServiceTarget::Member(shard, _) => primary_or_designated(v, shard)
+            .filter(|(m, _)| addresses::announced_by(v, m).is_some_and(|address| address.target() == target)),
+    };
+    primary.map(|(member, _)| member).filter(|member| member.pod.place() == route.to)
+}
+
+/// Returns the moment from which no worker uses a route any more that was last seen at `seen`.
+pub(crate) fn end_of_route(seen: Moment) -> Moment {
+    seen.plus_ms(PROXY_LAG_MS)
+}
+
+/// Whether the node has closed the connections of its clients after this moment.
+pub(crate) fn has_closed_after(v: &ClusterView<'_>, node: &NodeId, moment: Moment) -> bool {
+    v.snapshot.history.clients.closed_at.get(node).is_some_and(|at| *at > moment)
+}
+
+/// Whether the node is a former primary whose clients still need its redirects. Its address ends
+/// with it, unless that is a stable one.
+pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let s = v.snapshot;
+    let Some(former) = s.history.clients.primaries.get(&node.id) else { return false };
+    let has_had_clients = node.keys > 0 || node.redirects > 0;
+    let is_used = node.redirects != former.redirects || s.now.since(former.redirected_at) < QUIET_MS;
+    node.slots().is_empty()
+        && node.announced_ip().is_none()
+        && has_had_clients
+        && is_used
+        && s.now.since(former.until) < LONGEST_REDIRECTING_MS
+}

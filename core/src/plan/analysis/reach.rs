@@ -1,0 +1,59 @@
+//! Whether clients can be sent to a member: its address works, and the other nodes know it.
+
+use super::{addresses, outside};
+use crate::model::NodeReport;
+use crate::view::{ClusterView, Member};
+
+/// How long a member may lack its stable address, in milliseconds. It is then reported, and serves
+/// at the address of its Pod: a Service that cannot be had must not stop upgrades and drains.
+pub(crate) const PATIENCE_MS: i64 = 20_000;
+
+/// Returns for how many milliseconds the node has lacked the stable address that it is to announce.
+pub(crate) fn unsettled_ms(v: &ClusterView<'_>, node: &NodeReport) -> i64 {
+    let since = v.snapshot.history.clients.unsettled_since.get(&node.id);
+    since.map_or(0, |since| v.snapshot.now.since(*since))
+}
+
+/// Whether the node has waited in vain for its stable address. In a large cluster it waits for as
+/// long as other nodes get theirs.
+pub(crate) fn is_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let progress_at = v.snapshot.history.clients.progress_at;
+    unsettled_ms(v, node) >= PATIENCE_MS
+        && progress_at.is_none_or(|at| v.snapshot.now.since(at) >= PATIENCE_MS)
+}
+
+/// Returns for how many milliseconds the node has announced what it does now.
+fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> i64 {
+    match v.snapshot.history.clients.announced.get(&node.id) {
+        Some(known) if known.ip == node.announced_ip() && known.endpoint == node.endpoint() => {
+            known.since.map_or(i64::MAX, |since| v.snapshot.now.since(since))
+        }
+        None if member.is_in_service() => i64::MAX,
+        Some(_) | None => 0,
+    }
+}
+
+/// Whether all other nodes give clients the address that this one announces, or should by now.
+pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    v.peer_lists().lines_about(&node.id).all(|line| line.handshake || line.announced == node.announced_ip())
+        || announced_ms(v, member, node) >= PATIENCE_MS
+}
+
+/// Whether clients that learn of the member get a stable address for it, if they are to.
+pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some(node) = member.node().filter(|_| addresses::are_wanted(v)) else { return true };
+    match addresses::announced_by(v, member) {
+        Some(address) => address.leads_to(member) && is_address_known(v, member, node),
+        None => is_overdue(v, node),
+    }
+}
+
+/// Whether the member may get slots or take over: clients inside and outside reach it, and have
+/// been able to for `spec.networking.minReachableSeconds`.
+pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let is_early = |node: &NodeReport| {
+        let uses_service = node.announced_ip().is_some() || outside::outside_endpoint(v, node).is_some();
+        uses_service && announced_ms(v, member, node) < v.snapshot.desired.access.min_reachable_ms
+    };
+    has_stable_address(v, member) && outside::is_reached(v, member) && !member.node().is_some_and(is_early)
+}

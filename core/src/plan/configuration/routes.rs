@@ -1,0 +1,273 @@
+//! Routes: gives each member a stable address, and points every such address and the Service of the
+//! primary at a node that serves. See docs/contribute/design/stable-addresses.md.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use crate::model::addresses::{Holder, Route};
+use crate::model::external::ServiceTarget;
+use crate::model::{
+    ApiStep, BlockReason, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Stage,
+};
+use crate::plan::analysis::addresses::{self, Address, Fit};
+use crate::plan::analysis::connections::{end_of_route, has_closed_after};
+use crate::plan::analysis::members::is_retired;
+use crate::plan::analysis::reach;
+use crate::plan::analysis::services::MOST_IN_A_PASS;
+use crate::plan::analysis::shards::has_slots;
+use crate::resources::node_services::service_name;
+use crate::view::{ClusterView, Member};
+
+/// How long a member may be silent before its address leads to another one, in milliseconds.
+const SILENT_MS: i64 = 1000;
+
+pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    plan.steps.extend(route_to_primary(v));
+    let shard_of = |target: &ServiceTarget| {
+        if let ServiceTarget::Member(shard, _) = target { Some(*shard) } else { None }
+    };
+    let shards: BTreeSet<Shard> = v.snapshot.kubernetes.services.keys().filter_map(shard_of).collect();
+    if addresses::are_routed(v) {
+        let listed = listed_addresses(v);
+        for shard in shards {
+            route_shard(v, shard, &listed, &mut plan);
+        }
+        // Clients wait for a repair, and nobody for the first address of a node.
+        plan.steps.sort_by_key(|proposal| proposal.why != Reason::Repair);
+    } else {
+        let routed = shards.into_iter().flat_map(|shard| addresses::of_shard(v, shard));
+        plan.steps.extend(routed.filter(|address| address.route.is_some()).map(|address| {
+            route_step(v, address.target(), None, Reason::Settings, "no node announces it any more")
+        }));
+    }
+    plan.steps.truncate(2 * MOST_IN_A_PASS);
+    report_unsettled_members(v, &mut plan);
+    plan
+}
+
+fn route_step(
+    v: &ClusterView<'_>,
+    target: ServiceTarget,
+    route: Option<Route>,
+    why: Reason,
+    note: &str,
+) -> Proposal {
+    let name = service_name(&v.snapshot.desired.key.name, target);
+    Proposal::new(ApiStep::RouteService { name, target, route }, why, note)
+}
+
+fn as_holder(member: &Member<'_>) -> Option<Holder> {
+    Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
+}
+
+/// Points the Service of the primary at it. The former one stays its holder until it has closed its
+/// connections, so that the next operator knows of them.
+fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
+    let target = ServiceTarget::Primary;
+    let present = v.snapshot.kubernetes.services.get(&target)?.present()?.route.as_ref()?;
+    let (primary, _) = v.primary(Shard(0))?;
+    let has_clients = |holder: &Holder| {
+        let seen = v.snapshot.history.clients.visits.get(&holder.node).and_then(|all| all.get(&target));
+        v.by_id(&holder.node).is_some()
+            && seen.is_none_or(|seen| !has_closed_after(v, &holder.node, end_of_route(*seen)))
+    };
+    let holder = present.holder.clone().filter(has_clients).or_else(|| as_holder(primary));
+    let route = Route { to: primary.pod.place(), holder };
+    (route != *present).then(|| route_step(v, target, Some(route), Reason::Repair, "it follows the primary"))
+}
+
+/// Returns the stable addresses that some node gives to clients.
+fn listed_addresses(v: &ClusterView<'_>) -> BTreeSet<IpAddr> {
+    let lists = v.peer_lists().iter().filter(|list| list.holders.iter().any(|(m, _)| m.takes_part()));
+    let listed = lists.flat_map(|list| list.lines()).filter_map(|(_, peer)| peer.announced);
+    listed.chain(v.responding().filter_map(|(_, node)| node.announced_ip())).collect()
+}
+
+fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, plan: &mut Plan) {
+    let all: Vec<Address<'_>> = addresses::of_shard(v, shard).collect();
+    let mut holders: BTreeMap<u16, Holder> = all
+        .iter()
+        .filter_map(|address| Some((address.index, remaining_holder(v, address, listed)?)))
+        .collect();
+    let mut claimed = BTreeSet::new();
+    for member in claimants(v, shard) {
+        let own = member.node().and_then(|node| node.announced_ip());
+        let is_free = |address: &&Address<'_>| {
+            !holders.contains_key(&address.index)
+                && (!listed.contains(&address.ip) || own == Some(address.ip))
+        };
+        if let Some(address) = better_address(v, member, all.iter().filter(is_free)) {
+            holders.extend(as_holder(member).map(|holder| (address.index, holder)));
+            claimed.insert(address.index);
+        }
+    }
+    for address in all.iter().filter(|address| address.route.is_some() || addresses::are_wanted(v)) {
+        let holder = holders.remove(&address.index);
+        let route = Route { to: destination(v, address, holder.as_ref()), holder };
+        if address.route == Some(&route) {
+            continue;
+        }
+        let (why, note) = if claimed.contains(&address.index) || address.route.is_none() {
+            (Reason::Settings, "a member needs an address")
+        } else {
+            (Reason::Repair, "it has to lead to a node that serves")
+        };
+        plan.steps.push(route_step(v, address.target(), Some(route), why, note));
+    }
+}
+
+/// Returns the holder of the address, unless that has moved on or is forgotten. Two nodes must never
+/// be listed with one address, and the record must last as long as the node is listed with it.
+fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSet<IpAddr>) -> Option<Holder> {
+    let holder = address.route?.holder.as_ref()?;
+    let is_needed = match v.by_id(&holder.node) {
+        Some(member) => addresses::wanted_for(v, member).is_some_and(|wanted| wanted.index == address.index),
+        None => v.responding().next().is_none() || v.listed_ids_without_reply().contains(&holder.node),
+    };
+    (is_needed || listed.contains(&address.ip)).then(|| holder.clone())
+}
+
+/// Returns the members that may take an address. Those that have one go first, so that a usual
+/// address passes to the member that has replaced its holder.
+fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
+    if !addresses::are_needed(v, shard) {
+        return Vec::new();
+    }
+    let may_claim = |m: &&Member<'_>| {
+        let is_due = m.node().is_some_and(|node| node.replication_enabled) && !is_retired(m);
+        is_due && m.takes_part() && (addresses::are_wanted(v) || addresses::best_held(v, m).is_some())
+    };
+    let mut all: Vec<_> = v.members(shard).iter().filter(may_claim).collect();
+    all.sort_by_key(|m| (addresses::best_held(v, m).is_none(), m.pod.index));
+    all
+}
+
+/// Returns the free address that the member should take.
+///
+/// A member that is added to a shard begins with the spare. The usual addresses, which clients
+/// know, therefore never lead to a node that has not joined or has no data.
+fn better_address<'f, 'a>(
+    v: &ClusterView<'_>,
+    member: &Member<'_>,
+    free: impl Iterator<Item = &'f Address<'a>>,
+) -> Option<&'f Address<'a>> {
+    let fit = |address: &Address<'_>| addresses::fit(v, member, address.index);
+    let is_added = v.snapshot.recorded.formation_complete
+        && has_slots(v, member.pod.shard)
+        && !has_data(v, member)
+        && !addresses::is_bound_to_name(v, member);
+    let held = addresses::best_held(v, member);
+    if held.is_some() && is_added {
+        return None;
+    }
+    let announced = member.node().and_then(|node| node.announced_ip());
+    let better = free.filter(|address| fit(address) < held.as_ref().map_or(Fit::Reserved, fit));
+    better.min_by_key(|address| {
+        let is_wrong_kind = (fit(address) == Fit::Lasting) == is_added;
+        (Some(address.ip) != announced, is_wrong_kind, address.index != member.pod.index)
+    })
+}
+
+/// Whether the member is the primary of its shard, or in sync with it.
+fn has_data(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let primary = v.primary(member.pod.shard).map(|(primary, _)| primary);
+    primary.into_iter().chain(v.synced_replicas(member.pod.shard)).any(|m| m.pod.uid == member.pod.uid)
+}
+
+/// Whether clients may be led to the member: it runs, and is not about to end.
+fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    match member.observed {
+        Observed::Reported(node) => {
+            !node.slots().is_empty() || !(is_retired(member) || node.is_released(&member.pod.uid))
+        }
+        Observed::Unreachable(ProbeFailure::Refused) => false,
+        Observed::Unreachable(_) | Observed::NotProbed => {
+            let is_brief = v.snapshot.history.silent_for_ms(&member.pod.uid, v.snapshot.now) < SILENT_MS;
+            member.pod.phase == Phase::Running && (is_brief || v.is_alive(member))
+        }
+    }
+}
+
+/// Returns the Pod that the address is to select: that of its holder, or else one that serves.
+fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holder>) -> (Shard, u16) {
+    let present = address.route.map_or((address.shard, address.index), |route| route.to);
+    let members = v.members(address.shard);
+    let own = match holder {
+        Some(holder) => v.by_id(&holder.node).or_else(|| {
+            members
+                .iter()
+                .find(|m| m.node().is_none() && m.pod.ip == Some(holder.pod_ip) && address.leads_to(m))
+        }),
+        None => members.iter().find(|m| m.pod.index == address.index && addresses::is_bound_to_name(v, m)),
+    };
+    own.filter(|member| serves(v, member))
+        .or_else(|| heir(v, address))
+        .or_else(|| v.primary(address.shard).map(|(primary, _)| primary))
+        .or_else(|| member_of_other_shard(v, address.shard, present))
+        .map_or(present, |member| member.pod.place())
+}
+
+/// Returns the member that will take this usual address as soon as it is free. Clients that connect
+/// meanwhile are then at the right node already.
+fn heir<'v, 'a>(v: &'v ClusterView<'a>, address: &Address<'_>) -> Option<&'v Member<'a>> {
+    v.staying(address.shard).find(|m| {
+        addresses::is_at_spare(v, m) && addresses::fit(v, m, address.index) == Fit::Lasting && has_data(v, m)
+    })
+}
+
+/// Returns the member for an address of a shard without slots. It is a replica if possible, which
+/// can close its connections without disturbing a writer when the shard comes back.
+fn member_of_other_shard<'v, 'a>(
+    v: &'v ClusterView<'a>,
+    shard: Shard,
+    present: (Shard, u16),
+) -> Option<&'v Member<'a>> {
+    if !v.snapshot.recorded.formation_complete || has_slots(v, shard) {
+        return None;
+    }
+    let stays = |m: &&Member<'_>| m.pod.place() == present && present.0 != shard && serves(v, m);
+    let with_primary = (0..v.snapshot.desired.shards).map(Shard).filter(|other| v.primary(*other).is_some());
+    v.members(present.0).iter().find(stays).or_else(|| {
+        let other = with_primary.cycle().nth(shard.0.into())?;
+        v.synced_replicas(other).first().or(v.primary(other).map(|(primary, _)| primary))
+    })
+}
+
+/// Reports the members that are on their way to an address, or get none.
+fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
+    if !addresses::are_routed(v) {
+        return;
+    }
+    let (mut on_the_way, mut overdue) = (Vec::new(), Vec::new());
+    for (member, node) in v.responding().filter(|(m, node)| m.is_staying() && node.replication_enabled) {
+        let wanted = addresses::wanted_for(v, member).map(|address| address.ip);
+        let has_wanted = node.announced_ip() == wanted && (wanted.is_some() || !addresses::are_wanted(v));
+        if !has_wanted && reach::is_overdue(v, node) {
+            overdue.push(member);
+        } else if !has_wanted || !reach::is_address_known(v, member, node) {
+            on_the_way.push(member);
+        }
+    }
+    if let Some(first) = on_the_way.first() {
+        let is_switch = !addresses::are_wanted(v)
+            || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
+        let stage = if is_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
+        let kind = if addresses::are_wanted(v) { "stable addresses" } else { "Pod addresses" };
+        plan.wait(None, stage, format!("Referring clients to {kind}: {} nodes left", on_the_way.len()));
+    }
+    if let Some(member) = overdue.first() {
+        let cause = match addresses::wanted_for(v, member) {
+            Some(address) => format!(
+                "the operator does not reach it through Service {}; check kube-proxy and the NetworkPolicies",
+                service_name(&v.snapshot.desired.key.name, address.target())
+            ),
+            None => "its shard has no free Service; check the quota and the events".to_owned(),
+        };
+        let message = format!(
+            "{} has no stable address, because {cause}, or set spec.networking.addresses to Pod",
+            member.pod.name
+        );
+        plan.block(BlockReason::AddressUnusable, None, message);
+    }
+}

@@ -1,0 +1,73 @@
+//! Chooses the successor of a deleted primary, so that its shard hands over only once.
+//!
+//! A replica could take over at once, but often on a worker that has its share of primaries
+//! already, and the balance of primaries would then hand over again. So the primary waits for its
+//! replacement instead, if that keeps the spread and has ample time to sync.
+
+use std::collections::BTreeMap;
+
+use super::initial_primaries::{balance_scope, location_of};
+use super::occupancy::actual_or_requested_worker;
+use crate::model::{Shard, WorkerName};
+use crate::plan::algorithms::even_spread::{Location, even_out};
+use crate::plan::analysis::failover_candidates::failover_candidates;
+use crate::plan::analysis::members;
+use crate::view::{ClusterView, Member};
+
+/// A speed of full syncs that slow networks reach too, in bytes per second.
+const SLOW_SYNC: u64 = 30_000_000;
+
+/// How long the node of the replacement may take to start, in milliseconds.
+const START_MS: i64 = 15_000;
+
+/// Returns the replica that a stopping primary hands over to now; `None` if it has to wait.
+pub(crate) fn successor<'v, 'a>(v: &'v ClusterView<'a>, primary: &'v Member<'a>) -> Option<&'v Member<'a>> {
+    let shard = primary.pod.shard;
+    let candidates = failover_candidates(v, shard);
+    let first = candidates.first().copied()?;
+    if !primary.is_deleted_in_place(v.snapshot) {
+        return Some(first);
+    }
+    let is_candidate = |m: &Member<'_>| candidates.iter().any(|candidate| candidate.pod.uid == m.pod.uid);
+    let replacement =
+        members::expected_members(v, shard).find(|m| !is_candidate(m) && !members::is_leaving(m));
+    let is_missing = members::expected_members(v, shard).count() < v.snapshot.desired.copies();
+    let later = replacement.or(is_missing.then_some(primary));
+    let later = later.and_then(actual_or_requested_worker).map(|worker| location_on(v, worker));
+    let options: Vec<Location<'_>> = candidates.iter().map(|m| location_of(v, m)).chain(later).collect();
+    let best = (0..options.len()).find(|chosen| stays(v, shard, &options, *chosen)).unwrap_or(0);
+    match candidates.get(best) {
+        Some(candidate) => Some(candidate),
+        None if can_wait(v, primary, replacement) => None,
+        None => Some(first),
+    }
+}
+
+fn location_on<'a>(v: &ClusterView<'a>, worker: &'a WorkerName) -> Location<'a> {
+    let zone = v.snapshot.kubernetes.workers.get(worker).and_then(|worker| worker.zone.as_ref());
+    Location { worker: worker.as_str(), zone: zone.map(crate::model::Zone::as_str) }
+}
+
+/// Whether the balance of primaries would change nothing if the shard were led from this one of its
+/// options.
+fn stays(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chosen: usize) -> bool {
+    let of_shard = |(other, _): (Shard, _)| {
+        let members = [v.primary(other)?.0].into_iter().chain(v.synced_replicas(other));
+        Some((other, members.map(|m| location_of(v, m)).collect()))
+    };
+    let mut choices: BTreeMap<Shard, Vec<Location<'_>>> = v.shards().filter_map(of_shard).collect();
+    choices.insert(shard, options.to_vec());
+    let now = choices.keys().map(|other| (*other, if *other == shard { chosen } else { 0 })).collect();
+    even_out(&choices, &now, balance_scope(v)) == now
+}
+
+/// Whether the replacement can be expected to be in sync within half of the grace period.
+fn can_wait(v: &ClusterView<'_>, primary: &Member<'_>, replacement: Option<&Member<'_>>) -> bool {
+    let s = v.snapshot;
+    let grace_ms = s.desired.template.termination_grace_period_seconds.saturating_mul(1000);
+    let left_ms = primary.pod.grace_ends.map_or(0, |end| end.since(s.now));
+    let data = primary.node().and_then(|node| node.memory).map_or(0, |memory| memory.data);
+    let sync_ms = i64::try_from(data / (SLOW_SYNC / 1000)).unwrap_or(i64::MAX);
+    let has_started = replacement.is_some_and(|m| m.node().is_some());
+    left_ms > grace_ms / 2 && sync_ms < grace_ms / 2 && (has_started || grace_ms - left_ms < START_MS)
+}

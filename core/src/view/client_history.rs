@@ -1,0 +1,146 @@
+//! Updates what is remembered about addresses and about the connections of clients.
+
+use std::collections::BTreeMap;
+
+use crate::model::client_history::{Announced, ClientHistory, PrimaryRecord};
+use crate::model::external::ServiceTarget;
+use crate::model::ids::{Moment, NodeId, Shard};
+use crate::model::node::{NodeReport, one_per_peer_list};
+use crate::model::pod::Pod;
+use crate::model::snapshot::Snapshot;
+
+/// Returns the members that reply.
+fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
+    s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
+}
+
+/// Records what an earlier operator may have left undone: the clients of a node that is labelled as
+/// a primary, or that the Service of the primary has led to, may still be connected to it.
+pub(super) fn take_over(past: &mut ClientHistory, s: &Snapshot) {
+    for (_, node) in members(s).filter(|(pod, _)| pod.is_labelled_primary()) {
+        past.primaries.insert(node.id.clone(), primary_record(node, s.now));
+    }
+    let of_primary = s.kubernetes.routes().find(|(target, _)| *target == ServiceTarget::Primary);
+    if let Some(holder) = of_primary.and_then(|(_, route)| route.holder.as_ref()) {
+        past.visits.entry(holder.node.clone()).or_default().insert(ServiceTarget::Primary, s.now);
+    }
+}
+
+/// Updates the history with a snapshot.
+pub(super) fn record_clients(past: &mut ClientHistory, s: &Snapshot) {
+    record_primaries(past, s);
+    record_announcements(past, s);
+    record_services(past, s);
+    record_visits(past, s);
+    record_unsettled_nodes(past, s);
+}
+
+impl ClientHistory {
+    /// Drops what is known about all other nodes.
+    pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
+        self.pod_addresses.0.retain(|id, _| is_known(id));
+        self.announced.retain(|id, _| is_known(id));
+        self.tried_at.retain(|id, _| is_known(id));
+        self.primaries.retain(|id, _| is_known(id));
+        self.visits.retain(|id, _| is_known(id));
+        self.closed_at.retain(|id, _| is_known(id));
+    }
+}
+
+fn primary_record(node: &NodeReport, now: Moment) -> PrimaryRecord {
+    PrimaryRecord { until: now, redirects: node.redirects, redirected_at: now }
+}
+
+fn record_primaries(past: &mut ClientHistory, s: &Snapshot) {
+    for (_, node) in members(s) {
+        if !node.slots().is_empty() {
+            past.primaries.insert(node.id.clone(), primary_record(node, s.now));
+        } else if let Some(former) = past.primaries.get_mut(&node.id)
+            && former.redirects != node.redirects
+        {
+            (former.redirects, former.redirected_at) = (node.redirects, s.now);
+        }
+    }
+}
+
+fn record_announcements(past: &mut ClientHistory, s: &Snapshot) {
+    for (pod, node) in members(s) {
+        let (ip, endpoint) = (node.announced_ip(), node.endpoint());
+        let known = past.announced.get(&node.id);
+        if known.is_some_and(|known| known.ip == ip && known.endpoint == endpoint) {
+            continue;
+        }
+        let is_unchanged = known.is_none() && pod.gate == Some(true);
+        let since = (s.recorded.formation_complete && !is_unchanged).then_some(s.now);
+        past.announced.insert(node.id.clone(), Announced { ip, endpoint, since });
+        if let Some(pod_ip) = pod.ip.filter(|_| ip.is_some()) {
+            past.pod_addresses.0.insert(node.id.clone(), pod_ip);
+            past.progress_at = Some(s.now);
+        }
+    }
+}
+
+fn record_services(past: &mut ClientHistory, s: &Snapshot) {
+    past.pod_addresses = past.pod_addresses.with_holders(s.kubernetes.routes().map(|(_, route)| route));
+    if !s.desired.access.has_stable_addresses() {
+        past.services.retain(|target, _| *target == ServiceTarget::Primary);
+    }
+    for (target, state) in &s.kubernetes.services {
+        if let Some((ip, route)) = state.present().and_then(|service| service.ip.zip(service.route.clone())) {
+            past.services.insert(*target, (ip, route));
+        }
+    }
+    let is_listed = |node: &NodeReport| node.peers.values().any(|peer| peer.announced.is_some());
+    let is_used = || {
+        members(s).any(|(_, node)| node.announced_ip().is_some())
+            || one_per_peer_list(members(s).map(|(_, node)| node)).any(is_listed)
+    };
+    if s.kubernetes.has_stable_addresses()
+        && (past.last_used.is_none() || s.desired.access.has_stable_addresses() || is_used())
+    {
+        past.last_used = Some(s.now);
+    }
+}
+
+/// Records where the Services lead. One whose Pod is gone falls back to any member of its shard.
+fn record_visits(past: &mut ClientHistory, s: &Snapshot) {
+    if !s.recorded.formation_complete || s.kubernetes.routes().next().is_none() {
+        return;
+    }
+    let nodes: BTreeMap<(Shard, u16), &NodeId> =
+        members(s).map(|(pod, node)| (pod.place(), &node.id)).collect();
+    for (target, route) in s.kubernetes.routes() {
+        let (shard, _) = route.to;
+        let reached = if nodes.contains_key(&route.to) {
+            route.to..=route.to
+        } else if route.holder.is_some() && target != ServiceTarget::Primary {
+            (shard, 0)..=(shard, u16::MAX)
+        } else {
+            continue;
+        };
+        for (_, id) in nodes.range(reached) {
+            past.visits.entry((*id).clone()).or_default().insert(target, s.now);
+        }
+    }
+}
+
+/// Records the nodes that do not announce the one stable address that they hold.
+fn record_unsettled_nodes(past: &mut ClientHistory, s: &Snapshot) {
+    let before = std::mem::take(&mut past.unsettled_since);
+    if !s.desired.access.has_stable_addresses() {
+        return;
+    }
+    let mut held: BTreeMap<&NodeId, Vec<_>> = BTreeMap::new();
+    for (_, state) in s.kubernetes.services.iter().filter(|(target, _)| **target != ServiceTarget::Primary) {
+        let Some(service) = state.present() else { continue };
+        if let Some(holder) = service.route.as_ref().and_then(|route| route.holder.as_ref()) {
+            held.entry(&holder.node).or_default().push(service.ip);
+        }
+    }
+    for (_, node) in members(s).filter(|(_, node)| node.replication_enabled) {
+        let announced = node.announced_ip();
+        if announced.is_none() || held.get(&node.id).is_none_or(|held| *held != [announced]) {
+            past.unsettled_since.insert(node.id.clone(), before.get(&node.id).copied().unwrap_or(s.now));
+        }
+    }
+}

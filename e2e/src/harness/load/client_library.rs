@@ -1,0 +1,114 @@
+//! Builds and starts programs that use public client libraries. They are in `e2e/clients/`, with
+//! fixed versions of the libraries.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use sandbox::build_cache::{Cache, content_key};
+use sandbox::command::{run_shown, succeeds_within};
+use sandbox::progress::Progress;
+use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout};
+
+use crate::harness::results::Skipped;
+
+/// Limit for the version of an interpreter.
+const CHECK: Duration = Duration::from_secs(20);
+/// Limit for downloading and compiling a program.
+const BUILD: Duration = Duration::from_mins(10);
+
+/// What must be installed for a program.
+pub(crate) struct Language {
+    needs: &'static str,
+    /// A command for the shell that succeeds if that is installed.
+    check: &'static str,
+}
+
+pub(crate) const GO: Language = Language { needs: "Go", check: "go version" };
+pub(crate) const JAVA: Language =
+    Language { needs: "a JDK 17 with Maven", check: "javac -version && mvn -v" };
+pub(crate) const NODE: Language = Language {
+    needs: "Node.js 20 with npm",
+    check: "npm --version && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'",
+};
+pub(crate) const PYTHON: Language = Language {
+    needs: "Python 3.11 with pip",
+    check: "python3 -c 'import pip, sys; sys.exit(sys.version_info < (3, 11))'",
+};
+
+pub(crate) const GO_BUILD: &str = "go build -o load .";
+pub(crate) const NPM_INSTALL: &str = "npm ci --ignore-scripts --no-audit --no-fund";
+pub(crate) const PIP_INSTALL: &str = "python3 -m pip install --require-hashes --target . -r requirements.txt";
+
+/// A client library and the program that uses it. Commands are for the shell.
+pub(crate) struct Library {
+    pub(crate) name: &'static str,
+    pub(crate) language: Language,
+    /// Downloads the library into the current folder, and compiles the program.
+    pub(crate) build: &'static str,
+    pub(crate) run: &'static str,
+    /// The name and the content of each file of the program.
+    pub(crate) files: &'static [(&'static str, &'static str)],
+}
+
+/// Returns the name and the content of files in a folder of `e2e/clients/`.
+macro_rules! files {
+    ($folder:literal: $($name:literal)*) => {
+        &[$(($name, include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/", $folder, "/", $name)))),*]
+    };
+}
+pub(crate) use files;
+
+/// A running program. It ends on drop.
+pub(crate) struct Process {
+    pub(crate) child: Child,
+    pub(crate) input: ChildStdin,
+    pub(crate) output: Lines<BufReader<ChildStdout>>,
+}
+
+fn shell(line: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", line]);
+    command
+}
+
+impl Library {
+    /// Returns the folder of the built program, from the cache if the same files were built before.
+    ///
+    /// # Errors
+    /// [`Skipped`] if the language is not installed; otherwise if the build fails.
+    pub(crate) fn program(&self, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+        if !succeeds_within(&mut shell(self.language.check), CHECK) {
+            bail!(Skipped(format!("needs {} for {}", self.language.needs, self.name)));
+        }
+        let texts = self.files.iter().flat_map(|(name, text)| [*name, *text]);
+        let parts: Vec<&[u8]> = texts.chain([self.build]).map(str::as_bytes).collect();
+        let entry = cache.entry(&format!("client-{}", self.name), &content_key(&parts), |dir| {
+            let step = progress.step(&format!("build a client with {}", self.name));
+            for (name, text) in self.files {
+                fs::write(dir.join(name), text)?;
+            }
+            run_shown(shell(self.build).current_dir(dir), BUILD, &step)?;
+            step.done("");
+            Ok(())
+        });
+        entry.with_context(|| format!("cannot build the client with {}", self.name))
+    }
+
+    /// Starts its program, which is in this folder. `shell` has its network and its variables, and
+    /// `log` gets its error output.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub(crate) fn spawn(&self, mut shell: Command, program: &Path, log: &Path) -> Result<Process> {
+        shell.args(["-c", self.run]).current_dir(program);
+        shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(log)?);
+        let mut child = tokio::process::Command::from(shell).kill_on_drop(true).spawn()?;
+        let input = child.stdin.take().context("it has no input")?;
+        let output = BufReader::new(child.stdout.take().context("it has no output")?).lines();
+        Ok(Process { child, input, output })
+    }
+}

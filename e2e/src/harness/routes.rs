@@ -1,0 +1,87 @@
+//! Follows where the stable addresses of a cluster lead.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use anyhow::Result;
+use futures::StreamExt as _;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::runtime::reflector::{self, Store};
+use kube::runtime::{WatchStreamExt as _, watcher};
+use kube::{Api, Client, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
+use valkey_cluster_operator::resources::labels;
+
+/// The present Services and Pods of a cluster. The watches end with the last clone.
+#[derive(Clone)]
+pub(crate) struct Routes {
+    services: Store<Service>,
+    pods: Store<Pod>,
+    _watches: Arc<JoinSet<()>>,
+}
+
+impl Routes {
+    /// Starts to watch, and waits for the first lists.
+    pub(crate) async fn watch(client: &Client, namespace: &str, cluster: &str) -> Result<Self> {
+        let mut watches = JoinSet::new();
+        let services = mirror(Api::namespaced(client.clone(), namespace), cluster, &mut watches);
+        let pods = mirror(Api::namespaced(client.clone(), namespace), cluster, &mut watches);
+        services.wait_until_ready().await?;
+        pods.wait_until_ready().await?;
+        Ok(Self { services, pods, _watches: Arc::new(watches) })
+    }
+
+    /// Returns the address that a client inside Kubernetes connects to for an announced host. A
+    /// name begins with that of a stable address, or else of a Pod.
+    pub(crate) fn resolve(&self, host: &str) -> Option<IpAddr> {
+        if let Ok(ip) = host.parse() {
+            return Some(ip);
+        }
+        let label = host.split('.').next()?;
+        if let Some(service) = self.services.find(|s| s.name_any() == label && is_stable(s)) {
+            return cluster_ip(&service);
+        }
+        let has_name = |pod: &Pod| {
+            pod.name_any() == label || pod.spec.iter().any(|spec| spec.hostname.as_deref() == Some(label))
+        };
+        self.pods.find(has_name)?.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
+    }
+
+    /// Returns the address of the Pod whose node is announced under this host.
+    pub(crate) fn pod_behind(&self, host: &str) -> Option<IpAddr> {
+        let ip = self.resolve(host)?;
+        match self.services.find(|service| cluster_ip(service) == Some(ip)) {
+            Some(service) => holder(&service),
+            None => Some(ip),
+        }
+    }
+
+    /// Returns the name of the stable address that the node in the Pod with this address holds.
+    pub(crate) fn service_of(&self, pod: IpAddr) -> Option<String> {
+        let is_of_node = |service: &Service| !service.name_any().ends_with("-primary");
+        self.services.find(|s| is_of_node(s) && holder(s) == Some(pod)).map(|service| service.name_any())
+    }
+}
+
+fn mirror<K>(api: Api<K>, cluster: &str, watches: &mut JoinSet<()>) -> Store<K>
+where
+    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
+{
+    let (store, writer) = reflector::store();
+    let of_cluster = watcher::Config::default().labels(&format!("{}={cluster}", labels::CLUSTER));
+    watches.spawn(watcher(api, of_cluster).default_backoff().reflect(writer).for_each(async |_| ()));
+    store
+}
+
+fn is_stable(service: &Service) -> bool {
+    service.annotations().contains_key(labels::LEADS_TO)
+}
+
+fn cluster_ip(service: &Service) -> Option<IpAddr> {
+    service.spec.as_ref()?.cluster_ip.as_ref()?.parse().ok()
+}
+
+fn holder(service: &Service) -> Option<IpAddr> {
+    service.annotations().get(labels::HOLDER)?.split_once(' ')?.1.parse().ok()
+}

@@ -1,0 +1,84 @@
+//! Writes the Services of single nodes and of the primary, and the `EndpointSlices` of stable
+//! addresses.
+
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::{Patch, PatchParams};
+
+use crate::execute::Executor;
+use crate::model::Outcome;
+use crate::model::addresses::Route;
+use crate::model::external::{KnownAddress, ServiceKind, ServiceTarget};
+use crate::observe::endpoint_slice_changes;
+use crate::plan::analysis::services::MOST_IN_A_PASS;
+use crate::resources::{labels, node_services};
+
+impl Executor<'_> {
+    /// Applies a Service. A known address that is taken, or outside the range of the API server, is
+    /// left for Kubernetes to choose.
+    pub(super) async fn apply_node_service(
+        &self,
+        target: ServiceTarget,
+        shape: (ServiceKind, Option<&Route>),
+        known: KnownAddress,
+    ) -> kube::Result<Outcome> {
+        let s = self.snapshot;
+        let mut service = node_services::build_node_service(&s.desired, target, shape, s.is_deserted());
+        service.metadata.resource_version = self.service_version(target).map(str::to_owned);
+        if known != KnownAddress::default() {
+            match self.apply(&node_services::with_known_address(service.clone(), known), &[]).await {
+                Err(kube::Error::Api(refusal)) if refusal.is_invalid() => {}
+                applied => return applied,
+            }
+        }
+        unless_changed(self.apply(&service, &["loadBalancerSourceRanges"]).await)
+    }
+
+    /// Changes only the selector of a Service and the record of its route. Its type and its source
+    /// ranges may have to stay as they are, whatever the spec says by now.
+    pub(super) async fn route_service(
+        &self,
+        name: &str,
+        target: ServiceTarget,
+        route: Option<&Route>,
+    ) -> kube::Result<Outcome> {
+        let patch =
+            node_services::route_patch(&self.snapshot.desired, target, route, self.service_version(target));
+        let params =
+            PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
+        let written = self.api::<Service>().patch_metadata(name, &params, &Patch::Merge(patch)).await;
+        unless_changed(written.map(|_| Outcome::Done))
+    }
+
+    pub(super) async fn delete_node_service(&self, name: &str) -> kube::Result<Outcome> {
+        self.delete::<Service>(name).await
+    }
+
+    /// Applies the `EndpointSlices` that differ, and deletes those that are not wanted. The first
+    /// error ends the step.
+    pub(super) async fn apply_endpoint_slices(&self) -> kube::Result<Outcome> {
+        let (outdated, surplus) = endpoint_slice_changes(self.ctx, self.snapshot);
+        for slice in outdated.iter().take(MOST_IN_A_PASS) {
+            self.apply(slice, &[]).await?;
+        }
+        for name in surplus.iter().take(MOST_IN_A_PASS) {
+            self.delete::<EndpointSlice>(name).await?;
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Returns the `resourceVersion` of the Service that the plan was made from.
+    fn service_version(&self, target: ServiceTarget) -> Option<&str> {
+        self.snapshot.kubernetes.services.get(&target)?.present()?.version.as_deref()
+    }
+}
+
+/// Treats the write as stale if the cache was behind.
+fn unless_changed(written: kube::Result<Outcome>) -> kube::Result<Outcome> {
+    match written {
+        Err(kube::Error::Api(refusal)) if refusal.is_conflict() || refusal.is_not_found() => {
+            Ok(Outcome::Stale("the Service has just changed".to_owned()))
+        }
+        other => other,
+    }
+}

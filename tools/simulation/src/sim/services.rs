@@ -1,0 +1,127 @@
+//! Simulates the Services that the operator routes, and checks the addresses that clients are given.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use valkey_cluster_operator::model::addresses::{Addresses, Route};
+use valkey_cluster_operator::model::announcement::address_in;
+use valkey_cluster_operator::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
+use valkey_cluster_operator::model::{Shard, Snapshot};
+use valkey_cluster_operator::plan::analysis::services::wanted_targets;
+use valkey_cluster_operator::resources::addresses::with_present_addresses;
+use valkey_cluster_operator::view::ClusterView;
+
+use crate::sim::state::services::Service;
+use crate::sim::valkey::Node;
+use crate::sim::world::World;
+
+impl World {
+    /// Adds the Services to the snapshot, and the addresses that follow from them.
+    pub(crate) fn observe_services(&self, s: &mut Snapshot) {
+        let observed = |service: &Service| PresentService {
+            kind: ServiceKind::ClusterIp,
+            port: Some(6379),
+            is_current: true,
+            terminating: false,
+            ip: Some(service.ip),
+            route: service.route.clone(),
+            version: Some(service.version.to_string()),
+        };
+        let all = self.services.all.iter();
+        s.kubernetes.services =
+            all.map(|(target, own)| (*target, ServiceState::Present(observed(own)))).collect();
+        let access = &mut s.desired.access;
+        access.has_primary_service = s.desired.shards == 1 && access.addresses != Some(Addresses::Pod);
+        s.desired = with_present_addresses(std::mem::take(&mut s.desired), &s.kubernetes, &s.recorded);
+        for target in wanted_targets(&ClusterView::new(s)) {
+            s.kubernetes.services.entry(target).or_insert(ServiceState::Absent);
+        }
+    }
+
+    /// Creates a Service, with the address `known` if there is one. An existing one stays as it is.
+    pub(crate) fn apply_service(
+        &mut self,
+        target: ServiceTarget,
+        known: Option<IpAddr>,
+        route: Option<Route>,
+    ) {
+        self.services.writes += 1;
+        let version = self.services.writes;
+        let ip = known.unwrap_or_else(|| Ipv4Addr::from(0x0A60_0000 + version).into());
+        let new = Service { ip, route, version, former: None, changed_at: self.now };
+        self.services.all.entry(target).or_insert(new);
+        self.wake();
+    }
+
+    /// Changes the route of a Service, unless it has changed since these facts were observed.
+    pub(crate) fn route_service(
+        &mut self,
+        target: ServiceTarget,
+        route: Option<Route>,
+        facts: &Snapshot,
+    ) -> Result<(), String> {
+        let seen = facts.kubernetes.services.get(&target).and_then(|state| state.present()?.version.clone());
+        let live = self.services.all.get(&target).filter(|live| Some(live.version.to_string()) == seen);
+        let live = live.ok_or("the Service has just changed")?;
+        let (former, ip) = (live.selected(self.now), live.ip);
+        let left = self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != former);
+        let is_needed = |node: &&Node| {
+            node.leads() && address_in(&node.config) == Some(ip) && self.valkey.replies(node, None)
+        };
+        let is_seen =
+            |node: &&Node| ClusterView::new(facts).by_id(&node.id).is_some_and(|m| m.link().is_none());
+        if let Some(primary) = left.filter(is_needed).filter(is_seen) {
+            let why = format!("{ip} is led away from {}, which is a primary and announces it", primary.id);
+            self.watch.broken(self.now, why);
+        }
+        self.services.writes += 1;
+        let version = self.services.writes;
+        self.services.all.insert(target, Service { ip, route, version, former, changed_at: self.now });
+        self.wake();
+        Ok(())
+    }
+
+    /// Returns the process at which a new connection to this address of a Service arrives.
+    pub(crate) fn node_behind(&self, ip: IpAddr) -> Option<&Node> {
+        let place = self.services.all.values().find(|service| service.ip == ip)?.selected(self.now)?;
+        let pod = self.kube.pods.values().find(|object| object.pod.place() == place)?;
+        self.process(&pod.pod.name)
+    }
+
+    /// Returns what is wrong with the addresses of a cluster at rest. `members` are its processes.
+    pub(crate) fn wrong_address(&self, members: &[&Node]) -> Option<String> {
+        let desired = &self.resource.desired;
+        let announced: BTreeSet<IpAddr> =
+            members.iter().filter_map(|node| address_in(&node.config)).collect();
+        if desired.access.addresses == Some(Addresses::Pod) {
+            return announced.first().map(|ip| format!("a node still announces {ip}"));
+        }
+        let usual = desired.shards().flat_map(|shard| (0..=desired.replicas).map(move |i| (shard, i)));
+        let usual = usual.filter_map(|(shard, i)| self.services.all.get(&ServiceTarget::Member(shard, i)));
+        let usual: BTreeSet<IpAddr> = usual.map(|service| service.ip).collect();
+        if announced != usual || announced.len() != members.len() {
+            return Some(format!("{} nodes announce {announced:?} instead of {usual:?}", members.len()));
+        }
+        for (target, service) in &self.services.all {
+            let Some(node) = self.node_behind(service.ip) else {
+                return Some(format!("{target:?} leads to no node"));
+            };
+            let is_right = match target {
+                _ if announced.contains(&service.ip) => address_in(&node.config) == Some(service.ip),
+                ServiceTarget::Member(shard, _) if !desired.wants(*shard) => true,
+                ServiceTarget::Member(shard, _) => node.leads() && self.shard_of(node) == Some(*shard),
+                ServiceTarget::Primary | ServiceTarget::AnyMember => node.leads(),
+            };
+            if !is_right {
+                return Some(format!("{target:?} leads to {}", node.id));
+            }
+        }
+        let has_primary_service = self.services.all.contains_key(&ServiceTarget::Primary);
+        (has_primary_service != (desired.shards == 1))
+            .then(|| "the Service of the primary is wrong".to_owned())
+    }
+
+    fn shard_of(&self, node: &Node) -> Option<Shard> {
+        self.kube.by_uid(&node.uid).map(|object| object.pod.shard)
+    }
+}

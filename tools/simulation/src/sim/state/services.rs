@@ -1,0 +1,38 @@
+//! The Services of single nodes and of the primary.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use valkey_cluster_operator::model::Shard;
+use valkey_cluster_operator::model::addresses::Route;
+use valkey_cluster_operator::model::external::ServiceTarget;
+
+/// The Services in the API server.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Services {
+    pub all: BTreeMap<ServiceTarget, Service>,
+    /// The number of writes so far.
+    pub writes: u32,
+}
+
+/// One Service.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Service {
+    pub ip: IpAddr,
+    pub route: Option<Route>,
+    /// The number of its last write.
+    pub version: u32,
+    /// The Pod that it selected before that write.
+    pub former: Option<(Shard, u16)>,
+    /// The tick of that write.
+    pub changed_at: i64,
+}
+
+impl Service {
+    /// Returns the Pod that kube-proxy sends connections to. It learns of a write after one to four
+    /// ticks.
+    pub(crate) fn selected(&self, now: i64) -> Option<(Shard, u16)> {
+        let is_known = now > self.changed_at + i64::from(self.version % 4);
+        if is_known { self.route.as_ref().map(|route| route.to) } else { self.former }
+    }
+}

@@ -1,0 +1,152 @@
+//! Parses the lines about stable addresses, and about the connections of clients.
+
+use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
+use valkey_cluster_core::model::announcement::{HOST_NAME, address_settings};
+use valkey_cluster_core::model::client_history::{Announced, PrimaryRecord};
+use valkey_cluster_core::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
+use valkey_cluster_core::model::{Moment, NodeReport, Observed, PodUid, Shard, Snapshot};
+use valkey_cluster_core::plan::analysis::services::wanted_targets;
+use valkey_cluster_core::view::ClusterView;
+
+use super::base::{NOW, acquaint, ip, node_id, pod_name, service_ip};
+use super::outside::{reports, served};
+use super::words::{Done, pair, parse, place};
+
+type Place = (Shard, u16);
+
+/// Applies one word of an `addresses` line.
+pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
+    for node in reports(s) {
+        for (key, value) in address_settings(None) {
+            node.config.entry(key.to_owned()).or_insert(value);
+        }
+    }
+    match pair(word) {
+        ("Service", "") => s.desired.access.addresses = Some(Addresses::Service),
+        ("Pod", "") => s.desired.access.addresses = Some(Addresses::Pod),
+        ("primary", "") => s.desired.access.has_primary_service = true,
+        ("reachable", ms) => s.desired.access.min_reachable_ms = parse(ms)?,
+        ("absent", "") => {
+            let wanted = wanted_targets(&ClusterView::new(s));
+            s.kubernetes.services = wanted.into_iter().map(|target| (target, ServiceState::Absent)).collect();
+        }
+        ("served", "") => {
+            for target in wanted_targets(&ClusterView::new(s)) {
+                add_service(s, target);
+            }
+        }
+        ("used", "") => {
+            let places: Vec<Place> = s.kubernetes.pods.values().map(|pod| pod.place()).collect();
+            for place in places {
+                settle(s, place, ServiceTarget::Member(place.0, place.1))?;
+            }
+        }
+        ("unused", ms) => s.history.clients.last_used = Some(ago(ms)?),
+        _ => return Err(format!("unknown word {word:?}")),
+    }
+    Ok(())
+}
+
+/// Adds a Service that leads to the first member of its shard, unless it exists.
+fn add_service(s: &mut Snapshot, target: ServiceTarget) {
+    let (to, holder) = match target {
+        ServiceTarget::Member(shard, _) => ((shard, 0), None),
+        ServiceTarget::Primary => ((Shard(0), 0), Some(holder((Shard(0), 0)))),
+        ServiceTarget::AnyMember => return,
+    };
+    let present = s.kubernetes.services.get(&target).and_then(ServiceState::present).cloned();
+    let service = present.unwrap_or_else(|| served(target, ServiceKind::ClusterIp));
+    let route = service.route.clone().or(Some(Route { to, holder }));
+    s.kubernetes.services.insert(target, ServiceState::Present(PresentService { route, ..service }));
+}
+
+/// Applies one word of an `address` line.
+pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
+    let target = target(at)?;
+    add_service(s, target);
+    match pair(word) {
+        ("of", member) => settle(s, place(member)?, target)?,
+        ("to", member) => route(s, target)?.to = place(member)?,
+        ("holder", "none") => route(s, target)?.holder = None,
+        ("holder", member) => route(s, target)?.holder = Some(holder(place(member)?)),
+        ("deleted", "") => {
+            let last = (service_ip(target), route(s, target)?.clone());
+            s.history.clients.services.insert(target, last);
+            s.kubernetes.services.insert(target, ServiceState::Absent);
+        }
+        _ => return Err(format!("unknown word {word:?}")),
+    }
+    Ok(())
+}
+
+/// Makes the member hold and announce the address, with its name if it has one.
+fn settle(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Done {
+    add_service(s, target);
+    *route(s, target)? = Route { to: member, holder: Some(holder(member)) };
+    let node = node(s, member)?;
+    node.config
+        .extend(address_settings(Some(service_ip(target))).map(|(key, value)| (key.to_owned(), value)));
+    if let (Some(own), ServiceTarget::Member(shard, index)) = (node.endpoint(), target) {
+        let (_, domain) = own.host.split_once('.').ok_or("no domain")?;
+        node.config.insert(HOST_NAME.to_owned(), format!("{}.{domain}", pod_name(shard, index)));
+    }
+    s.history.clients.announced.remove(&node_id(member.0, member.1));
+    acquaint(s);
+    Ok(())
+}
+
+/// Applies one word of a `clients` line. Times are in milliseconds ago.
+pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> Done {
+    let member = place(at)?;
+    let node = node(s, member)?;
+    let (id, ip, endpoint) = (node.id.clone(), node.announced_ip(), node.endpoint());
+    let past = &mut s.history.clients;
+    match pair(word) {
+        ("announced", ms) => {
+            drop(past.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) }))
+        }
+        ("unsettled", ms) => drop(past.unsettled_since.insert(id, ago(ms)?)),
+        ("tried", ms) => drop(past.tried_at.insert(id, ago(ms)?)),
+        ("closed", ms) => drop(past.closed_at.insert(id, ago(ms)?)),
+        ("led", ms) => {
+            past.primaries
+                .insert(id, PrimaryRecord { until: ago(ms)?, redirects: 0, redirected_at: ago(ms)? });
+        }
+        ("redirected", ms) => past.primaries.get_mut(&id).ok_or("it has not led")?.redirected_at = ago(ms)?,
+        ("through", visit) => {
+            let (service, ms) = visit.split_once(':').ok_or("through=<service>:<ms>")?;
+            past.visits.entry(id).or_default().insert(target(service)?, ago(ms)?);
+        }
+        _ => return Err(format!("unknown word {word:?}")),
+    }
+    Ok(())
+}
+
+fn ago(ms: &str) -> Result<Moment, String> {
+    Ok(Moment(NOW - parse::<i64>(ms)?))
+}
+
+fn target(at: &str) -> Result<ServiceTarget, String> {
+    if at == "primary" {
+        return Ok(ServiceTarget::Primary);
+    }
+    place(at).map(|(shard, index)| ServiceTarget::Member(shard, index))
+}
+
+fn holder((shard, index): Place) -> Holder {
+    Holder { node: node_id(shard, index), pod_ip: ip(shard, index) }
+}
+
+fn route(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut Route, String> {
+    match s.kubernetes.services.get_mut(&target) {
+        Some(ServiceState::Present(PresentService { route: Some(route), .. })) => Ok(route),
+        _ => Err("no such Service".to_owned()),
+    }
+}
+
+fn node(s: &mut Snapshot, (shard, index): Place) -> Result<&mut NodeReport, String> {
+    match s.valkey.nodes.get_mut(&PodUid::new(format!("u{shard}-{index}"))) {
+        Some(Observed::Reported(node)) => Ok(node),
+        _ => Err("no such node".to_owned()),
+    }
+}
