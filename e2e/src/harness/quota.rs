@@ -1,4 +1,4 @@
-//! A `ResourceQuota` that limits the number of Pods in a namespace.
+//! A `ResourceQuota` that limits the number of Pods or Services in a namespace.
 
 use std::time::Duration;
 
@@ -6,19 +6,27 @@ use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::harness::context::TestContext;
 use crate::harness::wait::eventually;
 
-const NAME: &str = "pods";
-/// Limit until Kubernetes has counted the Pods.
+const NAME: &str = "limit";
+/// Limit until Kubernetes has counted the objects.
 const COUNTED: Duration = Duration::from_mins(2);
 
 /// Admits new Pods only up to this total, and waits until that is enforced.
 pub(crate) async fn limit_pods(context: &TestContext, namespace: &str, pods: usize) -> Result<()> {
+    limit(context, namespace, json!({ "pods": pods.to_string() })).await
+}
+
+/// Does the same for Services.
+pub(crate) async fn limit_services(context: &TestContext, namespace: &str, services: usize) -> Result<()> {
+    limit(context, namespace, json!({ "services": services.to_string() })).await
+}
+
+async fn limit(context: &TestContext, namespace: &str, hard: Value) -> Result<()> {
     let quotas: Api<ResourceQuota> = Api::namespaced(context.client.clone(), namespace);
-    let hard = json!({ "pods": pods.to_string() });
     let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": NAME }, "spec": { "hard": hard } });
     quotas.patch(NAME, &PatchParams::apply("scenario").force(), &Patch::Apply(&quota)).await?;
     eventually("the quota to be in force", COUNTED, async || {

@@ -6,6 +6,7 @@
 
 mod aliases;
 pub(crate) mod balance;
+pub(crate) mod clients;
 pub(crate) mod configuration;
 pub(crate) mod external;
 pub(crate) mod failures;
@@ -94,6 +95,10 @@ pub fn all_scenarios() -> Vec<Scenario> {
         modules::module_keys::SCENARIO,
         modules::module_matrix::SCENARIO,
         configuration::live_settings::SCENARIO,
+        clients::default_clients::SCENARIO,
+        clients::stable_addresses::SCENARIO,
+        clients::switched_addresses::SCENARIO,
+        clients::one_shard::SCENARIO,
         tls::encryption::SCENARIO,
         tls::tls_on_and_off::SCENARIO,
         tls::host_names::SCENARIO,
@@ -138,10 +143,10 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
 /// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
 /// Tests of the plans and on real processes cover the failures of backups, restores and refills, a
-/// frozen guard, a stuck slot and the removal of `spec.balance`.
+/// frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
 /// `balance_traffic` stands for the other two measures, and `external_gateway` for the other ways
 /// from outside.
-const FULL_ONLY: [&str; 22] = [
+const FULL_ONLY: [&str; 23] = [
     "autoscaler",
     "backup_failures",
     "backup_when_full",
@@ -164,11 +169,12 @@ const FULL_ONLY: [&str; 22] = [
     "restore_layouts",
     "scale_under_load",
     "stuck_slot",
+    "switched_addresses",
 ];
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all
 /// the time, and need [`CORES`] each.
-const WAITING: [&str; 23] = [
+const WAITING: [&str; 24] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -187,6 +193,7 @@ const WAITING: [&str; 23] = [
     "namespaced_install",
     "neighbours",
     "network_policy",
+    "one_shard",
     "operator_absent",
     "operator_upgrade",
     "ownership_conflict",

@@ -1,0 +1,63 @@
+// Executes the lines of the input with go-redis. See ../README.md.
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+func connect() *redis.ClusterClient {
+	options := &redis.ClusterOptions{
+		Addrs:    []string{os.Getenv("HOST") + ":6379"},
+		Username: os.Getenv("VALKEY_USER"),
+		Password: os.Getenv("VALKEY_PASSWORD"),
+	}
+	if os.Getenv("TUNED") != "" {
+		options.Dialer = (&net.Dialer{Timeout: 5 * time.Second, Control: giveUpEarly}).DialContext
+	}
+	return redis.NewClusterClient(options)
+}
+
+// giveUpEarly ends a connection whose packets are not acknowledged for 5 s.
+func giveUpEarly(_, _ string, connection syscall.RawConn) error {
+	const tcpUserTimeout = 18
+	return connection.Control(func(socket uintptr) {
+		syscall.SetsockoptInt(int(socket), syscall.IPPROTO_TCP, tcpUserTimeout, 5000)
+	})
+}
+
+func execute(client *redis.ClusterClient, words []string) string {
+	var value string
+	var err error
+	if words[0] == "set" {
+		err = client.Set(context.Background(), words[1], words[2], 0).Err()
+	} else {
+		value, err = client.Get(context.Background(), words[1]).Result()
+	}
+	if err != nil && !errors.Is(err, redis.Nil) {
+		return "error " + err.Error()
+	}
+	return "ok " + value
+}
+
+func main() {
+	go func() {
+		for range connect().Subscribe(context.Background(), "news").Channel() {
+			fmt.Println("message")
+		}
+	}()
+	clients := map[string]*redis.ClusterClient{"busy": connect(), "idle": connect()}
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		words := strings.Fields(input.Text())
+		go func() { fmt.Println(words[0], execute(clients[words[1]], words[2:])) }()
+	}
+}

@@ -1,0 +1,45 @@
+import java.util.Set;
+import redis.clients.jedis.DefaultJedisClientConfig;
+import redis.clients.jedis.HostAndPort;
+import redis.clients.jedis.JedisPubSub;
+import redis.clients.jedis.RedisClusterClient;
+import redis.clients.jedis.exceptions.JedisException;
+
+/** Jedis. */
+public class JedisClient {
+    public static void main(String[] arguments) throws Exception {
+        RedisClusterClient subscriber = connect();
+        new Thread(() -> listen(subscriber)).start();
+        Driver.run(() -> {
+            RedisClusterClient valkey = connect();
+            return new Driver.Client(valkey::set, valkey::get);
+        });
+    }
+
+    private static RedisClusterClient connect() {
+        var config = DefaultJedisClientConfig.builder().user(Driver.USER).password(Driver.PASSWORD);
+        if (Driver.IS_TUNED) {
+            config.blockingSocketTimeoutMillis(5000);
+        }
+        return RedisClusterClient.builder()
+                .nodes(Set.of(new HostAndPort(Driver.HOST, 6379)))
+                .clientConfig(config.build())
+                .build();
+    }
+
+    /** Subscribes again after each error, which Jedis leaves to the application. */
+    private static void listen(RedisClusterClient valkey) {
+        while (true) {
+            try {
+                valkey.subscribe(new JedisPubSub() {
+                    @Override
+                    public void onMessage(String channel, String message) {
+                        Driver.onMessage();
+                    }
+                }, "news");
+            } catch (JedisException error) {
+                System.err.println(error);
+            }
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Drives a program of `e2e/clients/defaults/`, whose README has the protocol, and measures what
+//! its three clients notice.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::future::join_all;
+use ledger::resp::{SLOTS, tag_for};
+use sandbox::Sandbox;
+use tokio::io::{AsyncWriteExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use valkey_cluster_operator::util::mutex::lock;
+
+use super::changes::CLIENT_WORKER;
+use crate::harness::fault_guard::parse_worker;
+use crate::harness::load::client_library::{Library, Process};
+use crate::harness::load::pipelines::{Command, Pipelines};
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+
+/// The number of keys, which are spread evenly over the slots.
+const LANES: u16 = 8;
+/// The time between two writes to a key.
+pub(super) const PACE: Duration = Duration::from_millis(200);
+/// Limit for a program to start on a busy machine.
+const START: Duration = Duration::from_mins(3);
+/// The value of the keys that are only read.
+const CONSTANT: &str = "constant";
+
+/// A value, or the text of an error.
+type Reply = Result<String, String>;
+
+/// What an application has noticed of a change.
+#[derive(Default)]
+pub(super) struct Noticed {
+    /// The longest time in which the keys of one slot were not both written and read.
+    pub(super) busy: Duration,
+    /// How long the client that had sent nothing took to write to every key afterwards.
+    pub(super) idle: Duration,
+    /// The longest time between two messages.
+    pub(super) subscriber: Duration,
+    /// How often the library returned each error.
+    pub(super) errors: BTreeMap<String, u64>,
+    /// Replies other than the value of a key that never changes.
+    pub(super) wrong: BTreeSet<String>,
+    /// The clients that have not recovered.
+    pub(super) stuck: Vec<&'static str>,
+}
+
+impl Noticed {
+    pub(super) fn longest_gap(&self) -> Duration {
+        self.busy.max(self.idle).max(self.subscriber)
+    }
+}
+
+impl fmt::Display for Noticed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [busy, idle, subscriber] = [self.busy, self.idle, self.subscriber].map(|gap| gap.as_secs_f64());
+        let errors: u64 = self.errors.values().sum();
+        write!(f, "busy {busy:.1} s, idle {idle:.1} s, subscriber {subscriber:.1} s, {errors} errors")?;
+        match self.errors.iter().max_by_key(|(_, count)| **count) {
+            Some((error, _)) => write!(f, ", most often {error:.160}"),
+            None => Ok(()),
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    requests: u64,
+    waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
+    /// When each lane of the busy client last wrote and read.
+    served: BTreeMap<u16, Instant>,
+    heard: Option<Instant>,
+    noticed: Noticed,
+}
+
+/// The input and the output of a program.
+struct Channel {
+    input: tokio::sync::Mutex<ChildStdin>,
+    state: Mutex<State>,
+}
+
+/// A running program. It ends on drop.
+pub(super) struct Application {
+    /// Whether it has the settings of the manual instead of the default ones.
+    pub(super) is_tuned: bool,
+    channel: Arc<Channel>,
+    _tasks: JoinSet<()>,
+    _process: Child,
+}
+
+impl Application {
+    /// Starts the program in this folder with the name of the Service and a login, and waits until
+    /// its three clients work.
+    pub(super) async fn start(
+        sandbox: &Sandbox,
+        (library, program): (&Library, &Path),
+        is_tuned: bool,
+        cluster: &Cluster,
+    ) -> Result<Self> {
+        let mut shell = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "sh")?;
+        shell.env("HOST", format!("valkey-{}.{}.svc.cluster.local", cluster.name, cluster.namespace));
+        shell.env("VALKEY_USER", cluster.login.user.as_deref().unwrap_or_default());
+        shell.env("VALKEY_PASSWORD", cluster.login.password.as_deref().unwrap_or_default());
+        shell.env_remove("TUNED").envs(is_tuned.then_some(("TUNED", "yes")));
+        let log = sandbox.instance().path(format!("client-{}.log", library.name));
+        let Process { child, input, output } = library.spawn(shell, program, &log)?;
+        let channel = Arc::new(Channel { input: input.into(), state: Mutex::default() });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&channel).read(output));
+        for lane in 0..LANES {
+            tasks.spawn(Arc::clone(&channel).keep_busy(lane));
+        }
+        let application = Self { is_tuned, channel, _tasks: tasks, _process: child };
+        let first = application.noticed(START).await;
+        ensure!(first.stuck.is_empty(), "{} does not start: {first}; see {}", library.name, log.display());
+        Ok(application)
+    }
+
+    /// Wakes the idle client, waits this long at most until all clients work, and returns what they
+    /// have noticed since the last call.
+    pub(super) async fn noticed(&self, limit: Duration) -> Noticed {
+        let (channel, began) = (&self.channel, Instant::now());
+        let wake = async {
+            let writes = join_all((0..LANES).map(|lane| channel.write_until_acknowledged("idle", lane)));
+            (tokio::time::timeout(limit, writes).await.is_ok(), began.elapsed())
+        };
+        let since = |at: &Instant| *at > began;
+        let busy = channel
+            .comes_true(limit, |s| s.served.values().filter(|at| since(at)).count() == usize::from(LANES));
+        let subscriber = channel.comes_true(limit, |state| state.heard.as_ref().is_some_and(since));
+        let ((is_awake, idle), busy, subscriber) = tokio::join!(wake, busy, subscriber);
+        let clients = [("busy", busy), ("idle", is_awake), ("subscriber", subscriber)];
+        let stuck = clients.into_iter().filter(|(_, works)| !works).map(|(client, _)| client).collect();
+        Noticed { idle, stuck, ..std::mem::take(&mut lock(&channel.state).noticed) }
+    }
+}
+
+/// Writes the keys that applications only read, and waits until the replicas have them.
+pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
+    let keys: Vec<(u16, String)> = (0..LANES).map(|lane| (slot(lane), key(CONSTANT, lane))).collect();
+    let commands: Vec<Command<'_>> =
+        keys.iter().map(|(slot, key)| Command { slot: *slot, words: vec!["SET", key, CONSTANT] }).collect();
+    let mut pipelines = Pipelines::new(cluster, START).await?;
+    let replies = pipelines.send(&commands).await?;
+    ensure!(replies.iter().all(|reply| reply.error().is_none()), "the replies are {replies:?}");
+    pipelines.wait_for_replicas(1).await.context("write the constant keys")
+}
+
+fn slot(lane: u16) -> u16 {
+    SLOTS / LANES * lane + SLOTS / LANES / 2
+}
+
+fn key(name: &str, lane: u16) -> String {
+    format!("{name}:{{{}}}", tag_for(slot(lane)))
+}
+
+impl Channel {
+    async fn read(self: Arc<Self>, mut output: Lines<BufReader<ChildStdout>>) {
+        while let Ok(Some(line)) = output.next_line().await {
+            let mut state = lock(&self.state);
+            if line == "message" {
+                let gap = state.heard.replace(Instant::now()).map(|at| at.elapsed()).unwrap_or_default();
+                state.noticed.subscriber = state.noticed.subscriber.max(gap);
+            } else if let Some((id, reply)) = parse_reply(&line)
+                && let Some(caller) = state.waiting.remove(&id)
+            {
+                // The caller may have given up.
+                let _ = caller.send(reply);
+            }
+        }
+    }
+
+    /// Sends a command to a client, and returns its value. An error is counted.
+    async fn call(&self, command: String) -> Option<String> {
+        let (sender, reply) = oneshot::channel();
+        let id = {
+            let state = &mut *lock(&self.state);
+            state.requests += 1;
+            state.waiting.insert(state.requests, sender);
+            state.requests
+        };
+        self.input.lock().await.write_all(format!("{id} {command}\n").as_bytes()).await.ok()?;
+        let count = |error| *lock(&self.state).noticed.errors.entry(error).or_default() += 1;
+        reply.await.ok()?.map_err(count).ok()
+    }
+
+    async fn write_until_acknowledged(&self, client: &str, lane: u16) {
+        while self.call(format!("{client} set {} 1", key(client, lane))).await.is_none() {
+            tokio::time::sleep(PACE).await;
+        }
+    }
+
+    async fn keep_busy(self: Arc<Self>, lane: u16) {
+        loop {
+            self.write_until_acknowledged("busy", lane).await;
+            if let Some(value) = self.call(format!("busy get {}", key(CONSTANT, lane))).await {
+                let mut state = lock(&self.state);
+                let gap =
+                    state.served.insert(lane, Instant::now()).map(|at| at.elapsed()).unwrap_or_default();
+                state.noticed.busy = state.noticed.busy.max(gap);
+                state.noticed.wrong.extend((value != CONSTANT).then_some(value));
+            }
+            tokio::time::sleep(PACE).await;
+        }
+    }
+
+    async fn comes_true(&self, limit: Duration, condition: impl Fn(&State) -> bool) -> bool {
+        let holds = async || condition(&lock(&self.state)).then_some(()).context("it does not");
+        eventually("a client to work", limit, holds).await.is_ok()
+    }
+}
+
+/// Returns the id and the reply in a line; `None` for a line that a library has logged.
+fn parse_reply(line: &str) -> Option<(u64, Reply)> {
+    let mut words = line.splitn(3, ' ');
+    let (id, outcome, rest) = (words.next()?.parse().ok()?, words.next()?, words.next().unwrap_or_default());
+    match outcome {
+        "ok" => Some((id, Ok(rest.to_owned()))),
+        "error" => Some((id, Err(rest.to_owned()))),
+        _ => None,
+    }
+}

@@ -1,0 +1,144 @@
+//! The changes and faults that applications must live through.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use serde_json::{Value, json};
+
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{FaultGuard, cordon_worker, kill_server, power_off};
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::failures::workers::{primary_on, workers_without_leader};
+
+/// Limit for each change.
+pub(super) const LIMIT: Duration = Duration::from_mins(4);
+/// The worker in whose network the applications run. It is never lost.
+pub(super) const CLIENT_WORKER: &str = "w1";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Change {
+    Restart,
+    Drain,
+    DeletedPrimary,
+    Crash,
+    LostWorker,
+    ScaleOut,
+    ScaleIn,
+}
+
+impl Change {
+    pub(super) const ALL: [Self; 7] = [
+        Self::Restart,
+        Self::Drain,
+        Self::DeletedPrimary,
+        Self::Crash,
+        Self::LostWorker,
+        Self::ScaleOut,
+        Self::ScaleIn,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Restart => "restart",
+            Self::Drain => "drain",
+            Self::DeletedPrimary => "deleted primary",
+            Self::Crash => "crash",
+            Self::LostWorker => "lost worker",
+            Self::ScaleOut => "scale-out",
+            Self::ScaleIn => "scale-in",
+        }
+    }
+
+    pub(super) fn is_planned(self) -> bool {
+        !matches!(self, Self::Crash | Self::LostWorker)
+    }
+
+    /// Makes the change, and waits until the cluster has done all that it can. A worker stays
+    /// cordoned or switched off for as long as the result is kept.
+    pub(super) async fn make(self, context: &TestContext, cluster: &Cluster) -> Result<Option<FaultGuard>> {
+        let shards = cluster.get().await?.spec.shards;
+        let mut fault = None;
+        match self {
+            Self::Restart => patch(cluster, json!({ "restartedAt": Timestamp::now().to_string() })).await?,
+            Self::ScaleOut => patch(cluster, json!({ "shards": shards + 1 })).await?,
+            Self::ScaleIn => patch(cluster, json!({ "shards": shards - 1 })).await?,
+            Self::DeletedPrimary => delete_primary(cluster).await?,
+            Self::Crash => crash_primary(context, cluster).await?,
+            Self::Drain => fault = Some(drain(context, cluster).await?),
+            Self::LostWorker => return lose_worker(context, cluster).await.map(Some),
+        }
+        settled(cluster).await.context(self.name())?;
+        Ok(fault)
+    }
+}
+
+/// Merges these fields into the spec.
+pub(crate) async fn patch(cluster: &Cluster, spec: Value) -> Result<()> {
+    let patch = Patch::Merge(json!({ "spec": spec }));
+    cluster.api().patch(&cluster.name, &PatchParams::default(), &patch).await?;
+    Ok(())
+}
+
+/// Waits until the status and the nodes are as the spec asks, and all former Pods are gone.
+pub(crate) async fn settled(cluster: &Cluster) -> Result<()> {
+    let spec = cluster.get().await?.spec;
+    let (shards, replicas) = (spec.shards.try_into()?, spec.replicas.try_into()?);
+    cluster.ready(Instant::now(), LIMIT).await?;
+    eventually("former Pods to be gone", LIMIT, async || {
+        let pods = cluster.pods().await?;
+        ensure!(pods.len() == shards * (replicas + 1), "there are {:?}", pods.keys());
+        Ok(())
+    })
+    .await?;
+    cluster.whole(shards, replicas, LIMIT).await?;
+    cluster.ready(Instant::now(), LIMIT).await.map(drop)
+}
+
+async fn delete_primary(cluster: &Cluster) -> Result<()> {
+    let primary = cluster.primary_of(0).await?;
+    let uid = cluster.pod_api().get(&primary).await?.metadata.uid.unwrap_or_default();
+    cluster.delete_pod(&primary).await?;
+    eventually("the deleted Pod to be gone", LIMIT, async || {
+        ensure!(!cluster.uids().await?.contains(&uid), "{primary} is still there");
+        Ok(())
+    })
+    .await
+}
+
+/// Kills the primary of shard 0, and waits for its successor.
+pub(crate) async fn crash_primary(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let primary = cluster.primary_of(0).await?;
+    let replica = cluster.replica_of(0, &primary).await?;
+    kill_server(context, cluster, &primary).await?;
+    eventually("the replica to take over", LIMIT, async || {
+        ensure!(cluster.primary_of(0).await? == replica, "{replica} is not the primary");
+        Ok(())
+    })
+    .await
+}
+
+async fn drain(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
+    let others = workers_without_leader(context).await?;
+    let (.., worker) = primary_on(cluster, |worker| others.iter().any(|other| other == worker)).await?;
+    let cordon = cordon_worker(context, &worker).await?;
+    context.kubectl(&["drain", &worker, "--ignore-daemonsets", "--timeout=230s"]).await?;
+    Ok(cordon)
+}
+
+/// Switches the worker of a primary off, and waits for its successor.
+async fn lose_worker(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
+    let mut others = workers_without_leader(context).await?;
+    others.retain(|worker| worker != CLIENT_WORKER);
+    let on_other = async || primary_on(cluster, |worker| others.iter().any(|other| other == worker)).await;
+    let (shard, primary, worker) = eventually("a primary on another worker", LIMIT, on_other).await?;
+    let fault = power_off(context.sandbox("switches a worker off")?, &worker)?;
+    eventually("a replica to take over", LIMIT, async || {
+        ensure!(cluster.primary_of(shard).await? != primary, "{primary} is the primary");
+        Ok(())
+    })
+    .await?;
+    Ok(fault)
+}

@@ -1,0 +1,150 @@
+//! Applications that know only the name of the Service and a login live through changes and faults.
+//! Each runs a busy client, an idle one and a subscriber. All recover by themselves, and none
+//! reads a wrong value.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use futures::future::{join_all, try_join_all};
+use ledger::resp::{Access, Connection, Credentials};
+use sandbox::Sandbox;
+use sandbox::build_cache::Cache;
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use super::application::{Application, PACE, write_constants};
+use super::changes::{Change, settled};
+use super::libraries::LIBRARIES;
+use super::topology::announced_hosts;
+use crate::harness::backup_storage::write_secret;
+use crate::harness::context::{Suite, TestContext};
+use crate::harness::load::client_library::Library;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "busy, idle and subscribed clients of public libraries with default settings recover from every change",
+    run: |context| run(context).boxed_local(),
+};
+
+/// The goal for the gap in a planned change. A miss is marked, because the programs share the CPU
+/// with the cluster.
+const GOAL: Duration = Duration::from_secs(2);
+/// A longer gap in a planned change is no accident: the library has waited for a timeout.
+const LONGEST_GAP: Duration = Duration::from_secs(20);
+/// Limit for a client to work again after a change. Lettuce gives a command up after a minute.
+const RECOVERY: Duration = Duration::from_secs(90);
+/// Limit for a publisher to reach a node.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// A library with its built program.
+struct Participant {
+    library: &'static Library,
+    /// The changes in which it has the settings of the manual.
+    tuned_in: &'static [Change],
+    program: PathBuf,
+    application: Option<Application>,
+}
+
+impl Participant {
+    /// Starts the program, unless it runs with the settings for this change.
+    async fn prepare(&mut self, sandbox: &Sandbox, cluster: &Cluster, change: Change) -> Result<()> {
+        let is_tuned = self.tuned_in.contains(&change);
+        self.application.take_if(|running| running.is_tuned != is_tuned);
+        if self.application.is_none() {
+            let started = Application::start(sandbox, (self.library, &self.program), is_tuned, cluster);
+            self.application = Some(started.await?);
+        }
+        Ok(())
+    }
+}
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("runs applications in the network of a worker")?;
+    let changes: &[Change] = match context.suite {
+        Suite::Ci => &[Change::Restart, Change::DeletedPrimary],
+        Suite::Full => &Change::ALL,
+    };
+    let (cache, mut participants) = (Cache::open()?, Vec::new());
+    for (library, tuned_in) in LIBRARIES.into_iter().take(context.times(2, LIBRARIES.len())) {
+        let program = tokio::task::block_in_place(|| library.program(&cache, &context.progress))?;
+        participants.push(Participant { library, tuned_in, program, application: None });
+    }
+    let cluster = create_cluster(context).await?;
+    write_constants(&cluster).await?;
+    let mut publishers = JoinSet::new();
+    for host in announced_hosts(&cluster).await? {
+        publishers.spawn(publish(cluster.open_access(), SocketAddr::new(host.parse()?, CLIENT_PORT)));
+        tokio::time::sleep(PACE / 2).await;
+    }
+
+    let mut faults = Vec::new();
+    for &change in changes {
+        try_join_all(participants.iter_mut().map(|p| p.prepare(sandbox, &cluster, change))).await?;
+        // What they have noticed so far belongs to their start.
+        join_all(participants.iter().flat_map(|p| &p.application).map(|a| a.noticed(RECOVERY))).await;
+        let fault = change.make(context, &cluster).await?;
+        faults.extend(judge(context, change, &mut participants).await);
+        if let Some(fault) = fault {
+            fault.repair()?;
+            settled(&cluster).await?;
+        }
+    }
+    ensure!(faults.is_empty(), "applications noticed faults:\n{}", faults.join("\n"));
+    Ok(())
+}
+
+/// Creates a cluster that admits only the user `app`. It has no TLS, which would be a setting.
+async fn create_cluster(context: &TestContext) -> Result<Cluster> {
+    let (namespace, password) = (context.namespace().await?, format!("{:032x}", rand::random::<u128>()));
+    write_secret(context, &namespace, "users", json!({ "app": password })).await?;
+    let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
+    cluster.login = Credentials { user: Some("app".to_owned()), password: Some(password) };
+    context.note(&cluster);
+    let app = json!({ "name": "app", "commands": { "allow": ["@all"], "deny": ["@dangerous"] },
+        "permissions": "+info", "keys": { "readWrite": ["*"] }, "channels": { "patterns": ["*"] },
+        "passwordSecret": { "name": "users", "keys": ["app"] } });
+    let users = json!([app, { "name": "default", "enabled": false }]);
+    cluster.change(json!({ "shards": 3, "replicas": 1, "users": users })).await?;
+    settled(&cluster).await?;
+    Ok(cluster)
+}
+
+/// Prints what each application has noticed, and returns what it should not have. One that has not
+/// recovered is stopped, so that the next change is judged by itself.
+async fn judge(context: &TestContext, change: Change, participants: &mut [Participant]) -> Vec<String> {
+    let judge_one = async |participant: &mut Participant| {
+        let application = participant.application.as_ref()?;
+        let noticed = application.noticed(RECOVERY).await;
+        let settings = if application.is_tuned { " (tuned)" } else { "" };
+        let line = format!("{}, {}{settings}: {noticed}", change.name(), participant.library.name);
+        let exceeds = |limit| change.is_planned() && noticed.longest_gap() > limit;
+        context.say(format_args!("{line}{}", if exceeds(GOAL) { " (goal missed)" } else { "" }));
+        if !noticed.stuck.is_empty() {
+            participant.application = None;
+            return Some(format!("{line}; not recovered: {}", noticed.stuck.join(", ")));
+        }
+        if !noticed.wrong.is_empty() {
+            return Some(format!("{line}; wrong values: {:?}", noticed.wrong));
+        }
+        exceeds(LONGEST_GAP).then_some(line)
+    };
+    join_all(participants.iter_mut().map(judge_one)).await.into_iter().flatten().collect()
+}
+
+/// Publishes to the channel `news` through one address. With all addresses doing so, a gap is that
+/// of a subscriber.
+async fn publish(access: Access, address: SocketAddr) {
+    loop {
+        let connection = Connection::open(&access, address, PATIENCE).await;
+        tokio::time::sleep(PACE).await;
+        let Ok(mut node) = connection else { continue };
+        while node.call(&["PUBLISH", "news", "hello"], PATIENCE).await.is_ok() {
+            tokio::time::sleep(PACE * 3).await;
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The libraries that run with their default settings. Their programs are in
+//! `e2e/clients/defaults/`.
+
+use super::changes::Change;
+use crate::harness::load::client_library::{
+    GO, GO_BUILD, JAVA, Library, NODE, NPM_INSTALL, PIP_INSTALL, PYTHON, files,
+};
+
+/// The libraries, each with the changes in which no server can help it. In those it runs with the
+/// settings of the manual. The first two libraries are those of the CI suite.
+pub(super) const LIBRARIES: [(&Library, &[Change]); 9] = [
+    (&SPRING_BOOT_3, &[Change::LostWorker, Change::ScaleOut]),
+    (&REDIS_PY, &[]),
+    (&SPRING_BOOT_4, &[Change::LostWorker]),
+    (&JEDIS, &[Change::LostWorker]),
+    (&REDISSON, &[Change::ScaleOut]),
+    (&GO_REDIS, &[Change::LostWorker]),
+    (&IOREDIS, &[Change::LostWorker]),
+    (&NODE_REDIS, &[Change::LostWorker]),
+    (&GLIDE, &[]),
+];
+
+/// Returns the command that builds a program with the libraries of a Maven profile.
+macro_rules! maven {
+    ($profile:literal) => {
+        concat!(
+            "mvn -q -B -P ",
+            $profile,
+            " dependency:copy-dependencies -DoutputDirectory=lib && javac -proc:none -cp 'lib/*' *.java"
+        )
+    };
+}
+
+/// Returns the command that runs a class, with as little compilation as possible.
+macro_rules! java {
+    ($class:literal) => {
+        concat!("exec java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '.:lib/*' ", $class)
+    };
+}
+
+const NODE_FILES: &[(&str, &str)] = files!("defaults/node": "main.mjs" "package.json" "package-lock.json");
+
+const SPRING_BOOT_3: Library = Library {
+    name: "spring-boot-3",
+    language: JAVA,
+    build: maven!("spring-boot-3"),
+    run: java!("SpringBootClient"),
+    files: files!("defaults/java": "pom.xml" "Driver.java" "SpringBootClient.java" "application.properties" "application-tuned.properties"),
+};
+const SPRING_BOOT_4: Library = Library {
+    name: "spring-boot-4",
+    language: JAVA,
+    // Spring Boot 4 has renamed a package.
+    build: concat!(
+        "sed -i s/autoconfigure.data.redis/data.redis.autoconfigure/ *.java && ",
+        maven!("spring-boot-4")
+    ),
+    run: java!("SpringBootClient"),
+    files: files!("defaults/java": "pom.xml" "Driver.java" "SpringBootClient.java" "application.properties" "application-tuned.properties"),
+};
+const JEDIS: Library = Library {
+    name: "jedis",
+    language: JAVA,
+    build: maven!("jedis"),
+    run: java!("JedisClient"),
+    files: files!("defaults/java": "pom.xml" "Driver.java" "JedisClient.java"),
+};
+const REDISSON: Library = Library {
+    name: "redisson",
+    language: JAVA,
+    build: maven!("redisson"),
+    run: java!("RedissonClient"),
+    files: files!("defaults/java": "pom.xml" "Driver.java" "RedissonClient.java"),
+};
+const IOREDIS: Library = Library {
+    name: "ioredis",
+    language: NODE,
+    build: NPM_INSTALL,
+    run: "exec node main.mjs ioredis",
+    files: NODE_FILES,
+};
+const NODE_REDIS: Library = Library {
+    name: "node-redis",
+    language: NODE,
+    build: NPM_INSTALL,
+    run: "exec node main.mjs node-redis",
+    files: NODE_FILES,
+};
+const GLIDE: Library = Library {
+    name: "glide",
+    language: NODE,
+    build: NPM_INSTALL,
+    run: "exec node main.mjs glide",
+    files: NODE_FILES,
+};
+const GO_REDIS: Library = Library {
+    name: "go-redis",
+    language: GO,
+    build: GO_BUILD,
+    run: "exec ./load",
+    files: files!("defaults/go": "main.go" "go.mod" "go.sum"),
+};
+const REDIS_PY: Library = Library {
+    name: "redis-py",
+    language: PYTHON,
+    build: PIP_INSTALL,
+    run: "exec python3 main.py",
+    files: files!("defaults/python": "main.py" "requirements.txt"),
+};

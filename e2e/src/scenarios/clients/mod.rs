@@ -1,0 +1,10 @@
+//! What applications with default settings notice of changes.
+
+mod application;
+pub(crate) mod changes;
+pub(crate) mod default_clients;
+mod libraries;
+pub(crate) mod one_shard;
+pub(crate) mod stable_addresses;
+pub(crate) mod switched_addresses;
+mod topology;

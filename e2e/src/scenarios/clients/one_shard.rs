@@ -1,0 +1,66 @@
+//! A client without cluster mode uses a cluster of one shard through the Service of the primary.
+//! A former primary closes the connections that would otherwise get `MOVED` or go silent.
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use serde_json::json;
+
+use super::changes::{Change, LIMIT, patch, settled};
+use super::topology::{announced_hosts, ensure_announces, service_address};
+use crate::harness::context::TestContext;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "a Service follows the primary of one shard, and a former primary closes its connections",
+    run: |context| run(context).boxed_local(),
+};
+
+async fn run(context: &TestContext) -> Result<()> {
+    context.sandbox("connects to Services")?;
+    let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
+    settled(&cluster).await?;
+    let service = service_address(context, &cluster, "valkey-demo-primary").await?;
+
+    let mut writer = count(&cluster, service, 1).await?;
+    let mut subscriber = Server::primary(&cluster, 0).await?;
+    subscriber.call(&["SSUBSCRIBE", "news"]).await?;
+    handed_over(context, &cluster).await?;
+    ensure_closed(&mut writer, "a client of the Service").await?;
+    ensure_closed(&mut subscriber, "a sharded subscriber").await?;
+    count(&cluster, service, 2).await?;
+
+    patch(&cluster, json!({ "replicas": 0 })).await?;
+    settled(&cluster).await?;
+    let hosts = announced_hosts(&cluster).await?;
+    Change::Restart.make(context, &cluster).await?;
+    ensure_announces(&cluster, &hosts, "after a restart without replicas").await?;
+    count(&cluster, service, 3).await.map(drop)
+}
+
+/// Connects until the Service leads to the primary, and increments a counter to this value.
+async fn count(cluster: &Cluster, service: SocketAddr, expected: u64) -> Result<Server> {
+    let (server, value) = eventually("the Service to lead to the primary", LIMIT, async || {
+        let mut server = Server::at(cluster, service).await?;
+        let value = server.number(&["INCR", "counter"]).await?;
+        Ok((server, value))
+    })
+    .await?;
+    ensure!(value == expected, "the counter is {value} instead of {expected}");
+    Ok(server)
+}
+
+async fn ensure_closed(connection: &mut Server, whose: &str) -> Result<()> {
+    eventually(&format!("the connection of {whose} to be closed"), LIMIT, async || {
+        let reply = connection.attempt(&["PING"]).await;
+        ensure!(reply.is_err(), "it replies {reply:?}");
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,102 @@
+//! A cluster announces the same addresses before and after each change, and each of them keeps
+//! leading to a node, also while no operator runs.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use serde_json::json;
+
+use super::changes::{Change, LIMIT, settled};
+use super::topology::{announced_hosts, ensure_all_serve, ensure_announces};
+use crate::harness::context::{Suite, TestContext};
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::operator::operator_install::scale_operator;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "addresses outlive Pods, shards, their own Services and the operator; a deleted Pod causes one hand-over",
+    run: |context| run(context).boxed_local(),
+};
+
+async fn run(context: &TestContext) -> Result<()> {
+    context.sandbox("connects to Services")?;
+    let spec = json!({ "shards": 3, "replicas": 1, "config": { "cluster-node-timeout": "2000" } });
+    let cluster = context.cluster(spec).await?;
+    settled(&cluster).await?;
+    let hosts = announced_hosts(&cluster).await?;
+
+    let load = Load::start(context, &cluster).await?;
+    delete_primary(context, &cluster).await?;
+    ensure_announces(&cluster, &hosts, "after a deleted primary").await?;
+    // `default_clients` needs the same of these changes, and CI runs it with a restart.
+    for change in [Change::Restart, Change::Drain].into_iter().filter(|_| context.suite == Suite::Full) {
+        load.mark(change.name());
+        drop(change.make(context, &cluster).await?);
+        settled(&cluster).await?;
+        ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
+    }
+    load.judged(context, "planned changes", 2, GAP).await?;
+
+    delete_services(context, &cluster, &hosts).await?;
+    lose_primary_without_operator(context, &cluster, &hosts).await?;
+    Change::ScaleIn.make(context, &cluster).await?;
+    ensure_all_serve(&cluster, &hosts).await
+}
+
+/// Deletes a primary, which costs one hand-over and no other Pod.
+async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let (pods, before) = (cluster.uids().await?, hand_overs(context, cluster).await?);
+    Change::DeletedPrimary.make(context, cluster).await?;
+    let count = hand_overs(context, cluster).await? - before;
+    ensure!(count == 1, "a deleted Pod has caused {count} hand-overs");
+    let replaced = pods.difference(&cluster.uids().await?).count();
+    ensure!(replaced == 1, "{replaced} Pods were replaced");
+    let workers = cluster.workers().await?;
+    let with_primary: BTreeSet<_> = cluster.primaries().await?.iter().map(|pod| workers.get(pod)).collect();
+    ensure!(with_primary.len() == 3, "the primaries are on {with_primary:?}, so another hand-over is due");
+    Ok(())
+}
+
+async fn hand_overs(context: &TestContext, cluster: &Cluster) -> Result<usize> {
+    let started = "--field-selector=reason=HandOverStarted,involvedObject.kind=ValkeyCluster";
+    Ok(context
+        .kubectl(&["get", "events", "-n", &cluster.namespace, started, "-oname"])
+        .await?
+        .lines()
+        .count())
+}
+
+async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
+    let of_nodes = "--selector=app.kubernetes.io/component=node-service";
+    context.kubectl(&["delete", "services", "-n", &cluster.namespace, of_nodes, "--wait=false"]).await?;
+    ensure_all_serve(cluster, hosts).await?;
+    settled(cluster).await?;
+    ensure_announces(cluster, hosts, "after its Services were deleted").await
+}
+
+/// Removes a primary at once. Valkey elects another one, and no address is left without a node.
+async fn lose_primary_without_operator(
+    context: &TestContext,
+    cluster: &Cluster,
+    hosts: &BTreeSet<String>,
+) -> Result<()> {
+    let (primary, load) = (cluster.primary_of(0).await?, Load::confirmed(context, cluster).await?);
+    scale_operator(&context.client, 0).await?;
+    let alone = async {
+        let namespace = &cluster.namespace;
+        context.kubectl(&["delete", "pod", "-n", namespace, &primary, "--grace-period=1"]).await?;
+        eventually("Valkey to elect a primary", LIMIT, async || cluster.primary_of(0).await).await?;
+        ensure_all_serve(cluster, hosts).await
+    }
+    .await;
+    scale_operator(&context.client, 2).await?;
+    alone?;
+    settled(cluster).await?;
+    let (report, _) = load.end(context, "without an operator").await?;
+    ensure!(report.lost() == 0, "confirmed writes are lost: {}", report.summary());
+    ensure_announces(cluster, hosts, "after Valkey's own election").await
+}

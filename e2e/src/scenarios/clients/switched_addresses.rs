@@ -1,0 +1,92 @@
+//! Switches a running cluster between Pod addresses and stable ones under a write load, with
+//! addresses and with host names, and with a quota that admits no Service.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use super::changes::{Change, LIMIT, patch, settled};
+use super::topology::{announced_hosts, ensure_announces};
+use crate::harness::context::TestContext;
+use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::quota;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "a cluster switches to stable addresses and back without a replaced Pod; a quota is reported",
+    run: |context| run(context).boxed_local(),
+};
+
+async fn run(context: &TestContext) -> Result<()> {
+    context.sandbox("connects to Services")?;
+    with_addresses(context).await?;
+    context.clean().await?;
+    with_host_names(context).await
+}
+
+async fn with_addresses(context: &TestContext) -> Result<()> {
+    let cluster =
+        context.cluster(json!({ "shards": 2, "replicas": 1, "networking": { "addresses": "Pod" } })).await?;
+    settled(&cluster).await?;
+    let (uids, load) = (cluster.uids().await?, Load::start(context, &cluster).await?);
+    let pods: BTreeSet<String> = cluster.addresses().await?.values().map(|at| at.ip().to_string()).collect();
+    ensure_announces(&cluster, &pods, "at first").await?;
+
+    quota::limit_services(context, &cluster.namespace, 0).await?;
+    patch(&cluster, json!({ "networking": { "addresses": "Service" } })).await?;
+    let names_the_field = |cr: &ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|status| status.message.contains("spec.networking.addresses"))
+    };
+    cluster.says("the status to name the way out", LIMIT, names_the_field).await?;
+    ensure_announces(&cluster, &pods, "without Services").await?;
+
+    quota::remove_limit(context, &cluster.namespace).await?;
+    switch(&cluster, "Service").await?;
+    let stable = announced_hosts(&cluster).await?;
+    ensure!(stable.is_disjoint(&pods), "the cluster announces {stable:?}, and its Pods have {pods:?}");
+    switch(&cluster, "Pod").await?;
+    ensure_announces(&cluster, &pods, "after the switch back").await?;
+    ensure!(cluster.uids().await? == uids, "Pods were replaced");
+    load.judged(context, "there and back", 2, GAP).await
+}
+
+/// The Pods have their own names at first, and none after the restart.
+async fn with_host_names(context: &TestContext) -> Result<()> {
+    let mut cluster =
+        context.apply_tls(&context.namespace().await?, "demo", json!({ "shards": 2, "replicas": 1 })).await?;
+    let by_name = json!({ "addresses": "Pod", "discovery": { "preferredEndpointType": "Hostname" } });
+    patch(&cluster, json!({ "networking": by_name })).await?;
+    settled(&cluster).await?;
+    drop(Change::Restart.make(context, &cluster).await?);
+    let routes = cluster.routes().await?;
+    cluster.address_map = Some(Arc::new(move |at| Some(SocketAddr::new(routes.resolve(&at.host)?, at.port))));
+    let load = Load::start(context, &cluster).await?;
+    switch(&cluster, "Service").await?;
+    drop(Change::Restart.make(context, &cluster).await?);
+    let names = announced_hosts(&cluster).await?;
+    drop(Change::Restart.make(context, &cluster).await?);
+    ensure_announces(&cluster, &names, "after a restart").await?;
+    let uids = cluster.uids().await?;
+    switch(&cluster, "Pod").await?;
+    ensure!(cluster.uids().await? == uids, "Pods were replaced");
+    load.judged(context, "with host names", 2, GAP).await
+}
+
+async fn switch(cluster: &Cluster, addresses: &str) -> Result<()> {
+    patch(cluster, json!({ "networking": { "addresses": addresses } })).await?;
+    let has_switched = |cr: &ValkeyCluster| {
+        cr.status.as_ref().is_some_and(|status| {
+            let is_current = status.observed_generation == cr.metadata.generation;
+            is_current && json!(status.addresses) == addresses && status.reason == "ClusterHealthy"
+        })
+    };
+    cluster.says("the switch to end", LIMIT, has_switched).await?;
+    settled(cluster).await
+}
