@@ -1,6 +1,7 @@
 //! `cargo sandbox bench`: measures what failures and changes cost, each against a baseline of the
 //! same run. A goal that is missed shows in the table, and does not fail the command.
 
+mod addresses;
 mod failures;
 mod fleet;
 mod idle;
@@ -31,6 +32,7 @@ const MEASUREMENTS: &[Measurement] = &[
     failures::busy_primary::MEASUREMENT,
     failures::lost_worker::NODE_TIMEOUT,
     // Changes
+    addresses::MEASUREMENT,
     upgrades::EMPTY,
     upgrades::WITH_DATA,
     slots::EMPTY,

@@ -1,0 +1,110 @@
+//! Measures what stable addresses cost, against Pod addresses: in the gaps of hand-overs and
+//! crashes, and in throughput.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use ledger::resp::key_slot;
+use ledger::{Options, WriteChecker};
+use serde_json::json;
+
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Figure, Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::load::outage_report::{LIMIT, median};
+use crate::harness::load::pipelines::{Command, Pipelines};
+use crate::harness::load::write_load::light_options;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::clients::changes::{crash_primary, settled};
+use crate::scenarios::rollout::pod_template::handed_over;
+
+pub(super) const MEASUREMENT: Measurement = Measurement {
+    name: "addresses",
+    run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
+};
+
+/// How often each figure is measured for its median. The two clusters take turns.
+const ROUNDS: usize = 5;
+/// Writes a second of each connection, which measures gaps to 5 ms.
+const RATE: f64 = 200.0;
+/// Round trips for the throughput. Each has one command, so that the network counts most.
+const WRITES: u32 = 20_000;
+
+#[derive(Clone, Copy)]
+enum Work {
+    HandOver,
+    Crash,
+    Writes,
+}
+
+async fn run(context: &TestContext, table: &Table) -> Result<()> {
+    let (stable, by_pod) = (create(context, "Service").await?, create(context, "Pod").await?);
+    for work in [Work::Writes, Work::HandOver, Work::Crash] {
+        let (mut times, mut baselines) = (Vec::new(), Vec::new());
+        for _ in 0..ROUNDS {
+            times.push(measure(context, &stable, work).await?);
+            baselines.push(measure(context, &by_pod, work).await?);
+        }
+        let (time, baseline) = (median(times), median(baselines));
+        let gap = |what| {
+            let row = Row::new(format!("gap of a {what} with stable addresses"), time);
+            row.against("Pod addresses", baseline).with_goal(Goal::RatioAtMost(1.5))
+        };
+        let rate = |time: Duration| Figure::new(f64::from(WRITES) / time.as_secs_f64(), "writes/s");
+        table.add(match work {
+            Work::HandOver => gap("hand-over"),
+            Work::Crash => gap("crash"),
+            Work::Writes => Row::new("one connection through a stable address", rate(time))
+                .against("a Pod address", rate(baseline))
+                .with_goal(Goal::RatioAtLeast(1.0 / 1.5)),
+        });
+    }
+    Ok(())
+}
+
+async fn create(context: &TestContext, addresses: &str) -> Result<Cluster> {
+    let cluster = context
+        .cluster(json!({ "shards": 3, "replicas": 1, "networking": { "addresses": addresses } }))
+        .await?;
+    settled(&cluster).await?;
+    Ok(cluster)
+}
+
+async fn measure(context: &TestContext, cluster: &Cluster, work: Work) -> Result<Duration> {
+    match work {
+        Work::Writes => time_of_writes(cluster).await,
+        Work::HandOver => gap_during(cluster, hand_over(context, cluster)).await,
+        Work::Crash => gap_during(cluster, crash_primary(context, cluster)).await,
+    }
+}
+
+async fn time_of_writes(cluster: &Cluster) -> Result<Duration> {
+    let mut pipelines = Pipelines::new(cluster, LIMIT).await?;
+    let write = [Command { slot: key_slot("key"), words: vec!["SET", "key", "value"] }];
+    let began = Instant::now();
+    for _ in 0..WRITES {
+        let replies = pipelines.send(&write).await?;
+        ensure!(replies.iter().all(|reply| reply.error().is_none()), "the reply is {replies:?}");
+    }
+    Ok(began.elapsed())
+}
+
+async fn hand_over(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    handed_over(context, cluster).await?;
+    let resource = format!("vkc/{}", cluster.name);
+    context
+        .kubectl(&["annotate", "-n", &cluster.namespace, &resource, "valkey.io/hand-over-"])
+        .await
+        .map(drop)
+}
+
+async fn gap_during(cluster: &Cluster, change: impl Future<Output = Result<()>>) -> Result<Duration> {
+    let checker = WriteChecker::start(Options { rate: RATE, ..light_options(cluster, 0).await? }).await?;
+    checker.wait_flowing().await?;
+    change.await?;
+    checker.wait_flowing().await?;
+    let gap = checker.stop().await?.longest_gap();
+    settled(cluster).await?;
+    Ok(gap)
+}
