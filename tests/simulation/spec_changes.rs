@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use simulation::sim::kubernetes;
 use simulation::sim::operator::mutant::Mutant;
-use simulation::sim::run::CALM;
+use simulation::sim::run::PATIENCE;
 use simulation::sim::run::tally::Tally;
 use simulation::sim::state::start::Start;
 use simulation::sim::state::trace::Trace;
@@ -233,14 +233,16 @@ fn every_change_of_size_ends_even_and_loses_nothing() {
 /// Number of upgrades in the sum. Whether primaries must be balanced at the end of one is random.
 const WORLDS: u64 = 6;
 
-/// Returns the duration in ticks of an upgrade of a 6×1 cluster with this budget. The seed
-/// determines how long Pods take to start.
+/// Returns the ticks until the last outdated Pod of a 6×1 cluster terminates, which ends its claim
+/// to this budget. The seed determines how long Pods take to start.
 fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
     let spec = ValkeyClusterSpec {
         shards: 6,
         replicas: 1,
         image: "valkey:9".to_owned(),
         max_disrupted_shards: IntOrString::Int(max_disrupted),
+        // Stable addresses add waits of their own, which neither measure shortens.
+        networking: serde_json::from_value(serde_json::json!({ "addresses": "Pod" })).unwrap(),
         ..ValkeyClusterSpec::default()
     };
     let mut w = world(&spec, seed, Trace::default());
@@ -248,9 +250,14 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
     w.rest().unwrap();
     let began = w.now;
     w.resource.desired = desired(&ValkeyClusterSpec { image: "valkey:10".to_owned(), ..spec }, 2);
+    let outdated: Vec<_> = w.kube.pods.values().map(|o| o.pod.uid.clone()).collect();
+    while w.kube.pods.values().any(|o| outdated.contains(&o.pod.uid) && !o.pod.terminating) {
+        assert!(w.now - began < PATIENCE, "the upgrade does not end");
+        w.step();
+    }
+    let ticks = w.now - began;
     w.rest().unwrap();
-    // Without the time that the cluster has to stay quiet.
-    w.now - began - 2 * CALM
+    ticks
 }
 
 #[test]

@@ -216,7 +216,7 @@ mod tests {
             max_disrupted_shards: IntOrString::String(max.to_owned()),
             ..Default::default()
         };
-        for (spec, expected) in [
+        for (spec, expected) in vec![
             (disrupted("0%"), "spec.maxDisruptedShards is neither"),
             (disrupted("some"), "spec.maxDisruptedShards is neither"),
             (ValkeyClusterSpec { shards: 0, ..Default::default() }, "set it to a number from 1 to 1000"),

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use crate::model::addresses::Route;
 use crate::model::external::ServiceTarget;
 use crate::model::history::DNS_CACHE_MS;
-use crate::model::{Phase, Shard};
+use crate::model::{NodeReport, Phase, Shard};
 use crate::view::{ClusterView, Member};
 
 /// The Service of a node, with its cluster IP.
@@ -103,7 +103,7 @@ fn has_name_of_other(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 
 fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.desired.host_names.is_some()
-        || v.members(shard).iter().filter_map(Member::node).any(|node| node.refers_to_names())
+        || v.members(shard).iter().filter_map(Member::node).any(NodeReport::refers_to_names)
 }
 
 /// Whether only the address with the name of its Pod suits the member for good, because DNS has or

@@ -4,7 +4,7 @@
 //! which it has a connection already uses that one again, and would be redirected for ever.
 
 use super::addresses;
-use super::shards::primary_or_designated;
+use super::shards::{has_slots, primary_or_designated};
 use crate::model::client_history::PROXY_LAG_MS;
 use crate::model::external::ServiceTarget;
 use crate::model::{Moment, NodeId, NodeReport, Shard};
@@ -40,6 +40,19 @@ pub(crate) fn end_of_route(seen: Moment) -> Moment {
 /// Whether the node has closed the connections of its clients after this moment.
 pub(crate) fn has_closed_after(v: &ClusterView<'_>, node: &NodeId, moment: Moment) -> bool {
     v.snapshot.history.clients.closed_at.get(node).is_some_and(|at| *at > moment)
+}
+
+/// Whether a worker may still send new connections to this member, although another one can take
+/// them. Once its Pod is gone, such a connection would hang until the client's timeout.
+pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    let (s, shard) = (v.snapshot, member.pod.shard);
+    let has_other = if has_slots(v, shard) {
+        v.primary(shard).is_some()
+    } else {
+        s.desired.shards().any(|other| v.primary(other).is_some())
+    };
+    let mut visits = s.history.clients.visits.get(&node.id).into_iter().flatten();
+    node.slots().is_empty() && has_other && visits.any(|(_, seen)| end_of_route(*seen) > s.now)
 }
 
 /// Whether the node is a former primary whose clients still need its redirects. Its address ends

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use crate::model::addresses::{Holder, Route};
 use crate::model::external::ServiceTarget;
 use crate::model::{
-    ApiStep, BlockReason, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Stage,
+    ApiStep, BlockReason, NodeReport, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Stage,
 };
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::connections::{end_of_route, has_closed_after};
@@ -80,7 +80,7 @@ fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
 /// Returns the stable addresses that some node gives to clients.
 fn listed_addresses(v: &ClusterView<'_>) -> BTreeSet<IpAddr> {
     let lists = v.peer_lists().iter().filter(|list| list.holders.iter().any(|(m, _)| m.takes_part()));
-    let listed = lists.flat_map(|list| list.lines()).filter_map(|(_, peer)| peer.announced);
+    let listed = lists.flat_map(|list| list.lines().filter_map(|(_, peer)| peer.announced));
     listed.chain(v.responding().filter_map(|(_, node)| node.announced_ip())).collect()
 }
 
@@ -92,7 +92,7 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
         .collect();
     let mut claimed = BTreeSet::new();
     for member in claimants(v, shard) {
-        let own = member.node().and_then(|node| node.announced_ip());
+        let own = member.node().and_then(NodeReport::announced_ip);
         let is_free = |address: &&Address<'_>| {
             !holders.contains_key(&address.index)
                 && (!listed.contains(&address.ip) || own == Some(address.ip))
@@ -161,7 +161,7 @@ fn better_address<'f, 'a>(
     if held.is_some() && is_added {
         return None;
     }
-    let announced = member.node().and_then(|node| node.announced_ip());
+    let announced = member.node().and_then(NodeReport::announced_ip);
     let better = free.filter(|address| fit(address) < held.as_ref().map_or(Fit::Reserved, fit));
     better.min_by_key(|address| {
         let is_wrong_kind = (fit(address) == Fit::Lasting) == is_added;
@@ -178,9 +178,7 @@ fn has_data(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// Whether clients may be led to the member: it runs, and is not about to end.
 fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     match member.observed {
-        Observed::Reported(node) => {
-            !node.slots().is_empty() || !(is_retired(member) || node.is_released(&member.pod.uid))
-        }
+        Observed::Reported(node) => !node.slots().is_empty() || !(is_retired(member) || member.is_stopping()),
         Observed::Unreachable(ProbeFailure::Refused) => false,
         Observed::Unreachable(_) | Observed::NotProbed => {
             let is_brief = v.snapshot.history.silent_for_ms(&member.pod.uid, v.snapshot.now) < SILENT_MS;

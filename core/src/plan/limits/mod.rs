@@ -312,10 +312,11 @@ fn goes_on_in_a_pause(v: &ClusterView<'_>, p: &Proposal) -> bool {
     match &p.step {
         Step::Api(ApiStep::SetGate { .. } | ApiStep::Apply(Object::Endpoints))
         | Step::Node(NodeStep::CloseClients { .. }) => true,
-        Step::Api(ApiStep::RouteService { .. }) => p.why == Reason::Repair,
         Step::Api(ApiStep::Apply(Object::Budget)) => v.snapshot.recorded.formation_complete,
         // Without a guard no replica could sync again, as Valkey would do by itself.
-        Step::Node(NodeStep::GuardFork { .. }) => p.why == Reason::Repair,
+        Step::Node(NodeStep::GuardFork { .. }) | Step::Api(ApiStep::RouteService { .. }) => {
+            p.why == Reason::Repair
+        }
         _ => false,
     }
 }

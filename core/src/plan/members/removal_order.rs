@@ -2,7 +2,7 @@
 //! one worker wherever that is possible.
 
 use crate::model::{NodeReport, Phase, PodName, Reason, Shard, WorkerName};
-use crate::plan::analysis::failover_candidates::failover_candidates;
+use crate::plan::analysis::failover_candidates::{failover_candidates, last_resort_candidates};
 use crate::plan::analysis::members;
 use crate::view::{ClusterView, Member};
 
@@ -35,9 +35,9 @@ pub(crate) fn next_removal<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Opti
     if let Some(member) = never_joined.max_by_key(|m| m.pod.index) {
         return Some(Removal::DeleteNeverJoined(member));
     }
-    if replacing
-        && primary_should_go_first(v, shard, primary)
-        && successor_of_primary(v, shard, primary).is_some()
+    // A successor counts even if clients cannot reach it yet.
+    let has_successor = || last_resort_candidates(v, shard).iter().any(|m| v.replacement_reason(m).is_none());
+    if replacing && primary_should_go_first(v, shard, primary) && is_due(v, shard, primary) && has_successor()
     {
         return Some(Removal::HandOverFirst);
     }
@@ -155,12 +155,17 @@ pub(crate) fn successor_of_primary<'v, 'a>(
     shard: Shard,
     primary: &Member<'a>,
 ) -> Option<&'v Member<'a>> {
-    let why = v.replacement_reason(primary).filter(|_| primary.is_staying())?;
+    let first = failover_candidates(v, shard).first().copied();
+    first.filter(|m| v.replacement_reason(m).is_none() && is_due(v, shard, primary))
+}
+
+/// Whether the primary is the next member to replace.
+fn is_due(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
+    let Some(why) = v.replacement_reason(primary).filter(|_| primary.is_staying()) else { return false };
     let others = v.staying(shard).filter(|m| m.pod.uid != primary.pod.uid);
     let spare = v.synced_replicas(shard).len() >= copies_without_replacement(v, shard);
     let last = || others.into_iter().all(|m| v.replacement_reason(m).is_none());
-    let due = why == Reason::Evacuate || (spare && (last() || primary_should_go_first(v, shard, primary)));
-    failover_candidates(v, shard).first().copied().filter(|m| due && v.replacement_reason(m).is_none())
+    why == Reason::Evacuate || (spare && (last() || primary_should_go_first(v, shard, primary)))
 }
 
 /// Returns how many copies the shard has without an additional replacement. A shard that gives its

@@ -10,7 +10,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{
     NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Slots, Stage, Waiting,
 };
-use crate::plan::analysis::connections::is_still_redirecting;
+use crate::plan::analysis::connections::{is_still_redirecting, is_still_routed_to};
 use crate::plan::analysis::failover_candidates::{hand_over_step, last_resort_candidates};
 use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shards::has_slots;
@@ -32,7 +32,7 @@ pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
         }
         let holds_nothing = node.slots().is_empty() && node.keys == 0;
         match &node.role {
-            _ if is_still_redirecting(v, node) => {
+            _ if is_still_redirecting(v, node) || (has_time(v, m) && is_still_routed_to(v, m, node)) => {
                 plan.waiting.push(keeps_serving(m, Stage::RemovingPods, "until its clients have moved"));
             }
             // Before the formation is complete, nothing waits for the member, whichever node it
@@ -71,12 +71,18 @@ fn is_isolated_duplicate_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
         && node.slots().minus(&others.fold(Slots::none(), |all, n| all.or(n.slots()))).is_empty()
 }
 
+fn has_time(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_MS)
+}
+
 /// Lets a stopping primary hand over first, to a replica that stays.
 fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mut Plan) {
     let leads = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
-    let has_time = m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_MS);
-    let candidate =
-        if has_time { successor(v, m) } else { last_resort_candidates(v, m.pod.shard).first().copied() };
+    let candidate = if has_time(v, m) {
+        successor(v, m)
+    } else {
+        last_resort_candidates(v, m.pod.shard).first().copied()
+    };
     match candidate.filter(|_| leads) {
         Some(to) => plan.steps.extend(hand_over_step(m, to, Reason::Repair, "the primary is terminating")),
         None => plan.waiting.push(keeps_serving(m, Stage::Syncing, "until a replica can take over")),

@@ -4,7 +4,7 @@ use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
 use valkey_cluster_core::model::announcement::{HOST_NAME, address_settings};
 use valkey_cluster_core::model::client_history::{Announced, PrimaryRecord};
 use valkey_cluster_core::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
-use valkey_cluster_core::model::{Moment, NodeReport, Observed, PodUid, Shard, Snapshot};
+use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shard, Snapshot};
 use valkey_cluster_core::plan::analysis::services::wanted_targets;
 use valkey_cluster_core::view::ClusterView;
 
@@ -36,7 +36,7 @@ pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
             }
         }
         ("used", "") => {
-            let places: Vec<Place> = s.kubernetes.pods.values().map(|pod| pod.place()).collect();
+            let places: Vec<Place> = s.kubernetes.pods.values().map(Pod::place).collect();
             for place in places {
                 settle(s, place, ServiceTarget::Member(place.0, place.1))?;
             }
@@ -103,7 +103,7 @@ pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> Done {
     let past = &mut s.history.clients;
     match pair(word) {
         ("announced", ms) => {
-            drop(past.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) }))
+            past.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) });
         }
         ("unsettled", ms) => drop(past.unsettled_since.insert(id, ago(ms)?)),
         ("tried", ms) => drop(past.tried_at.insert(id, ago(ms)?)),

@@ -25,7 +25,7 @@ use crate::sim::{TICK_MS, ticks};
 pub const CALM: i64 = 60;
 
 /// Maximum number of ticks from the last event to the final state.
-pub(crate) const PATIENCE: i64 = 3000;
+pub const PATIENCE: i64 = 3000;
 
 /// Under a load, the number of copies of a whole node that may take their time in addition.
 const COPIES: i64 = 30;
