@@ -93,7 +93,7 @@ struct Shape {
 }
 
 fn shape(w: &World) -> Shape {
-    let own = ["cluster-announce-human-nodename"];
+    let own = ["cluster-announce-human-nodename", "cluster-announce-client-ipv4"];
     let pods = || w.kube.pods.values();
     let shards: BTreeSet<Shard> = pods().map(|o| o.pod.shard).collect();
     let of = |shard: Shard| pods().filter(move |o| o.pod.shard == shard);

@@ -216,16 +216,19 @@ mod tests {
             max_disrupted_shards: IntOrString::String(max.to_owned()),
             ..Default::default()
         };
-        for (spec, expected) in vec![
-            (disrupted("0%"), "spec.maxDisruptedShards is neither"),
-            (disrupted("some"), "spec.maxDisruptedShards is neither"),
-            (ValkeyClusterSpec { shards: 0, ..Default::default() }, "set it to a number from 1 to 1000"),
-            (ValkeyClusterSpec { replicas: -1, ..Default::default() }, "spec.replicas is -1"),
-            (with("port", "1"), "remove it from spec.config"),
-            (with("maxmemory", "1\nport 2"), "one line of text"),
-            (with("cluster-node-timeout", "5"), "milliseconds from 500 to 60000"),
+        let error = |spec| desired(&stored(spec)).unwrap_err();
+        for (error, expected) in [
+            (error(disrupted("0%")), "spec.maxDisruptedShards is neither"),
+            (error(disrupted("some")), "spec.maxDisruptedShards is neither"),
+            (
+                error(ValkeyClusterSpec { shards: 0, ..Default::default() }),
+                "set it to a number from 1 to 1000",
+            ),
+            (error(ValkeyClusterSpec { replicas: -1, ..Default::default() }), "spec.replicas is -1"),
+            (error(with("port", "1")), "remove it from spec.config"),
+            (error(with("maxmemory", "1\nport 2")), "one line of text"),
+            (error(with("cluster-node-timeout", "5")), "milliseconds from 500 to 60000"),
         ] {
-            let error = desired(&stored(spec)).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
         let unread = desired(&ValkeyCluster::new("c", ValkeyClusterSpec::default())).unwrap_err();

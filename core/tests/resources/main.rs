@@ -10,6 +10,7 @@
 
 mod crd;
 mod default_exporter;
+mod endpoint_slices;
 mod karpenter;
 mod modules;
 mod pre_stop;

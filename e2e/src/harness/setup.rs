@@ -1,6 +1,7 @@
 //! Prepares the environment of every scenario: a Kubernetes with the operator installed. On the
 //! sandbox, both are built from this source tree.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use crate::external_cluster::{ExternalCluster, Options};
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::environment::ClusterAccess;
 use crate::harness::operator::operator_install;
+use crate::harness::wait::eventually;
 use sandbox::progress::Progress;
 use sandbox::{Sandbox, UpOptions};
 
@@ -57,6 +59,9 @@ pub async fn prepare_contexts(
         context.sweep().await?;
         contexts.push(context);
     }
+    for context in &contexts {
+        wait_for_services(context).await?;
+    }
     Ok(contexts)
 }
 
@@ -66,7 +71,19 @@ pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<T
     let context =
         TestContext::new(installation.kubernetes, installation.client, Suite::Full, progress.clone());
     context.sweep().await?;
+    wait_for_services(&context).await?;
     Ok(context)
+}
+
+/// Waits until tests reach the Services of a sandbox. The kube-proxy of the control plane first
+/// looks for its Node for 30 s.
+async fn wait_for_services(context: &TestContext) -> Result<()> {
+    let Some(sandbox) = context.kubernetes().sandbox() else { return Ok(()) };
+    let api_server = SocketAddr::new(sandbox.shape().ip_family.primary().api_service, 443);
+    eventually("kube-proxy on the control plane", Duration::from_mins(2), async || {
+        tokio::time::timeout(Duration::from_secs(1), sandbox.connect(api_server)).await?.map(drop)
+    })
+    .await
 }
 
 /// Starts and installs what is missing or outdated, and records the duration of each phase.

@@ -43,11 +43,12 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
         let line = n.users.as_ref().and_then(|u| u.get(OPERATOR_USER));
         line.is_some_and(|line| password_digests(line).eq([accounts.operator.as_str()]))
     };
-    // A member that is not listed may run all the same: a watch lags behind, and the node may start
-    // with the previous files.
+    // A member that is pending or not listed may run all the same: a watch lags behind, and the node
+    // may start with the previous files.
+    let is_starting = v.all_members().any(|m| m.pod.phase == Phase::Pending);
     let there = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
     let all_there = v.snapshot.desired.shards().all(|shard| there(shard) >= v.snapshot.desired.copies());
-    if all_there && all_nodes_reply(v) && v.responding().all(|(_, n)| only_now(n)) {
+    if all_there && !is_starting && all_nodes_reply(v) && v.responding().all(|(_, n)| only_now(n)) {
         let note = "no node accepts the operator's previous password any more";
         plan.steps.push(Proposal::new(ApiStep::DropPreviousPassword, Reason::Settings, note));
     } else {

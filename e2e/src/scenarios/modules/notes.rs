@@ -109,9 +109,11 @@ impl Notes {
     /// Checks that each note is on its primary, and on every replica of that. No slot may move.
     pub(super) async fn ensure_kept(&self, cluster: &Cluster) -> Result<()> {
         let (owners, mut found) = (Pipelines::new(cluster, ANSWER).await?, 0);
+        let routes = cluster.routes().await?;
+        let pod_of = |note: &Note| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
         for shard in cluster.check().await?.shards() {
             let primary = shard.primary_addr.context("a primary does not reply")?;
-            let is_own = |note: &Note| owners.owner(key_slot(&note.key())) == Some(primary);
+            let is_own = |note: &Note| pod_of(note) == Some(primary.ip());
             let own: Vec<Note> = self.acknowledged.iter().copied().filter(is_own).collect();
             read_notes(cluster, primary, &own).await?;
             for replica in &shard.replicas {

@@ -1,0 +1,45 @@
+//! The `EndpointSlices` of stable addresses.
+
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use kube::ResourceExt as _;
+use testkit::plan_world::parse_world;
+use valkey_cluster_core::resources::endpoint_slices::build_endpoint_slices;
+
+/// Returns a line for each slice of a cluster with one shard and one replica.
+fn slices(differences: &[&str]) -> Vec<String> {
+    let world = parse_world(&[&["cluster 1x1 healthy"], differences].concat()).unwrap();
+    build_endpoint_slices(&world).iter().map(describe).collect()
+}
+
+fn describe(slice: &EndpointSlice) -> String {
+    let endpoint = |endpoint: &Endpoint| {
+        let conditions = endpoint.conditions.clone().unwrap();
+        assert_eq!(conditions.serving, Some(true));
+        assert_ne!(conditions.ready, conditions.terminating, "a fallback must never count as ready");
+        let name =
+            if conditions.ready == Some(true) { endpoint.hostname.as_deref().unwrap() } else { "else" };
+        format!("{name} {}", endpoint.addresses.join("+"))
+    };
+    let endpoints: Vec<String> = slice.endpoints.iter().map(endpoint).collect();
+    format!("{}: {}", slice.labels()["kubernetes.io/service-name"], endpoints.join(", "))
+}
+
+#[test]
+fn pod_addresses_need_no_slice() {
+    assert_eq!(slices(&["names used"]), [""; 0]);
+}
+
+#[test]
+fn a_held_address_falls_back_to_the_other_members_that_stay() {
+    let stable = "addresses Service used served";
+    assert_eq!(slices(&[stable]), ["valkey-c-0-0: else 10.0.0.1", "valkey-c-0-1: else 10.0.0.0"]);
+    assert_eq!(slices(&[stable, "pod 0-1 terminating"]), ["valkey-c-0-1: else 10.0.0.0"]);
+}
+
+#[test]
+fn host_names_resolve_to_the_services() {
+    assert_eq!(
+        slices(&["names used", "addresses Service used served"])[0],
+        "internal-c-nodes: valkey-c-0-0 10.96.0.0, valkey-c-0-1 10.96.0.1, valkey-c-0-2 10.96.0.2"
+    );
+}
