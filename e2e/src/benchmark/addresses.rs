@@ -57,7 +57,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
             Work::Crash => gap("crash"),
             Work::Writes => Row::new("one connection through a stable address", rate(time))
                 .against("a Pod address", rate(baseline))
-                .with_goal(Goal::RatioAtLeast(1.0 / 1.5)),
+                .with_goal(Goal::RatioAtLeast(0.67)),
         });
     }
     Ok(())
