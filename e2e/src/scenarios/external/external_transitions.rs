@@ -106,7 +106,8 @@ async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<
 
     set_finalizers(exposed, &held, Value::Null).await?;
     exposed.change(json!({ "replicas": 1 })).await?;
-    ensure_services(exposed, "ClusterIP", 3).await?;
+    // The address that the second replica has added stays.
+    ensure_services(exposed, "ClusterIP", 4).await?;
     ensure_open_nodes(&exposed.cluster, 2).await
 }
 
