@@ -9,9 +9,11 @@ use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::runtime::reflector::{self, Store};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, Resource, ResourceExt as _};
+use kubectl_valkey::port_forward::cluster_ip;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use valkey_cluster_operator::resources::labels;
+use valkey_cluster_operator::resources::node_services::recorded_route;
 
 /// The present Services and Pods of a cluster. The watches end with the last clone.
 #[derive(Clone)]
@@ -78,10 +80,6 @@ fn is_stable(service: &Service) -> bool {
     service.annotations().contains_key(labels::LEADS_TO)
 }
 
-fn cluster_ip(service: &Service) -> Option<IpAddr> {
-    service.spec.as_ref()?.cluster_ip.as_ref()?.parse().ok()
-}
-
 fn holder(service: &Service) -> Option<IpAddr> {
-    service.annotations().get(labels::HOLDER)?.split_once(' ')?.1.parse().ok()
+    Some(recorded_route(service)?.holder?.pod_ip)
 }
