@@ -45,10 +45,10 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
     };
     // A member that is pending or not listed may run all the same: a watch lags behind, and the node
     // may start with the previous files.
-    let is_starting = v.all_members().any(|m| m.pod.phase == Phase::Pending);
+    let starting = v.all_members().find(|m| m.pod.phase == Phase::Pending);
     let there = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
     let all_there = v.snapshot.desired.shards().all(|shard| there(shard) >= v.snapshot.desired.copies());
-    if all_there && !is_starting && all_nodes_reply(v) && v.responding().all(|(_, n)| only_now(n)) {
+    if all_there && starting.is_none() && all_nodes_reply(v) && v.responding().all(|(_, n)| only_now(n)) {
         let note = "no node accepts the operator's previous password any more";
         plan.steps.push(Proposal::new(ApiStep::DropPreviousPassword, Reason::Settings, note));
     } else {
@@ -59,6 +59,9 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
             .collect();
         if let Some(first) = unreachable.first() {
             let message = format!("Password rotation waits for {first}, which is not responding");
+            plan.wait(None, Stage::Agreeing, message);
+        } else if let Some(member) = starting {
+            let message = format!("Password rotation waits for {}, which has not started", member.pod.name);
             plan.wait(None, Stage::Agreeing, message);
         }
     }
