@@ -51,7 +51,7 @@ func execute(client *redis.ClusterClient, words []string) string {
 
 func main() {
 	go func() {
-		for range connect().Subscribe(context.Background(), "news").Channel() {
+		for range connect().Subscribe(context.Background(), os.Getenv("CHANNEL")).Channel() {
 			fmt.Println("message")
 		}
 	}()

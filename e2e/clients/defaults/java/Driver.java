@@ -13,6 +13,7 @@ final class Driver {
     static final String HOST = System.getenv("HOST");
     static final String USER = System.getenv("VALKEY_USER");
     static final String PASSWORD = System.getenv("VALKEY_PASSWORD");
+    static final String CHANNEL = System.getenv("CHANNEL");
     static final boolean IS_TUNED = System.getenv("TUNED") != null;
 
     record Client(BiConsumer<String, String> set, UnaryOperator<String> get) {}

@@ -36,7 +36,7 @@ public class JedisClient {
                     public void onMessage(String channel, String message) {
                         Driver.onMessage();
                     }
-                }, "news");
+                }, Driver.CHANNEL);
             } catch (JedisException error) {
                 System.err.println(error);
             }

@@ -5,7 +5,8 @@ import org.redisson.config.Config;
 /** Redisson. It reads from replicas by default. */
 public class RedissonClient {
     public static void main(String[] arguments) throws Exception {
-        connect().getTopic("news", StringCodec.INSTANCE).addListener(String.class, (channel, text) -> Driver.onMessage());
+        var topic = connect().getTopic(Driver.CHANNEL, StringCodec.INSTANCE);
+        topic.addListener(String.class, (channel, text) -> Driver.onMessage());
         Driver.run(() -> {
             var valkey = connect();
             return new Driver.Client(

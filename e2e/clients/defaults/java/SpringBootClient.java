@@ -18,7 +18,7 @@ public class SpringBootClient {
     public static void main(String[] arguments) throws Exception {
         RedisMessageListenerContainer listeners = new RedisMessageListenerContainer();
         listeners.setConnectionFactory(start().getBean(RedisConnectionFactory.class));
-        listeners.addMessageListener((message, pattern) -> Driver.onMessage(), new ChannelTopic("news"));
+        listeners.addMessageListener((message, pattern) -> Driver.onMessage(), new ChannelTopic(Driver.CHANNEL));
         listeners.afterPropertiesSet();
         listeners.start();
         Driver.run(() -> {

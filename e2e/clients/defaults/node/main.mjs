@@ -2,7 +2,7 @@
 
 import { createInterface } from "node:readline";
 
-const { HOST: host, VALKEY_USER: username, VALKEY_PASSWORD: password, TUNED: isTuned } = process.env;
+const { HOST: host, CHANNEL: channel, VALKEY_USER: username, VALKEY_PASSWORD: password, TUNED: isTuned } = process.env;
 const port = 6379;
 const onMessage = () => console.log("message");
 
@@ -13,7 +13,7 @@ const libraries = {
     const timeouts = { socketTimeout: 3000, connectTimeout: 2000, keepAlive: 3000 };
     const client = new Cluster([{ host, port }], { redisOptions: { username, password, ...(isTuned && timeouts) } });
     client.on("error", console.error);
-    if (listener) await client.on("message", listener).subscribe("news");
+    if (listener) await client.on("message", listener).subscribe(channel);
     return client;
   },
   async "node-redis"(listener) {
@@ -22,15 +22,16 @@ const libraries = {
     const defaults = { username, password, ...(isTuned && timeouts) };
     const client = createCluster({ rootNodes: [{ socket: { host, port } }], defaults });
     await client.on("error", console.error).connect();
-    if (listener) await client.subscribe("news", listener);
+    if (listener) await client.subscribe(channel, listener);
     return client;
   },
   async glide(listener) {
     const { GlideClusterClient, GlideClusterClientConfiguration } = await import("@valkey/valkey-glide");
-    const channelsAndPatterns = { [GlideClusterClientConfiguration.PubSubChannelModes.Exact]: new Set(["news"]) };
+    const channelsAndPatterns = { [GlideClusterClientConfiguration.PubSubChannelModes.Exact]: new Set([channel]) };
     return GlideClusterClient.createClient({
       addresses: [{ host, port }],
       credentials: { username, password },
+      ...(isTuned && { periodicChecks: { duration_in_sec: 1 } }),
       pubsubSubscriptions: listener && { channelsAndPatterns, callback: listener },
     });
   },

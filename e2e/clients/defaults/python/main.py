@@ -24,7 +24,7 @@ def say(line: str) -> None:
 def listen(client: RedisCluster) -> None:
     """Goes on after each error, which redis-py leaves to the application."""
     subscription = client.pubsub(ignore_subscribe_messages=True)
-    subscription.subscribe("news")
+    subscription.subscribe(os.environ["CHANNEL"])
     while True:
         try:
             if subscription.get_message(timeout=1):

@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
-use ledger::resp::{SLOTS, tag_for};
+use ledger::resp::{Access, Connection, SLOTS, tag_for};
 use sandbox::Sandbox;
 use tokio::io::{AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
@@ -18,18 +19,22 @@ use tokio::task::JoinSet;
 use valkey_cluster_operator::util::mutex::lock;
 
 use super::changes::CLIENT_WORKER;
+use super::topology::announced_hosts;
 use crate::harness::fault_guard::parse_worker;
 use crate::harness::load::client_library::{Library, Process};
 use crate::harness::load::pipelines::{Command, Pipelines};
-use crate::harness::valkey_cluster::Cluster;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
 
 /// The number of keys, which are spread evenly over the slots.
 const LANES: u16 = 8;
 /// The time between two writes to a key.
-pub(super) const PACE: Duration = Duration::from_millis(200);
+const PACE: Duration = Duration::from_millis(200);
 /// Limit for a program to start on a busy machine.
 const START: Duration = Duration::from_mins(3);
+/// Limit for a publisher to reach a node.
+const PATIENCE: Duration = Duration::from_secs(1);
 /// The value of the keys that are only read.
 const CONSTANT: &str = "constant";
 
@@ -82,7 +87,7 @@ struct State {
 }
 
 /// The input and the output of a program.
-struct Channel {
+struct Pipes {
     input: tokio::sync::Mutex<ChildStdin>,
     state: Mutex<State>,
 }
@@ -91,7 +96,9 @@ struct Channel {
 pub(super) struct Application {
     /// Whether it has the settings of the manual instead of the default ones.
     pub(super) is_tuned: bool,
-    channel: Arc<Channel>,
+    /// The channel of its subscriber, which no other one has.
+    channel: String,
+    pipes: Arc<Pipes>,
     _tasks: JoinSet<()>,
     _process: Child,
 }
@@ -107,39 +114,58 @@ impl Application {
     ) -> Result<Self> {
         let mut shell = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "sh")?;
         shell.env("HOST", format!("valkey-{}.{}.svc.cluster.local", cluster.name, cluster.namespace));
+        let channel = format!("news-{:08x}", rand::random::<u32>());
+        shell.env("CHANNEL", &channel);
         shell.env("VALKEY_USER", cluster.login.user.as_deref().unwrap_or_default());
         shell.env("VALKEY_PASSWORD", cluster.login.password.as_deref().unwrap_or_default());
         shell.env_remove("TUNED").envs(is_tuned.then_some(("TUNED", "yes")));
         let log = sandbox.instance().path(format!("client-{}.log", library.name));
         let Process { child, input, output } = library.spawn(shell, program, &log)?;
-        let channel = Arc::new(Channel { input: input.into(), state: Mutex::default() });
+        let pipes = Arc::new(Pipes { input: input.into(), state: Mutex::default() });
         let mut tasks = JoinSet::new();
-        tasks.spawn(Arc::clone(&channel).read(output));
+        tasks.spawn(Arc::clone(&pipes).read(output));
         for lane in 0..LANES {
-            tasks.spawn(Arc::clone(&channel).keep_busy(lane));
+            tasks.spawn(Arc::clone(&pipes).keep_busy(lane));
         }
-        let application = Self { is_tuned, channel, _tasks: tasks, _process: child };
+        for host in announced_hosts(cluster).await? {
+            let address = SocketAddr::new(host.parse()?, CLIENT_PORT);
+            tasks.spawn(publish(cluster.open_access(), address, channel.clone()));
+            tokio::time::sleep(PACE / 2).await;
+        }
+        let application = Self { is_tuned, channel, pipes, _tasks: tasks, _process: child };
         let first = application.noticed(START).await;
         ensure!(first.stuck.is_empty(), "{} does not start: {first}; see {}", library.name, log.display());
         Ok(application)
     }
 
+    /// Whether its subscriber is connected to a node on this worker.
+    pub(super) async fn is_subscribed_on(&self, cluster: &Cluster, worker: &str) -> Result<bool> {
+        for (pod, _) in cluster.workers().await?.iter().filter(|(_, on)| *on == worker) {
+            let found =
+                Server::of_pod(cluster, pod).await?.call(&["PUBSUB", "CHANNELS", &self.channel]).await?;
+            if found.items().is_some_and(|channels| !channels.is_empty()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Wakes the idle client, waits this long at most until all clients work, and returns what they
     /// have noticed since the last call.
     pub(super) async fn noticed(&self, limit: Duration) -> Noticed {
-        let (channel, began) = (&self.channel, Instant::now());
+        let (pipes, began) = (&self.pipes, Instant::now());
         let wake = async {
-            let writes = join_all((0..LANES).map(|lane| channel.write_until_acknowledged("idle", lane)));
+            let writes = join_all((0..LANES).map(|lane| pipes.write_until_acknowledged("idle", lane)));
             (tokio::time::timeout(limit, writes).await.is_ok(), began.elapsed())
         };
         let since = |at: &Instant| *at > began;
-        let busy = channel
+        let busy = pipes
             .comes_true(limit, |s| s.served.values().filter(|at| since(at)).count() == usize::from(LANES));
-        let subscriber = channel.comes_true(limit, |state| state.heard.as_ref().is_some_and(since));
+        let subscriber = pipes.comes_true(limit, |state| state.heard.as_ref().is_some_and(since));
         let ((is_awake, idle), busy, subscriber) = tokio::join!(wake, busy, subscriber);
         let clients = [("busy", busy), ("idle", is_awake), ("subscriber", subscriber)];
         let stuck = clients.into_iter().filter(|(_, works)| !works).map(|(client, _)| client).collect();
-        Noticed { idle, stuck, ..std::mem::take(&mut lock(&channel.state).noticed) }
+        Noticed { idle, stuck, ..std::mem::take(&mut lock(&pipes.state).noticed) }
     }
 }
 
@@ -154,6 +180,18 @@ pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
     pipelines.wait_for_replicas(1).await.context("write the constant keys")
 }
 
+/// Publishes through one address. With all addresses doing so, a gap is that of the subscriber.
+async fn publish(access: Access, address: SocketAddr, channel: String) {
+    loop {
+        let connection = Connection::open(&access, address, PATIENCE).await;
+        tokio::time::sleep(PACE).await;
+        let Ok(mut node) = connection else { continue };
+        while node.call(&["PUBLISH", &channel, "hello"], PATIENCE).await.is_ok() {
+            tokio::time::sleep(PACE * 3).await;
+        }
+    }
+}
+
 fn slot(lane: u16) -> u16 {
     SLOTS / LANES * lane + SLOTS / LANES / 2
 }
@@ -162,7 +200,7 @@ fn key(name: &str, lane: u16) -> String {
     format!("{name}:{{{}}}", tag_for(slot(lane)))
 }
 
-impl Channel {
+impl Pipes {
     async fn read(self: Arc<Self>, mut output: Lines<BufReader<ChildStdout>>) {
         while let Ok(Some(line)) = output.next_line().await {
             let mut state = lock(&self.state);

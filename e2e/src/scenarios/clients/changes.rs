@@ -128,12 +128,18 @@ async fn drain(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
     Ok(cordon)
 }
 
-/// Switches the worker of a primary off, and waits for its successor.
+/// Returns the worker of [`Change::LostWorker`], which has neither the applications nor the leading
+/// operator.
+pub(super) async fn worker_to_lose(context: &TestContext) -> Result<String> {
+    let others = workers_without_leader(context).await?;
+    others.into_iter().find(|worker| worker != CLIENT_WORKER).context("there is no third worker")
+}
+
+/// Switches a worker with a primary off, and waits for its successor.
 async fn lose_worker(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
-    let mut others = workers_without_leader(context).await?;
-    others.retain(|worker| worker != CLIENT_WORKER);
-    let on_other = async || primary_on(cluster, |worker| others.iter().any(|other| other == worker)).await;
-    let (shard, primary, worker) = eventually("a primary on another worker", LIMIT, on_other).await?;
+    let worker = worker_to_lose(context).await?;
+    let primary_there = async || primary_on(cluster, |other| other == worker).await;
+    let (shard, primary, _) = eventually("a primary on that worker", LIMIT, primary_there).await?;
     let fault = power_off(context.sandbox("switches a worker off")?, &worker)?;
     eventually("a replica to take over", LIMIT, async || {
         ensure!(cluster.primary_of(shard).await? != primary, "{primary} is the primary");

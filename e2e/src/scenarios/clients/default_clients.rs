@@ -2,27 +2,24 @@
 //! Each runs a busy client, an idle one and a subscriber. All recover by themselves, and none
 //! reads a wrong value.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
-use ledger::resp::{Access, Connection, Credentials};
+use ledger::resp::Credentials;
 use sandbox::Sandbox;
 use sandbox::build_cache::Cache;
 use serde_json::json;
-use tokio::task::JoinSet;
 
-use super::application::{Application, PACE, write_constants};
-use super::changes::{Change, settled};
+use super::application::{Application, write_constants};
+use super::changes::{Change, settled, worker_to_lose};
 use super::libraries::LIBRARIES;
-use super::topology::announced_hosts;
 use crate::harness::backup_storage::write_secret;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::client_library::Library;
-use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
+use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -38,8 +35,9 @@ const GOAL: Duration = Duration::from_secs(2);
 const LONGEST_GAP: Duration = Duration::from_secs(20);
 /// Limit for a client to work again after a change. Lettuce gives a command up after a minute.
 const RECOVERY: Duration = Duration::from_secs(90);
-/// Limit for a publisher to reach a node.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How often a program is started until its subscriber picks a node on a given worker. One in three
+/// does.
+const MOST_STARTS: usize = 40;
 
 /// A library with its built program.
 struct Participant {
@@ -61,6 +59,20 @@ impl Participant {
         }
         Ok(())
     }
+
+    /// Starts the program again until its subscriber is connected to a node on this worker.
+    async fn subscribe_on(&mut self, sandbox: &Sandbox, cluster: &Cluster, worker: &str) -> Result<()> {
+        for _ in 0..MOST_STARTS {
+            self.prepare(sandbox, cluster, Change::LostWorker).await?;
+            if let Some(application) = &self.application
+                && application.is_subscribed_on(cluster, worker).await?
+            {
+                return Ok(());
+            }
+            self.application = None;
+        }
+        bail!("{} never subscribes on {worker}", self.library.name)
+    }
 }
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -76,15 +88,15 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let cluster = create_cluster(context).await?;
     write_constants(&cluster).await?;
-    let mut publishers = JoinSet::new();
-    for host in announced_hosts(&cluster).await? {
-        publishers.spawn(publish(cluster.open_access(), SocketAddr::new(host.parse()?, CLIENT_PORT)));
-        tokio::time::sleep(PACE / 2).await;
-    }
 
     let mut faults = Vec::new();
     for &change in changes {
         try_join_all(participants.iter_mut().map(|p| p.prepare(sandbox, &cluster, change))).await?;
+        if change == Change::LostWorker {
+            let worker = worker_to_lose(context).await?;
+            let placed = participants.iter_mut().map(|p| p.subscribe_on(sandbox, &cluster, &worker));
+            try_join_all(placed).await?;
+        }
         // What they have noticed so far belongs to their start.
         join_all(participants.iter().flat_map(|p| &p.application).map(|a| a.noticed(RECOVERY))).await;
         let fault = change.make(context, &cluster).await?;
@@ -134,17 +146,4 @@ async fn judge(context: &TestContext, change: Change, participants: &mut [Partic
         exceeds(LONGEST_GAP).then_some(line)
     };
     join_all(participants.iter_mut().map(judge_one)).await.into_iter().flatten().collect()
-}
-
-/// Publishes to the channel `news` through one address. With all addresses doing so, a gap is that
-/// of a subscriber.
-async fn publish(access: Access, address: SocketAddr) {
-    loop {
-        let connection = Connection::open(&access, address, PATIENCE).await;
-        tokio::time::sleep(PACE).await;
-        let Ok(mut node) = connection else { continue };
-        while node.call(&["PUBLISH", "news", "hello"], PATIENCE).await.is_ok() {
-            tokio::time::sleep(PACE * 3).await;
-        }
-    }
 }

@@ -17,7 +17,7 @@ pub(super) const LIBRARIES: [(&Library, &[Change]); 9] = [
     (&GO_REDIS, &[Change::LostWorker]),
     (&IOREDIS, &[Change::LostWorker]),
     (&NODE_REDIS, &[Change::LostWorker]),
-    (&GLIDE, &[]),
+    (&GLIDE, &[Change::LostWorker]),
 ];
 
 /// Returns the command that builds a program with the libraries of a Maven profile.
