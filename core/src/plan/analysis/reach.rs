@@ -1,6 +1,8 @@
 //! Whether clients can be sent to a member: its address works, and the other nodes know it.
 
-use super::{addresses, outside};
+use super::addresses::{self, Address, Fit};
+use super::members::is_retired;
+use super::outside;
 use crate::model::NodeReport;
 use crate::view::{ClusterView, Member};
 
@@ -48,6 +50,24 @@ pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bo
     }
 }
 
+/// Whether the member is about to exchange the spare address for a usual one. Some libraries refuse
+/// a redirect to an address that they have not seen before.
+fn awaits_usual_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    let is_passed_on = |address: Address<'_>| {
+        let holder = address.route.and_then(|route| route.holder.as_ref());
+        match holder.and_then(|holder| v.by_id(&holder.node)) {
+            Some(other) if other.pod.uid == member.pod.uid => true,
+            Some(other) => other.link().is_some() && (is_retired(other) || other.is_stopping()),
+            None => true,
+        }
+    };
+    let mut usual = addresses::of_shard(v, member.pod.shard)
+        .filter(|address| addresses::fit(v, member, address.index) == Fit::Lasting);
+    addresses::is_at_spare(v, member)
+        && announced_ms(v, member, node) < PATIENCE_MS
+        && usual.any(is_passed_on)
+}
+
 /// Whether the member may get slots or take over: clients inside and outside reach it, and have
 /// been able to for `spec.networking.minReachableSeconds`.
 pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
@@ -55,5 +75,7 @@ pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool
         let uses_service = node.announced_ip().is_some() || outside::outside_endpoint(v, node).is_some();
         uses_service && announced_ms(v, member, node) < v.snapshot.desired.access.min_reachable_ms
     };
-    has_stable_address(v, member) && outside::is_reached(v, member) && !member.node().is_some_and(is_early)
+    let has_to_wait =
+        member.node().is_some_and(|node| is_early(node) || awaits_usual_address(v, member, node));
+    has_stable_address(v, member) && outside::is_reached(v, member) && !has_to_wait
 }
