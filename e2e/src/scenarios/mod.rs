@@ -142,11 +142,12 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// what `scale_shards` does at once, and two builds of an image take minutes. Simulated runs and
 /// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
 /// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
+/// Simulated scripts have the shapes of `required_spread`.
 /// Tests of the plans and on real processes cover the failures of backups, restores and refills, a
 /// frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
 /// `balance_traffic` stands for the other two measures, and `external_gateway` for the other ways
 /// from outside.
-const FULL_ONLY: [&str; 23] = [
+const FULL_ONLY: [&str; 24] = [
     "autoscaler",
     "backup_failures",
     "backup_when_full",
@@ -165,6 +166,7 @@ const FULL_ONLY: [&str; 23] = [
     "module_matrix",
     "refill",
     "reproducible_image",
+    "required_spread",
     "restore_failures",
     "restore_layouts",
     "scale_under_load",
@@ -174,7 +176,7 @@ const FULL_ONLY: [&str; 23] = [
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all
 /// the time, and need [`CORES`] each.
-const WAITING: [&str; 24] = [
+const WAITING: [&str; 25] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -189,6 +191,7 @@ const WAITING: [&str; 24] = [
     "invalid_spec",
     "killed_during_creation",
     "leader_failover",
+    "manual",
     "many_clusters",
     "namespaced_install",
     "neighbours",
