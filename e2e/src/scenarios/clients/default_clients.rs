@@ -19,6 +19,7 @@ use super::libraries::LIBRARIES;
 use crate::harness::backup_storage::write_secret;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::client_library::Library;
+use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
 
@@ -38,6 +39,8 @@ const RECOVERY: Duration = Duration::from_secs(90);
 /// How often a program is started until its subscriber picks a node on a given worker. One in three
 /// does.
 const MOST_STARTS: usize = 40;
+/// More connections than the programs together have to one node.
+const CROWD: usize = 150;
 
 /// A library with its built program.
 struct Participant {
@@ -94,6 +97,7 @@ async fn run(context: &TestContext) -> Result<()> {
         try_join_all(participants.iter_mut().map(|p| p.prepare(sandbox, &cluster, change))).await?;
         if change == Change::LostWorker {
             let worker = worker_to_lose(context).await?;
+            let _crowd = crowd_other_workers(&cluster, &worker).await?;
             let placed = participants.iter_mut().map(|p| p.subscribe_on(sandbox, &cluster, &worker));
             try_join_all(placed).await?;
         }
@@ -124,6 +128,18 @@ async fn create_cluster(context: &TestContext) -> Result<Cluster> {
     cluster.change(json!({ "shards": 3, "replicas": 1, "users": users })).await?;
     settled(&cluster).await?;
     Ok(cluster)
+}
+
+/// Opens idle connections to the nodes of all other workers. Lettuce subscribes on the node with the
+/// fewest clients.
+async fn crowd_other_workers(cluster: &Cluster, worker: &str) -> Result<Vec<Server>> {
+    let mut connections = Vec::new();
+    for (pod, address) in cluster.addresses().await? {
+        if cluster.workers().await?.get(&pod).is_some_and(|other| other != worker) {
+            connections.extend(try_join_all((0..CROWD).map(|_| Server::at(cluster, address))).await?);
+        }
+    }
+    Ok(connections)
 }
 
 /// Prints what each application has noticed, and returns what it should not have. One that has not
