@@ -78,6 +78,7 @@ impl<'w> Canon<'w> {
     fn text(mut self) -> String {
         self.spec();
         self.machines();
+        self.services();
         for node in self.w.valkey.nodes.values() {
             self.node(node);
         }
@@ -142,6 +143,15 @@ impl<'w> Canon<'w> {
         let next = kube.free_addresses().map(|ip| self.ips.get(&ip).copied()).collect::<Vec<_>>();
         if kube.reuse_addresses {
             let _ = write!(self.out, "{next:?}");
+        }
+    }
+
+    fn services(&mut self) {
+        for (target, service) in &self.w.services.all {
+            let route = service.route.as_ref();
+            let holder = route.and_then(|route| route.holder.as_ref()).map(|holder| self.id(&holder.node));
+            let ends = (route.map(|route| route.to), service.selected(self.w.now));
+            let _ = write!(self.out, "{target:?}{ends:?}{holder:?}|");
         }
     }
 
