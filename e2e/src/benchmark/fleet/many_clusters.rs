@@ -106,6 +106,8 @@ fn is_ready(cluster: &ValkeyCluster) -> bool {
 async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet) -> Result<()> {
     let mut new = cluster(namespace, NAME);
     (new.metadata.uid, new.spec.replicas) = (Some(namespace.to_owned()), 1);
+    // The simulated API server gives Services no address, and the operator would keep waiting for them.
+    new.spec.networking = Some(serde_json::from_value(serde_json::json!({ "addresses": "Pod" }))?);
     api.put(&new);
     ready_pair(api, namespace, kubelet, None).await.map(drop)
 }
