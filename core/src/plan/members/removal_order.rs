@@ -133,7 +133,9 @@ fn only_remaining_worker<'v>(
     without: &Member<'_>,
 ) -> Option<&'v WorkerName> {
     let stays = |m: &&Member<'_>| m.pod.uid != without.pod.uid && has_synced_data(v, m);
-    let left: Vec<_> = v.staying(shard).filter(stays).collect();
+    // A terminating primary counts, too: it may serve until its replacement is in sync.
+    let terminating = v.primary(shard).map(|(primary, _)| primary).filter(|primary| !primary.is_staying());
+    let left: Vec<_> = v.staying(shard).chain(terminating).filter(stays).collect();
     let place = left.first()?.pod.worker.as_ref()?;
     let all_there = left.len() > 1 && !left.iter().any(|m| is_elsewhere(m, place));
     (all_there && is_elsewhere(without, place)).then_some(place)
