@@ -140,9 +140,13 @@ fn record_unsettled_nodes(past: &mut ClientHistory, s: &Snapshot) {
     for (_, node) in members(s).filter(|(_, node)| node.replication_enabled) {
         let announced = node.announced_ip();
         if announced.is_none() || held.get(&node.id).is_none_or(|held| *held != [announced]) {
-            // The wait begins when the operator may act again.
-            let since = before.get(&node.id).copied().or((!s.desired.paused).then_some(s.now));
-            past.unsettled_since.extend(since.map(|since| (node.id.clone(), since)));
+            let since = match before.get(&node.id) {
+                Some(since) => *since,
+                // The wait begins when the operator may act again.
+                None if s.desired.paused => continue,
+                None => s.now,
+            };
+            past.unsettled_since.insert(node.id.clone(), since);
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use crate::model::addresses::Route;
+use crate::model::addresses::{Holder, Route};
 use crate::model::external::ServiceTarget;
 use crate::model::history::DNS_CACHE_MS;
 use crate::model::{NodeReport, Phase, Shard};
@@ -27,9 +27,12 @@ impl Address<'_> {
         ServiceTarget::Member(self.shard, self.index)
     }
 
+    pub(crate) fn holder(&self) -> Option<&Holder> {
+        self.route?.holder.as_ref()
+    }
+
     pub(crate) fn is_held_by(&self, member: &Member<'_>) -> bool {
-        let holder = self.route.and_then(|route| route.holder.as_ref());
-        holder.zip(member.node()).is_some_and(|(holder, node)| holder.node == node.id)
+        self.holder().zip(member.node()).is_some_and(|(holder, node)| holder.node == node.id)
     }
 
     pub(crate) fn leads_to(&self, member: &Member<'_>) -> bool {

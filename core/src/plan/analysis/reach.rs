@@ -53,13 +53,11 @@ pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bo
 /// Whether the member is about to exchange the spare address for a usual one. Some libraries refuse
 /// a redirect to an address that they have not seen before.
 fn awaits_usual_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
-    let is_passed_on = |address: Address<'_>| {
-        let holder = address.route.and_then(|route| route.holder.as_ref());
-        match holder.and_then(|holder| v.by_id(&holder.node)) {
-            Some(other) if other.pod.uid == member.pod.uid => true,
-            Some(other) => other.link().is_some() && (is_retired(other) || other.is_stopping()),
-            None => true,
-        }
+    let is_passed_on = |address: Address<'_>| match address.holder().and_then(|holder| v.by_id(&holder.node))
+    {
+        Some(other) if other.pod.uid == member.pod.uid => true,
+        Some(other) => other.link().is_some() && (is_retired(other) || other.is_stopping()),
+        None => true,
     };
     let mut usual = addresses::of_shard(v, member.pod.shard)
         .filter(|address| addresses::fit(v, member, address.index) == Fit::Lasting);

@@ -120,7 +120,7 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
 /// Returns the holder of the address, unless that has moved on or is forgotten. Two nodes must never
 /// be listed with one address, and the record must last as long as the node is listed with it.
 fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSet<IpAddr>) -> Option<Holder> {
-    let holder = address.route?.holder.as_ref()?;
+    let holder = address.holder()?;
     let is_needed = match v.by_id(&holder.node) {
         Some(member) => addresses::wanted_for(v, member).is_some_and(|wanted| wanted.index == address.index),
         None => v.responding().next().is_none() || v.listed_ids_without_reply().contains(&holder.node),

@@ -133,9 +133,9 @@ async fn create_cluster(context: &TestContext) -> Result<Cluster> {
 /// Opens idle connections to the nodes of all other workers. Lettuce subscribes on the node with the
 /// fewest clients.
 async fn crowd_other_workers(cluster: &Cluster, worker: &str) -> Result<Vec<Server>> {
-    let mut connections = Vec::new();
+    let (workers, mut connections) = (cluster.workers().await?, Vec::new());
     for (pod, address) in cluster.addresses().await? {
-        if cluster.workers().await?.get(&pod).is_some_and(|other| other != worker) {
+        if workers.get(&pod).is_some_and(|other| other != worker) {
             connections.extend(try_join_all((0..CROWD).map(|_| Server::at(cluster, address))).await?);
         }
     }
