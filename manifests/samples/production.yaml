@@ -5,10 +5,12 @@ kind: ValkeyCluster
 metadata:
   name: shop
 spec:
-  # With three shards, two primaries are left to elect a replica when a worker is lost.
+  # Each shard holds a third of the data.
   shards: 3
   # A shard survives the loss of one Pod. Two replicas survive the loss of two at once.
   replicas: 1
+  # A replica is promoted only after its primary has stopped accepting writes.
+  failoverPolicy: {mode: Safe}
   # The version is in the manifest, so that an upgrade is a change that you review.
   image: docker.io/valkey/valkey:9.1.4
   resources:

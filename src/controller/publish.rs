@@ -41,6 +41,9 @@ pub(super) async fn publish(
     if !ctx.leadership.holds_lease() {
         return Ok(());
     }
+    for _ in 0..report.unwanted_losses {
+        ctx.metrics.shard_lost(&cr.namespace().unwrap_or_default(), &cr.name_any());
+    }
     for note in &report.events {
         queue_event(ctx, cr, note);
     }
@@ -71,18 +74,13 @@ fn publishes_metrics(ctx: &Ctx) -> bool {
     ctx.leadership.state() != LeadershipState::Standby
 }
 
-/// Counts forced failovers, lost shards and dropped keys.
+/// Counts forced failovers and dropped keys.
 fn count_notable_step(ctx: &Ctx, cr: &ValkeyCluster, step: &Step) {
     let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
     match step {
-        Step::Node(
-            NodeStep::ForceFailover { by: FailoverBasis::WithoutData(_), .. }
-            | NodeStep::ReassignLostSlots { .. }
-            | NodeStep::AcceptStale { .. },
-        ) => {
-            ctx.metrics.shard_lost(&namespace, &name);
+        Step::Node(NodeStep::ForceFailover { by, .. }) if !matches!(by, FailoverBasis::WithoutData(_)) => {
+            ctx.metrics.failover_forced(&namespace, &name);
         }
-        Step::Node(NodeStep::ForceFailover { .. }) => ctx.metrics.failover_forced(&namespace, &name),
         Step::Api(ApiStep::PurgeKeys { .. }) => ctx.metrics.keys_purged(&namespace, &name),
         _ => {}
     }

@@ -34,8 +34,8 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     let memory = &mut *ctx.memory.lock_cluster(&uid).await;
     ctx.metrics.see_cluster(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
 
-    // A standby process runs fewer passes than the leader. Its plans contain only failovers of dead
-    // primaries, in case the leader has died with one.
+    // A standby process runs fewer passes than the leader. It only fails over dead primaries and
+    // keeps the other nodes serving, in case the leader has died with one.
     if let Some(delay) = standby::skip_pass(ctx, cluster, memory) {
         return Ok(Action::requeue(delay));
     }

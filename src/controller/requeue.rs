@@ -50,6 +50,10 @@ pub(super) fn requeue_delay(
         return DURING_HEAD_START;
     }
     let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats);
+    if memory.history.observations.losses.found != snapshot.history.losses.found {
+        // The next pass reports the loss that this one has found.
+        delay = AFTER_STEP;
+    }
     if memory.functions.is_repairable {
         delay = delay.min(FUNCTIONS_DIFFER);
     }

@@ -3,6 +3,7 @@
 //!
 //! No step waits until its effect is complete: the next pass observes it.
 
+mod fences;
 mod kubernetes;
 pub mod lanes;
 pub mod valkey;
@@ -28,6 +29,7 @@ pub async fn execute(
     plan: &Plan,
     memory: &mut ClusterMemory,
 ) -> Vec<StepResult> {
+    fences::keep_fences(ctx, snapshot, plan, memory);
     if !plan.steps.iter().any(|p| p.step.kind() == StepKind::MigrateSlotsByKey) {
         memory.connections.migration.retain(&BTreeSet::new());
     }
@@ -74,7 +76,7 @@ struct Executor<'a> {
 
 impl Executor<'_> {
     async fn run_step(&self, step: &Step) -> Outcome {
-        if !self.ctx.leadership.holds_lease() && !step.is_decided_by_votes() {
+        if !self.ctx.leadership.holds_lease() && !step.needs_no_lease() {
             return Outcome::Stale("this operator does not hold the lease".to_owned());
         }
         match (step, &self.nodes) {

@@ -9,18 +9,20 @@
 //! process keeps its connections to the Valkey nodes and continues as soon as it holds the lease
 //! again. It ends only when it sees another holder.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::Api;
 use kube::api::{ObjectMeta, PostParams};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::model::LeadershipState;
 use crate::telemetry::Metrics;
+use crate::util::mutex::lock;
 
 /// Name and timing of the lease.
 #[derive(Clone, Debug)]
@@ -55,7 +57,23 @@ impl LeaseSettings {
 /// Until when this process may act. Cheap to clone; every guard checks it directly before its
 /// effect.
 #[derive(Clone, Debug)]
-pub struct Leadership(watch::Receiver<Validity>);
+pub struct Leadership {
+    validity: watch::Receiver<Validity>,
+    contact: Arc<ApiContact>,
+}
+
+/// When the API server last answered about the Lease. That tells a process on which side of a cut
+/// it is.
+#[derive(Debug, Default)]
+struct ApiContact {
+    /// The start of the last attempt that has renewed the Lease, or has found its holder.
+    last: Mutex<Option<Instant>>,
+    /// Starts the next attempt early.
+    is_wanted: Notify,
+}
+
+/// Shortest time between two attempts.
+const EARLY_RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
 enum Validity {
@@ -71,7 +89,7 @@ impl Leadership {
     /// Returns a leadership without an election, which is always valid, for development and tests.
     pub fn always() -> Self {
         // The sender can be dropped: a receiver keeps the last value.
-        Self(watch::channel(Validity::Always).1)
+        Self { validity: watch::channel(Validity::Always).1, contact: Arc::default() }
     }
 
     /// Returns whether an effect may be started now.
@@ -81,7 +99,7 @@ impl Leadership {
 
     /// Returns the current role of this process.
     pub fn state(&self) -> LeadershipState {
-        match *self.0.borrow() {
+        match *self.validity.borrow() {
             Validity::Standby => LeadershipState::Standby,
             Validity::Until(deadline) if Instant::now() < deadline => LeadershipState::Leader,
             Validity::Until(_) => LeadershipState::LeaseExpired,
@@ -89,10 +107,24 @@ impl Leadership {
         }
     }
 
+    /// Returns the time since the start of the last attempt that the API server has answered. Without
+    /// an election there is no other side, and it is zero.
+    pub fn api_silence(&self) -> Duration {
+        if matches!(*self.validity.borrow(), Validity::Always) {
+            return Duration::ZERO;
+        }
+        lock(&self.contact.last).map_or(Duration::MAX, |began| began.elapsed())
+    }
+
+    /// Renews or reads the Lease now instead of at the next attempt.
+    pub fn ask_api_now(&self) {
+        self.contact.is_wanted.notify_one();
+    }
+
     /// Waits until the lease is held for the first time. This takes forever while another process
     /// holds it, so the caller has to limit it.
     pub async fn acquired(&mut self) {
-        if self.0.wait_for(|v| !matches!(v, Validity::Standby)).await.is_err() {
+        if self.validity.wait_for(|v| !matches!(v, Validity::Standby)).await.is_err() {
             // The election ended without success. Another branch of the caller reports the reason.
             std::future::pending::<()>().await;
         }
@@ -133,6 +165,7 @@ pub struct Election {
     settings: LeaseSettings,
     metrics: Metrics,
     validity: watch::Sender<Validity>,
+    contact: Arc<ApiContact>,
     seen: Seen,
 }
 
@@ -147,7 +180,9 @@ impl Election {
     /// Creates a candidate, and the handle that shows whether it may act.
     pub fn new(api: Api<Lease>, settings: LeaseSettings, metrics: Metrics) -> (Self, Leadership) {
         let (validity, receiver) = watch::channel(Validity::Standby);
-        (Self { api, settings, metrics, validity, seen: Seen::default() }, Leadership(receiver))
+        let contact = Arc::<ApiContact>::default();
+        let leadership = Leadership { validity: receiver, contact: Arc::clone(&contact) };
+        (Self { api, settings, metrics, validity, contact, seen: Seen::default() }, leadership)
     }
 
     /// Takes part in the election until `stop`, until the lease is lost, or until the credentials
@@ -173,6 +208,7 @@ impl Election {
                         self.validity.send_replace(Validity::Standby);
                         return Ended::Lost { holder };
                     }
+                    *lock(&self.contact.last) = Some(began);
                     if logged_holder.as_ref() != Some(&holder) {
                         tracing::info!(%holder, lease = %self.settings.name, "waiting for leadership");
                         logged_holder = Some(holder);
@@ -182,8 +218,13 @@ impl Election {
                 Ok(Err(error)) => self.failed(&error.to_string()),
                 Err(_) => self.failed("the API server did not respond in time"),
             }
+            let wanted_early = async {
+                tokio::time::sleep_until(began + EARLY_RETRY).await;
+                self.contact.is_wanted.notified().await;
+            };
             tokio::select! {
                 () = tokio::time::sleep_until(began + self.settings.retry) => {}
+                () = wanted_early => {}
                 () = stop.cancelled() => break,
             }
         }
@@ -199,6 +240,7 @@ impl Election {
         if !self.was_held() {
             tracing::info!(lease = %self.settings.name, identity = %self.settings.identity, "became leader");
         }
+        *lock(&self.contact.last) = Some(began);
         // Count from before the write: the record cannot be older than that.
         self.validity.send_replace(Validity::Until(began + self.settings.renew_deadline));
         self.metrics.set_leader(true);

@@ -52,10 +52,21 @@ pub async fn observe(
     }
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
+    let silence_ms = i64::try_from(ctx.leadership.api_silence().as_millis()).unwrap_or(i64::MAX);
+    snapshot.api_silence_ms = silence_ms.saturating_sub(ctx.clock.now().since(snapshot.now));
     load::add_load(ctx, &mut snapshot, memory);
     load::add_sizes(ctx, &mut snapshot, memory);
 
     memory.history.record_observation(&snapshot);
+    if !memory
+        .history
+        .observations
+        .lost_primaries
+        .values()
+        .all(|since| snapshot.has_reached_api_since(*since))
+    {
+        ctx.leadership.ask_api_now();
+    }
     nodes::keep_connections(ctx, &snapshot, memory);
     Ok(snapshot)
 }
@@ -127,6 +138,7 @@ fn history_with_monitors(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> O
     ObservationHistory {
         slow: ctx.monitors.slow(&spec.key),
         unacknowledged: ctx.monitors.unacknowledged(&spec.key),
+        last_contacts: ctx.monitors.last_contacts(&spec.key),
         guards: memory.connections.guards.states(),
         ..memory.history.observations.clone()
     }

@@ -267,6 +267,7 @@ fn assemble_report(
         online_replicas,
         syncs: info.full_syncs(),
         writes: info.write_state(),
+        write_history: info.write_history(),
         modules: info.modules(),
         keys: info.keys()?,
         redirects: info.errors("MOVED"),

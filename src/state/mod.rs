@@ -31,6 +31,7 @@ use crate::model::{Moment, NodeId, PodName, PodProblem, PodUid, acl};
 use crate::resources::Credentials;
 use crate::telemetry::slot_traffic::SlotTraffic;
 use crate::util::mutex::lock;
+use crate::valkey::fence::Fences;
 use crate::valkey::{ConnectOptions, ConnectionPool, ForkGuards};
 use history::PassHistory;
 use load_watch::LoadWatch;
@@ -88,6 +89,8 @@ pub struct Connections {
     pub migration: ConnectionPool,
     /// The guards of forks, each with a connection of its own.
     pub guards: ForkGuards,
+    /// The fences of the nodes, each with a connection of its own.
+    pub fences: Fences,
     /// The progress of the running transfers.
     pub transfers: BTreeMap<TransferKind, ProgressPoll>,
 }

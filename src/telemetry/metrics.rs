@@ -128,7 +128,7 @@ impl Metrics {
             )?,
             shards_lost: lossy(
                 "shards_lost_total",
-                "The shards that continued without data or from a stale copy. Alert on every increase.",
+                "The times that a shard lost its keys or its last writes. Alert on every increase.",
             )?,
             purges: lossy(
                 "purges_total",

@@ -7,6 +7,7 @@
 
 pub mod commands;
 pub mod connection;
+pub mod fence;
 pub mod fork_guard;
 pub mod fred;
 pub mod functions;

@@ -75,8 +75,11 @@ fn every_run_ends_well() {
     }
     // Written directly to stdout, because the test harness captures the output of `println!`.
     write!(std::io::stdout(), "{tally}").unwrap();
-    for (seed, why) in failures.iter().take(number("REDUCED").unwrap_or(5)) {
-        println!("run {seed}: {why}\n{}", shrink_script(&script_of(*seed)));
+    for (seed, why) in &failures {
+        println!("run {seed}: {why}");
+    }
+    for (seed, _) in failures.iter().take(number("REDUCED").unwrap_or(5)) {
+        println!("run {seed}, reduced:\n{}", shrink_script(&script_of(*seed)));
     }
     let mut seeds: Vec<u64> = failures.iter().map(|(s, _)| *s).collect();
     seeds.sort_unstable();

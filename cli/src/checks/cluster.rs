@@ -11,6 +11,7 @@ use valkey_cluster_core::report::reason_of_error_reply;
 use valkey_cluster_core::resources::{labels, valkey_conf};
 
 use super::facts::{CertificateError, ClusterFacts, Known};
+use super::failover::check_failover;
 use super::{Finding, Level};
 use crate::render::status::{describe_loss, problem_conditions, remedy_for, remedy_for_condition};
 use crate::render::text::{format_count, format_duration};
@@ -67,6 +68,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         } else {
             check_spread(&name, status)
         });
+        all.extend(check_failover(&name, &desired, status));
         all.extend(check_memory(found, &desired));
         all.extend(check_open_access(&name, &desired));
     }

@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub mod facts;
+mod failover;
 pub mod installation;
 
 use serde::Serialize;

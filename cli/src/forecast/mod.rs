@@ -3,6 +3,7 @@
 
 mod addresses;
 pub mod change;
+mod failover;
 pub mod fields;
 pub mod manifest;
 pub mod obstacles;
@@ -77,6 +78,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
             .into_iter()
             .chain((after.replicas == 0).then(|| ONE_COPY.to_owned()))
             .chain(addresses::in_creation(&after))
+            .chain(failover::notes(None, &after))
             .chain(restore.note)
             .collect(),
         unchecked: unchecked_aspects(None, &after, true).into_iter().chain(restore.unchecked).collect(),
@@ -212,6 +214,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
         notes.push("all nodes switch between plain text and TLS together: clients must reconnect".to_owned());
     }
     notes.extend(addresses::in_change(old, before, after));
+    notes.extend(failover::notes(Some(before), after));
     notes.extend(external_note(before, after));
     if after.replicas == 0 && before.replicas > 0 {
         notes.push(ONE_COPY.to_owned());

@@ -33,6 +33,7 @@ pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &St
     let mut lines = vec![header_line(cluster, inactive.is_some(), style)];
     lines.extend(render_summary(cluster, inactive, style));
     lines.extend(addresses_line(cluster));
+    lines.extend(failover_lines(cluster));
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.endpoints.is_empty()) {
         lines.push(format!("Clients outside Kubernetes connect to {}", status.endpoints.join(", ")));
     }
@@ -54,6 +55,16 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
     let more =
         primary.map(|name| format!("; without cluster mode they connect to {name}")).unwrap_or_default();
     Some(format!("Clients are given {kind}{more}"))
+}
+
+/// Returns how `spec.failoverPolicy` differs from the default.
+fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
+    let settings = desired(cluster).map(|desired| desired.failover).unwrap_or_default();
+    let safe = settings.is_safe.then(|| "A replica is promoted only after its primary is fenced".to_owned());
+    let give_up = settings
+        .give_up_after_ms
+        .map(|ms| format!("A shard without a reachable copy is given up after {} s", ms / 1000));
+    safe.into_iter().chain(give_up).collect()
 }
 
 /// Returns the lines about problems, operation, waiting and refused steps, and the next action.

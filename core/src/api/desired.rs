@@ -13,10 +13,11 @@ use super::networking::{
 };
 use super::spec::{DisruptionBudgetMode, ValkeyCluster};
 use super::validation::NODE_TIMEOUT_MS;
-use super::{backup, balance, pod_template, restore, scheduling, tool_defaults, users, valkey_io};
+use super::{backup, balance, failover, pod_template, restore, scheduling, tool_defaults, users, valkey_io};
 use crate::api::annotations;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
 use crate::model::external::Access;
+use crate::model::fence::SAFE_NODE_TIMEOUT_MS;
 use crate::model::{ClusterKey, Desired, Template, TlsSettings};
 
 /// Returns what the custom resource asks for.
@@ -89,6 +90,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         allowed_clients: networking.allowed_clients,
         egress: desired_egress(networking.egress),
         rotation: cr.annotations().get(annotations::ROTATE).cloned(),
+        failover: failover::desired_failover(spec.failover_policy.unwrap_or_default())?,
         balance: spec.balance.map(balance::desired_balance),
         backup,
         restore,
@@ -172,6 +174,9 @@ fn check_config(desired: &Desired) -> Result<(), String> {
             NODE_TIMEOUT_MS.start(),
             NODE_TIMEOUT_MS.end()
         )),
+        Some(_) if desired.failover.is_safe && desired.node_timeout_ms() < SAFE_NODE_TIMEOUT_MS => {
+            Err(format!("spec.{}", failover::SAFE_NODE_TIMEOUT.1))
+        }
         Some(_) | None => Ok(()),
     }
 }

@@ -11,6 +11,7 @@ pub mod crd;
 pub mod desired;
 mod disruption_budget;
 pub mod external;
+pub mod failover;
 pub mod lenient;
 pub mod modules;
 pub mod networking;

@@ -65,7 +65,7 @@ macro_rules! reasons {
 reasons! {
     Failure {
         PrimaryLost: "No primary responds in a shard, so its keys cannot be read or written. A replica takes over.", "";
-        Unproven: "A slot owner is unreachable and not proven dead, and no replica can be elected.",
+        Unproven: "A slot owner is unreachable and not proven dead, and no replica can take over safely.",
             "repair its worker or the network; only if it has stopped for good, run the command of the message";
         MemoryFull: "The data fills `maxmemory` and cannot be evicted. Writes fail, and reads work.",
             "add memory or shards, delete keys, or set a `maxmemory-policy` that evicts keys";
@@ -180,8 +180,8 @@ reasons! {
     Loss {
         ShardLost: "Every copy of some slots was lost, and they continue empty.",
             "load the data of these slots again, and consider more replicas";
-        WritesLost: "A stale copy has taken over, because no better one was left. The last writes of its shard are gone.",
-            "repeat the last writes to these slots if you can";
+        WritesLost: "The last writes of a shard are gone: its primary accepted them while it was cut off and was replaced, or only a stale copy was left to take over.",
+            "repeat the last writes to these slots if you can, and consider `spec.failoverPolicy.mode: Safe`";
         KeysPurged: "All keys were dropped, as `spec.purgeKeysOnRebalance` asks.", "";
     }
     Incident {

@@ -18,6 +18,7 @@ use serde_json::Value;
 use super::backup::BackupSpec;
 use super::balance::BalanceSpec;
 pub use super::disruption_budget::{DisruptionBudgetMode, DisruptionBudgetSpec};
+use super::failover::FailoverSpec;
 use super::lenient::Lenient;
 use super::modules::ModuleSpec;
 use super::networking::NetworkingSpec;
@@ -52,8 +53,7 @@ pub struct ValkeyClusterSpec {
     pub unreadable: Option<String>,
 
     /// The number of shards, from 1 to 1000. The 16384 hash slots are distributed over them
-    /// evenly, or as `spec.balance` asks. With 3 or more shards, the remaining primaries can elect
-    /// a replacement for a lost primary by themselves.
+    /// evenly, or as `spec.balance` asks.
     ///
     /// A change is applied live. `kubectl scale` and autoscalers set this field, not
     /// `spec.replicas`.
@@ -198,6 +198,11 @@ pub struct ValkeyClusterSpec {
     #[schemars(schema_with = "valkey_io::budget_schema")]
     pub pod_disruption_budget: DisruptionBudgetSpec,
 
+    /// What the loss of a worker may cost: whether a failover puts speed or safety first, and whether
+    /// a shard without a reachable copy is given up. A change is applied live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_policy: Option<FailoverSpec>,
+
     /// Which workers may run the Pods, and how the Pods are spread. By default any worker may run
     /// them. As far as possible, the copies of a shard are then on different workers and in
     /// different zones, and Pods and primaries are spread evenly over both.
@@ -328,6 +333,7 @@ impl Default for ValkeyClusterSpec {
             pod_security_context: None,
             service_account_name: None,
             max_disrupted_shards: default_disrupted(),
+            failover_policy: None,
             scheduling: None,
             pod_metadata: None,
             service_metadata: None,

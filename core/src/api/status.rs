@@ -191,7 +191,8 @@ pub struct DelayedStep {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct DataLoss {
-    /// The time at which the slots were served again without the lost data.
+    /// The time at which the slots were served again without the lost data, or at which a former
+    /// primary returned with it.
     pub time: Time,
 
     /// The kind of loss. `ShardLost` means that all keys of the slots are gone, and `WritesLost`

@@ -6,7 +6,9 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 use super::config_keys::{MANAGED, ManagedClass};
-use super::{MAX_NAME, backup, external, modules, pod_template, restore, unsupported_fields, users};
+use super::{
+    MAX_NAME, backup, external, failover, modules, pod_template, restore, unsupported_fields, users,
+};
 
 /// Smallest memory limit, as a Kubernetes quantity. A container with 2Mi does not even start. An
 /// empty node that is part of a cluster and copies to a replica needs several times the memory of
@@ -48,7 +50,7 @@ pub fn all() -> Vec<Placed> {
     ]);
     rules.extend([modules_once(), modules_outside(), config_names(), config_name_length()]);
     rules.extend(MANAGED.iter().map(managed_settings_rule));
-    rules.extend([node_timeout(), diskless_load()]);
+    rules.extend([node_timeout(), safe_node_timeout(), diskless_load()]);
     rules.extend([user_names(), user_permissions(), user_passwords(), user_databases()]);
     rules.extend([acl_user_names(), acl_user_permissions(), acl_user_fields(), acl_user_databases()]);
     rules.extend([replicas_once(), users_once()]);
@@ -298,6 +300,10 @@ fn config_name_length() -> Placed {
         "self.all(k, k.size() <= 64)",
         "config: names of settings have at most 64 characters; no setting of Valkey is longer",
     )
+}
+
+fn safe_node_timeout() -> Placed {
+    rule_at("safe-node-timeout", SPEC, failover::SAFE_NODE_TIMEOUT.0, failover::SAFE_NODE_TIMEOUT.1)
 }
 
 fn node_timeout() -> Placed {

@@ -13,6 +13,7 @@ use super::acl::User;
 use super::balance::BalanceSettings;
 use super::certificates::ClientCertificates;
 use super::external::Access;
+use super::failover_settings::FailoverSettings;
 use super::ids::{ClusterKey, Shard, Zone};
 use super::modules::Module;
 use super::transfer::{BackupSettings, RestoreSettings};
@@ -56,6 +57,8 @@ pub struct Desired {
     /// Value of the annotation that requests new passwords for the system users. A different value
     /// is a new request.
     pub rotation: Option<String>,
+    /// `spec.failoverPolicy`.
+    pub failover: FailoverSettings,
     /// `spec.balance`.
     pub balance: Option<BalanceSettings>,
     /// `spec.backup`.

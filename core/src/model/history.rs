@@ -9,8 +9,10 @@ use std::net::IpAddr;
 
 use super::backoff::doubled_delay;
 use super::client_history::ClientHistory;
+use super::fence::{LastContact, LostPrimaries};
 use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
+use super::lost_writes::LossHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
 use super::stalls::Stalls;
@@ -58,6 +60,15 @@ pub struct ObservationHistory {
     /// Pods whose hosts have stopped acknowledging the operator's packets. The kernel of a busy
     /// node still does, so their workers are lost or cut off, at least from the operator.
     pub unacknowledged: BTreeSet<PodUid>,
+    /// Pod → what its monitor read last, while that has no connection.
+    pub last_contacts: BTreeMap<PodUid, LastContact>,
+    /// The primaries on lost workers.
+    pub lost_primaries: LostPrimaries,
+    /// The highest config epoch when a primary was last lost, until all former primaries reply or are
+    /// gone.
+    pub epoch_before_loss: Option<u64>,
+    /// Nodes that may have accepted writes unseen, and the writes that they returned with.
+    pub losses: LossHistory,
     /// Pods whose nodes refuse writes because their memory is full.
     pub full: BTreeSet<PodUid>,
     /// Since when slots are listed for a node that does not reply.

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use crate::model::acl::{AclList, Digest};
 use crate::model::full_sync::FullSyncs;
 use crate::model::ids::{NodeId, PodName, PodUid, Version};
+use crate::model::lost_writes::WriteHistory;
 use crate::model::modules::{LoadedModules, ON_WRITE_ERROR};
 use crate::model::peers::Peers;
 use crate::model::slot_migration::{Memory, MigrationState, OpenSlots, SlotMigration};
@@ -107,6 +108,8 @@ pub struct NodeReport {
     pub syncs: FullSyncs,
     /// What decides whether it accepts writes.
     pub writes: WriteState,
+    /// The writes that it has applied.
+    pub write_history: WriteHistory,
     /// Its modules.
     pub modules: LoadedModules,
     /// Number of keys.

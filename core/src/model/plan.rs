@@ -6,7 +6,8 @@ use std::fmt;
 
 use super::backoff::doubled_delay;
 use super::balance::BalanceRecord;
-use super::ids::{Moment, Shard};
+use super::fence::FenceOrder;
+use super::ids::{Moment, PodUid, Shard};
 use super::step::{Step, StepKind};
 
 /// Why a step is wanted. The set is fixed, because it is a label of metrics and events.
@@ -257,6 +258,8 @@ pub struct Plan {
     pub blocked: Vec<Blocked>,
     /// Conditions that are waited for.
     pub waiting: Vec<Waiting>,
+    /// The orders for the fences of the nodes, which hold until the next plan.
+    pub fences: BTreeMap<PodUid, FenceOrder>,
     /// Whether a standby leaves a forced failover to the leader for now.
     pub is_left_to_leader: bool,
     /// Lost shards that get their slots only when the status records them as closed.
@@ -277,9 +280,9 @@ impl Plan {
     }
 
     /// Whether there is nothing to do and nothing to wait for. Blocked actions do not count,
-    /// because waiting does not resolve them, and neither does a backup.
+    /// because waiting does not resolve them, and neither do a backup and a fence that is opened.
     pub fn quiet(&self) -> bool {
-        self.steps.iter().all(|p| p.step.is_for_backup() || p.step.is_for_address())
+        self.steps.iter().all(|p| p.step.is_for_backup() || p.step.is_for_address() || p.step.keeps_serving())
             && self.waiting.is_empty()
             && self.balance_record.is_none()
     }

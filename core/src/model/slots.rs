@@ -227,6 +227,13 @@ impl From<Slots> for String {
     }
 }
 
+/// Returns the slot of a key. If it has a part in braces that is not empty, only that counts.
+pub fn slot_of(key: &[u8]) -> u16 {
+    let after_brace = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
+    let tag = after_brace.iter().position(|byte| *byte == b'}').and_then(|end| after_brace.get(..end));
+    crc16::State::<crc16::XMODEM>::calculate(tag.filter(|tag| !tag.is_empty()).unwrap_or(key)) % SLOTS
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -264,5 +271,12 @@ mod tests {
         let s: Slots = "7 3-5 6 100-99 16383".parse().unwrap();
         assert_eq!(s.to_string(), "3-7 16383");
         assert!("x".parse::<Slots>().is_err());
+    }
+
+    #[test]
+    fn only_the_first_tag_counts_and_only_if_it_is_not_empty() {
+        assert_eq!(slot_of(b"123456789"), 0x31c3);
+        assert_eq!([slot_of(b"a{b}{c}"), slot_of(b"a{{b}}")], [slot_of(b"b"), slot_of(b"{b")]);
+        assert_ne!(slot_of(b"a{}{b}"), slot_of(b"b"));
     }
 }

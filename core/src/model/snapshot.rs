@@ -17,6 +17,7 @@ use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::leadership::LeadershipState;
 use super::step::Object;
 use super::transfer::{BackupRecord, RestoreRecord, Transfers};
+use super::valkey_config::PING_INTERVAL;
 use crate::model::node::{NodeReport, Observed};
 use crate::model::pod::{Phase, Pod};
 use crate::model::worker::Worker;
@@ -44,6 +45,9 @@ pub struct Snapshot {
     pub history: ObservationHistory,
     /// Role of this process in the leader election at the end of the observation.
     pub leadership: LeadershipState,
+    /// Milliseconds from the last request for the Lease that the API server has answered until
+    /// `now`. For the leader that was a renewal. Negative if it was sent during the observation.
+    pub api_silence_ms: i64,
     /// How many nodes of this cluster may use the lowest node timeout during formation. The
     /// operator limits their total number.
     pub low_timeout_budget: usize,
@@ -188,6 +192,19 @@ pub struct UserRequests {
 }
 
 impl Snapshot {
+    /// Whether this process has reached the API server at this time or later. A cut that began
+    /// earlier has then left it on the side of Kubernetes.
+    pub fn has_reached_api_since(&self, time: Moment) -> bool {
+        self.api_silence_ms <= self.now.since(time)
+    }
+
+    /// Whether the host of this Pod acknowledges nothing. A spec that gives the pings back to Valkey
+    /// asks that this be ignored, so that only the node timeout counts.
+    pub fn is_unacknowledged(&self, pod: &Pod) -> bool {
+        self.history.unacknowledged.contains(&pod.uid)
+            && self.desired.config.get(PING_INTERVAL).is_none_or(|ms| ms != "0")
+    }
+
     /// Whether the Pod was made from an earlier spec, or by an earlier release without a host name
     /// that the spec needs.
     pub fn is_outdated(&self, pod: &Pod) -> bool {

@@ -13,7 +13,7 @@ use super::modules::ON_WRITE_ERROR;
 use super::node::{DIRECTORY, NODENAME, NodeReport, PRIMARY_USER};
 use super::pod::Pod;
 use super::setting_values;
-use super::writes::{MIN_REPLICAS, STOP_AFTER_FAILED_SNAPSHOT};
+use super::writes::{MAX_LAG, MIN_REPLICAS, STOP_AFTER_FAILED_SNAPSHOT};
 
 /// Node timeout during formation, in milliseconds. `cluster_state` becomes ok once a majority has
 /// been connected for clamp(timeout, 500, 5000) ms (`clusterUpdateState` of Valkey 8.0 to 9.1).
@@ -32,6 +32,9 @@ pub const MANUAL_FAILOVER_TIMEOUT_MS: u32 = 2000;
 
 /// `repl-timeout` in seconds: for so long a replication link may carry nothing and still be up.
 pub const REPLICATION_TIMEOUT_S: u32 = 20;
+
+/// Setting with the milliseconds without a reply after which a node suspects another one.
+pub const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
 /// Setting with the milliseconds between two pings to each other node. It is hidden: `CONFIG GET`
 /// shows it only by its full name.
@@ -203,7 +206,7 @@ pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
 /// those of `spec.config`, and those that `spec.config` changed earlier on one of these Pods.
 pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item = &'a Pod>) -> Vec<String> {
     let managed = [
-        "cluster-node-timeout",
+        NODE_TIMEOUT,
         PING_INTERVAL,
         "cluster-replica-no-failover",
         "cluster-manual-failover-timeout",
@@ -220,6 +223,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         DIRECTORY,
         PRIMARY_USER,
         MIN_REPLICAS,
+        MAX_LAG,
         STOP_AFTER_FAILED_SNAPSHOT,
         IMPORT_MODE,
         ON_WRITE_ERROR,
@@ -257,7 +261,7 @@ pub fn managed_settings(
     version: Version,
     node_timeout_ms: u32,
 ) -> BTreeMap<String, String> {
-    let mut out = BTreeMap::from([("cluster-node-timeout".to_owned(), node_timeout_ms.to_string())]);
+    let mut out = BTreeMap::from([(NODE_TIMEOUT.to_owned(), node_timeout_ms.to_string())]);
     if !desired.config.contains_key(PING_INTERVAL) {
         out.insert(PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string());
     }

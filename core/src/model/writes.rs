@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 /// Setting with the number of replicas that must follow a primary for it to accept writes.
 pub const MIN_REPLICAS: &str = "min-replicas-to-write";
+/// Setting with the seconds after its last acknowledgement for which a replica counts as following.
+pub const MAX_LAG: &str = "min-replicas-max-lag";
 /// Setting that defines whether a failed snapshot stops the writes.
 pub const STOP_AFTER_FAILED_SNAPSHOT: &str = "stop-writes-on-bgsave-error";
 

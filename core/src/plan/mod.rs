@@ -27,6 +27,8 @@ type Rule = fn(&ClusterView<'_>) -> Plan;
 /// All rules of the operator. Their order is the policy.
 const RULES: &[(&str, Rule)] = &[
     ("Kubernetes objects", configuration::objects::apply_objects),
+    ("fences", failover::fences::order_fences),
+    ("serve without a majority", failover::minority::serve_without_majority),
     ("certificates", configuration::certificates::publish_certificates),
     ("live settings", configuration::settings::apply_live_settings),
     ("routes of Services", configuration::routes::route_services),
@@ -45,7 +47,9 @@ const RULES: &[(&str, Rule)] = &[
     ("replicate the primary", topology::replicate::attach_replicas),
     ("outranked epochs", topology::bump_epoch::bump_outranked_epochs),
     ("forced failover", failover::forced_failover::force_failovers),
+    ("outrank replicas behind a cut", topology::outrank_replicas::outrank_cut_off_replicas),
     ("hand over from podless primaries", failover::podless_primary::hand_over_podless_primaries),
+    ("give up unreachable shards", members::given_up::delete_given_up_members),
     ("restart lost shards", failover::lost_shard::restart_lost_shards),
     ("restore slots that were given up", slots::restore::restore_given_up_slots),
     ("delete finished Pods", members::finished_pods::delete_finished_pods),
@@ -99,6 +103,7 @@ pub fn plan_with(snapshot: &Snapshot, attempts: &FailureBackoff, has: impl Fn(&s
         all.steps.extend(found.steps);
         all.blocked.extend(found.blocked);
         all.waiting.extend(found.waiting);
+        all.fences.extend(found.fences);
         all.balance_record = all.balance_record.or(found.balance_record);
     }
     let mut plan = limits::apply_limits(&view, all, attempts);

@@ -3,6 +3,7 @@
 
 use super::Info;
 use crate::model::fork_guard::{CHILD_EXIT_MS, Owner, Reading};
+use crate::model::slots::{Slots, slot_of};
 use crate::model::valkey_config::{COMPRESSION, GUARD_MARK, GUARDED, SYNC_DELAY, SYNCS_WAIT};
 
 /// Commands that are sent together, each as its words.
@@ -15,7 +16,7 @@ pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "rep
 pub const SENT: &str = "total_net_repl_output_bytes";
 
 /// Start of the names of the keys that the dead man's switch of a replica waits for. None exists.
-pub const SWITCH_KEYS: &str = "valkey-operator:switch:";
+const SWITCH_KEYS: &str = "valkey-operator:switch:";
 
 /// Blocks only this connection for the milliseconds that follow: there are fewer replicas.
 const WAIT: &str = "WAIT 1000000";
@@ -93,12 +94,24 @@ pub fn backup_switch(user: &str, key: Option<&str>) -> Burst {
 
 /// Blocks the connection second by second, so that a node that is busy for long loses only one.
 fn fuse(owner: Owner, key: Option<&str>) -> Burst {
-    let second =
-        key.map_or_else(|| format!("{WAIT} 1000"), |key| format!("XREAD BLOCK 1000 STREAMS {key} $"));
-    let seconds = (0..owner.fuse_s()).flat_map(|_| burst(&second));
+    let seconds = (0..owner.fuse_s()).flat_map(|_| wait(1000, key));
     key.into_iter().flat_map(|_| burst("READONLY")).chain(seconds).collect()
 }
 
-fn burst(commands: &str) -> Burst {
+/// Blocks the connection for this many milliseconds; on a replica, by waiting for `key`.
+pub(super) fn wait(ms: u64, key: Option<&str>) -> Burst {
+    match key {
+        Some(key) => burst(&format!("XREAD BLOCK {ms} STREAMS {key} $")),
+        None => burst(&format!("{WAIT} {ms}")),
+    }
+}
+
+/// Returns a key for a replica to wait for that is in one of these slots.
+pub fn switch_key_in(slots: &Slots) -> Option<String> {
+    let mut keys = (0..1_000_000).map(|number| format!("{SWITCH_KEYS}{number}"));
+    keys.find(|key| slots.contains(slot_of(key.as_bytes())))
+}
+
+pub(super) fn burst(commands: &str) -> Burst {
     commands.split(';').map(|command| command.split_whitespace().map(str::to_owned).collect()).collect()
 }

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use super::error::ValkeyError;
 use crate::model::balance::CommandTime;
+use crate::model::lost_writes::{StreamPosition, WriteHistory};
 use crate::model::pacing::{Child, ForkSample};
 use crate::model::{FullSyncs, Memory, ReplicationLink, Version, WriteState};
 
@@ -289,6 +290,18 @@ impl Info {
             good_replicas: self.number("min_slaves_good_slaves").ok(),
             is_log_failing: self.flag("aof_enabled") && self.get("aof_last_write_status") == Some("err"),
             has_failed_snapshot: self.get("rdb_last_bgsave_status") == Some("err"),
+        }
+    }
+
+    /// Returns the writes that the node has applied (sections `replication` and `persistence`).
+    pub fn write_history(&self) -> WriteHistory {
+        let id = |name| self.get(name).unwrap_or_default().to_owned();
+        // It is the first byte that the streams do not share, and -1 without a branch.
+        let branch = self.count("second_repl_offset").checked_sub(1);
+        WriteHistory {
+            end: StreamPosition { id: id("master_replid"), offset: self.count("master_repl_offset") },
+            branch: branch.map(|offset| StreamPosition { id: id("master_replid2"), offset }),
+            changes: self.count("rdb_changes_since_last_save"),
         }
     }
 

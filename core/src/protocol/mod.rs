@@ -6,6 +6,7 @@ pub mod client_list;
 mod cluster_info;
 mod cluster_nodes;
 pub mod error;
+pub mod fence_commands;
 pub mod guard_commands;
 mod info;
 mod modules;

@@ -241,7 +241,9 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
         | NodeStep::UpdateReplicationPassword { .. }
         | NodeStep::Library { .. }
         | NodeStep::SetEpoch { .. }
+        | NodeStep::KeepServing { .. }
         | NodeStep::BumpEpoch { .. }
+        | NodeStep::RaiseEpochs { .. }
         | NodeStep::GuardFork { .. }
         | NodeStep::AcceptStale { .. }
         | NodeStep::Retire { .. }

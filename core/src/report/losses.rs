@@ -1,8 +1,10 @@
-//! Losses of data: which steps accept one, and the trace that it leaves in the status.
+//! Losses of data: which steps accept one, which former primaries have returned with one, and the
+//! trace that it leaves in the status.
 
 use super::types::api_time;
 use crate::api::StatusReason;
 use crate::api::status::DataLoss;
+use crate::model::lost_writes::{Extent, LostWrites};
 use crate::model::step::FailoverBasis;
 use crate::model::{ApiStep, Moment, NodeStep, Outcome, PodName, Slots, Step, StepResult};
 use crate::plan::analysis::closed_shards::closed_shards;
@@ -12,7 +14,10 @@ use crate::view::{ClusterView, Member};
 /// restarted in several passes.
 const TOGETHER_S: i64 = 60;
 
-/// A loss that a step of this pass has accepted.
+/// Seconds by which another process may have found and reported the same loss earlier.
+const SAME_FINDING_S: i64 = 5;
+
+/// A loss that this pass reports.
 pub(super) struct Loss {
     pub(super) reason: StatusReason,
     slots: Slots,
@@ -21,12 +26,34 @@ pub(super) struct Loss {
     pub(super) pod: Option<PodName>,
 }
 
-/// Returns the losses of a pass.
-pub(super) fn accepted_losses(v: &ClusterView<'_>, done: &[StepResult]) -> Vec<Loss> {
-    done.iter()
-        .filter(|result| result.outcome == Outcome::Done)
-        .filter_map(|result| loss_of_step(v, result))
-        .collect()
+/// Returns the losses of a pass. `last` is the one that the status has.
+pub(super) fn new_losses(v: &ClusterView<'_>, done: &[StepResult], last: Option<&DataLoss>) -> Vec<Loss> {
+    let found = v.snapshot.history.losses.found.iter().filter(|lost| !is_reported(lost, last));
+    let accepted = done.iter().filter(|result| result.outcome == Outcome::Done);
+    found.map(loss_of_former_primary).chain(accepted.filter_map(|result| loss_of_step(v, result))).collect()
+}
+
+fn is_reported(lost: &LostWrites, last: Option<&DataLoss>) -> bool {
+    let Some(last) = last else { return false };
+    let later_s = last.time.0.as_second() - api_time(lost.at).0.as_second();
+    let is_same = last.reason == StatusReason::WritesLost.as_str()
+        && last.slots.parse().is_ok_and(|slots: Slots| lost.slots.minus(&slots).is_empty());
+    later_s > 0 || (is_same && later_s >= -SAME_FINDING_S)
+}
+
+fn loss_of_former_primary(lost: &LostWrites) -> Loss {
+    let (shard, pod) = (lost.shard, &lost.pod);
+    let message = match lost.extent {
+        Extent::Bytes(bytes) => format!(
+            "Writes to shard {shard} were lost: {pod} was replaced as the primary during a network cut or a \
+             stall, and had accepted about {bytes} bytes of writes that its successor lacks"
+        ),
+        Extent::Unknown => format!(
+            "The last writes to shard {shard} may have been lost: {pod} was replaced as the primary during a \
+             network cut or a stall, and may have accepted writes that its successor lacks"
+        ),
+    };
+    Loss { reason: StatusReason::WritesLost, slots: lost.slots.clone(), message, pod: None }
 }
 
 fn loss_of_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {

@@ -56,7 +56,8 @@ pub fn report(
     let (restore, last_restore) = restore::restore_status(&health, previous);
     let conditions = conditions::all_conditions(&health, backup.as_ref(), previous);
     let (state, reason, message) = conditions::summarize_state(&health, &conditions);
-    let losses = losses::accepted_losses(&view, done);
+    let last_loss = previous.and_then(|p| p.last_loss.as_ref());
+    let losses = losses::new_losses(&view, done, last_loss);
     let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
     let status = ValkeyClusterStatus {
         observed_generation: Some(snapshot.desired.generation),
@@ -76,7 +77,7 @@ pub fn report(
         operation: operation::current_operation(&health, previous),
         waiting: delayed_steps::waiting_steps(plan),
         refused: delayed_steps::refused_steps(&health),
-        last_loss: losses::last_loss(previous.and_then(|p| p.last_loss.as_ref()), &losses, snapshot.now),
+        last_loss: losses::last_loss(last_loss, &losses, snapshot.now),
         balance: balance::balance_status(&health),
         backup,
         restore,
@@ -91,7 +92,8 @@ pub fn report(
     events.extend(balance::round_event(&health, &status, previous));
     let gauges =
         Gauges { backup: backup::backup_gauges(snapshot, status.backup.as_ref()), ..health.gauges() };
-    Report { status, events, gauges, load: health.load }
+    let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();
+    Report { status, events, gauges, unwanted_losses, load: health.load }
 }
 
 /// Whether the status of a pass with these results may be written. After a failed purge it is not

@@ -66,6 +66,7 @@ fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
     let is_of_round = |p: &Proposal| {
         p.step.is_for_backup()
             || p.step.is_for_address()
+            || p.step.keeps_serving()
             || matches!(
                 p.step.kind(),
                 MigrateSlots | MigrateSlotsByKey | ClearMigrationState | GuardFork | Configure

@@ -19,6 +19,8 @@ pub struct Report {
     pub events: Vec<EventNote>,
     /// Values for the metrics.
     pub gauges: Gauges,
+    /// The number of times that keys or writes were lost in this pass, without purges.
+    pub unwanted_losses: usize,
     /// The load, for the metrics and for `kubectl valkey`; `None` while it is not known.
     pub load: Option<LoadFacts>,
 }

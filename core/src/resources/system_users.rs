@@ -42,6 +42,10 @@ const KEY_MIGRATION_RIGHTS: &str = "+migrate +select +restore-asking +memory|usa
 /// Permissions to pause writers during a fork and a hand-over, and to find the connection of a
 /// stale replica.
 const PACING_RIGHTS: &str = "+client|pause +client|unpause +client|list +wait";
+/// Permissions for the fence of a replica, which waits for a key that does not exist.
+const FENCE_RIGHTS: &str = "+readonly +xread";
+/// The last of these. A node that has it has all permissions of a fence.
+pub const FENCE_RIGHT: &str = "+xread";
 
 /// Permissions for function libraries. Each node has its own, and the operator copies them to every
 /// other primary. Without `fcall`: the operator runs none of them.
@@ -79,14 +83,16 @@ const RESTORE_RIGHTS: &str = "~* resetchannels -@all +@write +pfcount +select +w
 
 /// Returns the permissions of a user of the operator.
 pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
-    let rights = match user {
-        OPERATOR_USER => [OPERATOR_RIGHTS, KEY_MIGRATION_RIGHTS, LIBRARY_RIGHTS, PACING_RIGHTS],
-        REPLICATION_USER => [REPLICATION_RIGHTS, "", "", ""],
-        BACKUP_USER => [BACKUP_RIGHTS, PACING_RIGHTS, SWITCH_RIGHTS, ""],
-        RESTORE_USER => [RESTORE_RIGHTS, "", "", ""],
-        _ => [EXPORTER_RIGHTS, "", "", ""],
+    let rights: &[&str] = match user {
+        OPERATOR_USER => {
+            &[OPERATOR_RIGHTS, KEY_MIGRATION_RIGHTS, LIBRARY_RIGHTS, PACING_RIGHTS, FENCE_RIGHTS]
+        }
+        REPLICATION_USER => &[REPLICATION_RIGHTS],
+        BACKUP_USER => &[BACKUP_RIGHTS, PACING_RIGHTS, SWITCH_RIGHTS],
+        RESTORE_USER => &[RESTORE_RIGHTS],
+        _ => &[EXPORTER_RIGHTS],
     };
-    rights.into_iter().flat_map(str::split_whitespace)
+    rights.iter().flat_map(|group| group.split_whitespace())
 }
 
 /// Returns the permissions of [`BACKUP_USER`] or [`RESTORE_USER`].

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::{ClusterView, client_history, copy_history};
+use super::{ClusterView, client_history, copy_history, loss_history};
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -35,11 +35,14 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     record_replication(past, s, &reports);
     copy_history::record_copies(past, s);
     record_departed_nodes(past, s, &reports);
+    loss_history::record_losses(past, s, &reports);
     record_unreachable_nodes(past, s);
     record_cluster_down(past, s);
     record_loading(past, s);
     record_full_memory(past, s);
     record_missing_primary(past, s, &reports);
+    record_lost_primaries(past, s, &reports);
+    record_epoch_before_loss(past, s, &reports);
     record_unowned_slots(past, s, &reports);
     record_refused_workers(past, s);
     record_given_up_prestarts(past, s);
@@ -124,6 +127,45 @@ fn record_departed_nodes(past: &mut ObservationHistory, s: &Snapshot, reports: &
 /// How long after the return of a worker its former nodes are looked for, in milliseconds. The
 /// routes to its Pods may come back later than its kubelet.
 const RETURN_MS: i64 = 60_000;
+
+/// Records since when the worker of a slot owner is lost: it acknowledges nothing to the operator
+/// or is unreachable for Kubernetes, and no node that replies gets answers from that owner.
+fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    if past.primary_missing_since.is_none() {
+        past.lost_primaries.clear();
+        return;
+    }
+    let lines = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
+    let mut lost = BTreeMap::new();
+    for (id, peer) in lines().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
+        let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
+        let worker = pod.map_or_else(|| past.worker_of_node.get(id), |pod| pod.worker.as_ref());
+        let is_host_lost = pod.is_some_and(|pod| s.is_unacknowledged(pod))
+            || worker.and_then(|name| s.kubernetes.workers.get(name)).is_some_and(Worker::is_given_up);
+        if is_host_lost {
+            lost.insert(id.clone(), past.lost_primaries.get(id).copied().unwrap_or(s.now));
+        }
+    }
+    for (id, _) in lines().filter(|(_, peer)| peer.is_reached()) {
+        lost.remove(id);
+    }
+    past.lost_primaries = lost;
+}
+
+/// Records the highest epoch when a primary is lost. An operator that has not seen that takes the
+/// epoch at which it first sees the silent Pod, which can only be higher.
+fn record_epoch_before_loss(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let is_silent_primary =
+        |pod: &Pod| pod.role_label.is_some() && past.unreachable_since.contains_key(&pod.uid);
+    let has_new_loss = past.lost_primaries.values().any(|since| *since == s.now);
+    if past.primary_missing_since.is_none() && !s.kubernetes.pods.values().any(is_silent_primary) {
+        past.epoch_before_loss = None;
+    } else if has_new_loss || past.epoch_before_loss.is_none() {
+        let lines = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.values());
+        past.epoch_before_loss =
+            lines.map(|peer| peer.epoch).chain(reports.iter().map(|node| node.epoch)).max();
+    }
+}
 
 fn record_unreachable_nodes(past: &mut ObservationHistory, s: &Snapshot) {
     past.unreachable_since.retain(|uid, _| matches!(s.valkey.nodes.get(uid), Some(Observed::Unreachable(_))));

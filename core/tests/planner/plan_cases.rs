@@ -7,7 +7,8 @@
 use std::fmt::Write as _;
 
 use testkit::{cases, plan_world};
-use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeStep, Observed, PodUid, Snapshot, Step};
+use valkey_cluster_core::model::fence::FenceOrder;
+use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeStep, Observed, Plan, PodUid, Snapshot, Step};
 use valkey_cluster_core::plan::plan;
 
 /// Separates a case from its plan.
@@ -29,9 +30,29 @@ fn every_case_gives_its_plan() {
                 return Err(format!("case {title}: {} is done because of a lie", harm.step));
             }
             write!(out, "\ncase {question}\n{RULER}{got}").unwrap();
+            if file == FENCES {
+                write_fences(&mut out, &got, &snapshot);
+            }
         }
         Ok(out)
     });
+}
+
+/// The cases that also show the orders for the fences.
+const FENCES: &str = "fences";
+
+fn write_fences(out: &mut String, plan: &Plan, s: &Snapshot) {
+    for pod in s.kubernetes.pods.values() {
+        let order = match plan.fences.get(&pod.uid) {
+            None => continue,
+            Some(FenceOrder::LetClose) => "let it close".to_owned(),
+            Some(FenceOrder::Arm(fence)) => {
+                let expiry = fence.expires_after_ms.map(|ms| format!(", for {ms} ms")).unwrap_or_default();
+                format!("arm it for {} replicas{expiry}", fence.closed.replicas)
+            }
+        };
+        writeln!(out, "fence of {} | {order}", pod.name).unwrap();
+    }
 }
 
 /// The cases with nodes that report false data.

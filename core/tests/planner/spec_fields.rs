@@ -67,6 +67,8 @@ const EGRESS_RULES: &str = r#"[{"to": [{"podSelector": {}}], "ports": [{"port": 
 const ELSEWHERE: &[(&str, &str)] = &[
     ("scheduling.node.spread.primaries.mode", "the plan cases `balance` and `place`"),
     ("scheduling.zone.spread.primaries.mode", "the plan cases `balance` and `place`"),
+    ("failoverPolicy.mode", "the plan cases `takeover`"),
+    ("failoverPolicy.giveUpShardAfterSeconds", "the plan cases `takeover`"),
     ("networking.clusterDomain", "the plan cases `host_names`"),
     ("networking.discovery.preferredEndpointType", "the plan cases `host_names`"),
     ("networking.perNodeServices", "the plan cases `outside`"),

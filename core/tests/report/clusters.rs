@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use testkit::defaults::{self, START};
 use valkey_cluster_core::api::ValkeyClusterStatus;
+use valkey_cluster_core::model::lost_writes::WriteHistory;
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::pod::RoleLabel;
@@ -133,6 +134,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
         syncs: FullSyncs::default(),
         modules: LoadedModules::default(),
         writes: WriteState::default(),
+        write_history: WriteHistory::default(),
         online_replicas: if index == 0 {
             (1..=replicas).map(|i| ip(shard, i)).collect()
         } else {

@@ -28,6 +28,8 @@ use crate::harness::setup::prepare_sandbox;
 const MEASUREMENTS: &[Measurement] = &[
     // Failures
     failures::lost_worker::WITH_OPERATOR,
+    failures::lost_majority::WITHOUT_LEADER,
+    failures::lost_majority::WITH_LEADER,
     failures::short_absence::MEASUREMENT,
     failures::busy_primary::MEASUREMENT,
     failures::lost_worker::NODE_TIMEOUT,

@@ -49,6 +49,7 @@ use valkey_cluster_operator::util::mutex::lock;
 pub fn all_scenarios() -> Vec<Scenario> {
     vec![
         failures::worker_failure::SCENARIO,
+        failures::lost_majority::SCENARIO,
         lifecycle::create::SCENARIO,
         lifecycle::isolation::SCENARIO,
         configuration::network_policy::SCENARIO,
@@ -176,7 +177,7 @@ const FULL_ONLY: [&str; 24] = [
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all
 /// the time, and need [`CORES`] each.
-const WAITING: [&str; 25] = [
+const WAITING: [&str; 26] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -191,6 +192,7 @@ const WAITING: [&str; 25] = [
     "invalid_spec",
     "killed_during_creation",
     "leader_failover",
+    "lost_majority",
     "manual",
     "many_clusters",
     "namespaced_install",

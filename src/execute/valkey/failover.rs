@@ -139,7 +139,7 @@ impl ValkeyExecutor {
     async fn probe_address(&self, at: Option<IpAddr>, claim: FailoverRequest<'_>) -> AddressOwner {
         let Some(ip) = at else { return AddressOwner::Free };
         let addr = SocketAddr::new(ip, self.ports.client);
-        if claim.by == FailoverBasis::HostUnreachable {
+        if matches!(claim.by, FailoverBasis::HostUnreachable | FailoverBasis::WithoutMajority(_)) {
             // The kernel of a busy process accepts the connection, and no greeting follows.
             let is_accepted = matches!(timeout(LOST_HOST_LIMIT, TcpStream::connect(addr)).await, Ok(Ok(_)));
             return if is_accepted { AddressOwner::Unclear } else { AddressOwner::Free };

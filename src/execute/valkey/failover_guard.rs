@@ -74,6 +74,7 @@ pub fn check_forced_failover(s: &FailoverFacts, claim: FailoverRequest<'_>) -> R
     match claim.by {
         FailoverBasis::MajoritySuspects => check_suspected(s, dead),
         FailoverBasis::HostUnreachable => check_unanswered(s, dead),
+        FailoverBasis::WithoutMajority(_) => is_unreachable_for_all(s, dead),
         FailoverBasis::ConnectionRefused
         | FailoverBasis::WithoutVotes(DeathEvidence::Refused)
         | FailoverBasis::WithoutData(DeathEvidence::Refused) => lost_by_all(s, link, dead),
@@ -107,12 +108,12 @@ pub(crate) fn lost_by_all(s: &FailoverFacts, link: ReplicationLink, dead: &NodeI
     Err(format!("no other node has lost {dead}"))
 }
 
-/// Checks that no node is connected to the primary: the declaration of a user does not outweigh
-/// that.
+/// Checks that no node gets answers from the primary. Neither the Lease nor the declaration of a user
+/// outweighs that.
 pub(crate) fn is_unreachable_for_all(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
-    let is_connected = |(f, _): &&Witness| listed_node(f, dead).is_some_and(|n| !is_unreachable(n));
-    match s.others.iter().find(is_connected) {
-        Some((f, _)) => Err(format!("{} is still connected to {dead}", f.own.id)),
+    let is_connected = |f: &&NodeFacts| listed_node(f, dead).is_some_and(|n| f.reaches(n));
+    match s.others.iter().map(|(f, _)| f).chain([&s.candidate]).find(is_connected) {
+        Some(f) => Err(format!("{} is still connected to {dead}", f.own.id)),
         None => Ok(()),
     }
 }

@@ -6,6 +6,7 @@
 
 mod clients;
 mod copies;
+mod epochs;
 pub mod failover;
 pub mod failover_guard;
 mod functions;
@@ -145,7 +146,9 @@ impl ValkeyExecutor {
             NodeStep::EnableReplication { on } => self.enable_replication(on).await,
             NodeStep::AssignSlots { on, slots } => self.assign(on, slots).await,
             NodeStep::SetEpoch { on, epoch } => self.set_epoch(on, *epoch).await,
+            NodeStep::KeepServing { on, settings } => self.configure(on, settings, false).await,
             NodeStep::BumpEpoch { on } => self.bump_epoch(on).await,
+            NodeStep::RaiseEpochs { on, above } => self.raise_epochs(on, *above).await,
             NodeStep::Meet { on, with } => self.meet(on, with).await,
             NodeStep::Replicate { on, primary } => self.replicate(on, primary).await,
             NodeStep::GuardFork { on, limits, sync_except } => {
@@ -295,12 +298,6 @@ impl ValkeyExecutor {
                 commands::set_config_epoch(node.as_ref(), epoch).await.map_err(|e| refusal_error(on, &e))
             }
         }
-    }
-
-    async fn bump_epoch(&self, on: &Target) -> Done {
-        let (node, facts) = self.facts(on).await?;
-        guard::check_bump_epoch(&facts).map_err(|why| stale_error(on, &why))?;
-        commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
     }
 
     /// Introduces the nodes for which the guard allows it; the others follow in another pass. Fails

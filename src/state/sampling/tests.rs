@@ -3,6 +3,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::*;
 use crate::model::Peer;
+use crate::model::lost_writes::WriteHistory;
 use crate::model::modules::LoadedModules;
 use crate::model::node_summary::NodeSummary;
 use crate::model::step::Target;
@@ -94,6 +95,7 @@ impl Cluster {
             syncs: FullSyncs::default(),
             modules: LoadedModules::default(),
             writes: WriteState::default(),
+            write_history: WriteHistory::default(),
             keys: 0,
             loading: false,
             replication_enabled: true,

@@ -6,14 +6,16 @@
 //! It decides nothing: a report is a reason to observe the cluster, never a fact about it.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
+use super::contact::ContactLog;
 use crate::model::backoff::doubled_delay;
+use crate::util::mutex::lock;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
 
@@ -158,6 +160,8 @@ pub(crate) struct HealthMonitor {
     pub(crate) access: ConnectOptions,
     pub(crate) settings: LinkSettings,
     pub(crate) connector: Arc<dyn Connector>,
+    /// Gets each reply to `INFO`.
+    pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits the connections that all monitors open at the same time.
     pub(crate) opening: Arc<Semaphore>,
     /// The same for all monitors: to wake the process costs more than to send a `PING`.
@@ -254,6 +258,7 @@ impl HealthMonitor {
             }
             let info =
                 answers.last().and_then(|info| info.as_ref().ok()?.lossy_text().ok()).unwrap_or_default();
+            lock(&self.contact).read(&info, Instant::now());
             has_replicas.store(info.contains("slave0:"), Ordering::Relaxed);
             let before = std::mem::replace(&mut signs, UNSETTLED.map(|sign| info.contains(sign)));
             let has_changed = watched.replace(watched_lines(&info)).is_some_and(|last| Some(last) != watched);

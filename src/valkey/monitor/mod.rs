@@ -2,6 +2,7 @@
 //! connections were lost.
 
 pub mod connection;
+mod contact;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,8 +14,10 @@ use tokio::time::Instant;
 
 use super::connection::{ConnectOptions, Connector};
 use super::protocol::error::ValkeyError;
+use crate::model::fence::LastContact;
 use crate::util::mutex::lock;
 use connection::{Change, Event, HealthMonitor, LinkSettings};
+use contact::ContactLog;
 
 /// Connections that are opened at the same time: enough for a thousand nodes per second, few enough
 /// at start.
@@ -41,6 +44,7 @@ struct Kept {
     access: ConnectOptions,
     task: AbortHandle,
     state: Arc<Mutex<State>>,
+    contact: Arc<Mutex<ContactLog>>,
 }
 
 /// The current state of a monitored connection.
@@ -176,6 +180,22 @@ where
         lost.map(|(member, _)| member.clone()).collect()
     }
 
+    /// Returns a check that is true while the host of a member of this cluster acknowledges nothing,
+    /// apart from those in `known`.
+    pub fn unacknowledged_beyond(&self, cluster: &C, known: &BTreeSet<M>) -> Interrupt {
+        let all = lock(&self.kept);
+        let others = all.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
+        let states: Vec<_> = others.map(|(_, kept)| Arc::clone(&kept.state)).collect();
+        Arc::new(move || states.iter().any(|state| *lock(state) == State::Unacknowledged))
+    }
+
+    /// Returns what was last read of the members of this cluster that have no connection now.
+    pub fn last_contacts(&self, cluster: &C) -> BTreeMap<M, LastContact> {
+        let all = lock(&self.kept);
+        let lost = all.get(cluster).into_iter().flatten().filter(|(_, kept)| !lock(&kept.state).is_up());
+        lost.filter_map(|(member, kept)| Some((member.clone(), lock(&kept.contact).last?))).collect()
+    }
+
     /// Returns the current numbers.
     pub fn counts(&self) -> LinkCounts {
         let all = lock(&self.kept);
@@ -189,7 +209,9 @@ where
     }
 
     fn start(&self, cluster: &C, member: &M, addr: SocketAddr, access: &ConnectOptions) -> Kept {
+        let contact = Arc::<Mutex<ContactLog>>::default();
         let link = HealthMonitor {
+            contact: Arc::clone(&contact),
             addr,
             access: access.clone(),
             settings: self.settings,
@@ -214,7 +236,7 @@ where
             let _ = events.send(event);
         };
         let task = tokio::spawn(link.run(report)).abort_handle();
-        Kept { addr, access: access.clone(), task, state }
+        Kept { addr, access: access.clone(), task, state, contact }
     }
 }
 

@@ -93,6 +93,10 @@ impl World {
             | Action::AddWorker
             | Action::FollowAdvice(_)
             | Action::OneWayCut(..)
+            | Action::CutTogether(..)
+            | Action::PlaceOperators(..)
+            | Action::FreezeOperator(_)
+            | Action::Failover(_)
             | Action::Burst(_) => {
                 return Err(format!("{action}: cannot be done to real processes"));
             }

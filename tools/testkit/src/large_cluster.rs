@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use valkey_cluster_core::model::acl::SystemUserHashes;
+use valkey_cluster_core::model::lost_writes::WriteHistory;
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
@@ -243,6 +244,7 @@ pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
         syncs: FullSyncs::default(),
         modules: LoadedModules::default(),
         writes: WriteState::default(),
+        write_history: WriteHistory::default(),
         keys: 10,
         redirects: 0,
         loading: false,

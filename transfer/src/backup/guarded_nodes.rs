@@ -15,10 +15,10 @@ use valkey_cluster_core::model::fork_guard::{Action, ForkGuard, Order, Owner, Re
 use valkey_cluster_core::model::pacing::ForkLimits;
 use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::client_list::queued_bytes_in;
-use valkey_cluster_core::protocol::guard_commands::{self, Burst, SECTIONS, SENT, SWITCH_KEYS};
+use valkey_cluster_core::protocol::guard_commands::{self, Burst, SECTIONS, SENT, switch_key_in};
 
 use crate::error::{Error, Result};
-use crate::node::{Access, Connection, slot_of};
+use crate::node::{Access, Connection};
 use crate::parallel::Stop;
 
 /// The memory of a node without a limit, in bytes.
@@ -215,10 +215,4 @@ fn send(node: &mut Connection, burst: &Burst) -> Result<()> {
     node.send_all(burst.iter().map(Vec::as_slice))?;
     burst.iter().skip(1).try_for_each(|_| node.receive().map(drop))?;
     node.expect_reply().map(drop)
-}
-
-/// Returns a key for the dead man's switch that is in one of these slots.
-fn switch_key_in(slots: &Slots) -> Option<String> {
-    let mut keys = (0..1_000_000).map(|number| format!("{SWITCH_KEYS}{number}"));
-    keys.find(|key| slots.contains(slot_of(key.as_bytes())))
 }

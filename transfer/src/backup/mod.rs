@@ -11,6 +11,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use valkey_cluster_core::model::SLOTS;
 use valkey_cluster_core::model::pacing::GuardFailure;
+use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::transfer::{BackupEntry, Consistency, Retention, Task, TransferPhase};
 use valkey_cluster_core::protocol::rdb::Entry;
 
@@ -18,7 +19,7 @@ use self::source::{Snapshot, Source, snapshots_at_one_moment};
 use self::survey::{SurveyedShard, survey_shards};
 use crate::archive::{Archive, BackupName, Keys, Manifest, ShardFile};
 use crate::error::{Error, Result, with_attempts};
-use crate::node::{Access, Connection, find_shards, read_snapshot, slot_of};
+use crate::node::{Access, Connection, find_shards, read_snapshot};
 use crate::parallel::{Stop, joined, map_parallel};
 use crate::progress::Progress;
 

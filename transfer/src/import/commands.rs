@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::rdb::with_common_version;
 
 use crate::error::{Error, Result};
 use crate::load::{SourceModules, Targets, Writer};
-use crate::node::{Connection, Value, slot_of};
+use crate::node::{Connection, Value};
 
 /// Sends each command to the shard of its key.
 pub(super) struct Router<'a> {

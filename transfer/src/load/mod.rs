@@ -7,6 +7,7 @@ mod writer;
 use std::io::{BufRead, Write};
 
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
 pub(crate) use modules::SourceModules;
@@ -14,7 +15,6 @@ pub(crate) use targets::{LoadedShard, Needs, Targets, summary_of};
 pub(crate) use writer::Writer;
 
 use crate::error::Result;
-use crate::node::slot_of;
 use crate::parallel::Stop;
 use crate::progress::Progress;
 

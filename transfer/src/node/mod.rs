@@ -15,5 +15,5 @@ pub(crate) use snapshot::{
     Position, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
 };
 pub(crate) use topology::{
-    ShardNodes, find_shard_without_slots, find_shards, own_id, own_line, shards_listed_by, slot_of,
+    ShardNodes, find_shard_without_slots, find_shards, own_id, own_line, shards_listed_by,
 };

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use valkey_cluster_core::model::{NodeId, SLOTS, Slots};
+use valkey_cluster_core::model::{NodeId, Slots};
 use valkey_cluster_core::protocol::{Flag, NodeLine, parse_cluster_nodes};
 
 use super::connection::{Access, Connection};
@@ -96,23 +96,4 @@ pub(crate) fn own_id(node: &mut Connection) -> Result<Option<NodeId>> {
 
 fn read_lines(node: &mut Connection) -> Result<Vec<NodeLine>> {
     Ok(parse_cluster_nodes(&node.call(&["CLUSTER", "NODES"])?.text())?)
-}
-
-/// Returns the slot of a key. If it has a part in braces that is not empty, only that counts.
-pub(crate) fn slot_of(key: &[u8]) -> u16 {
-    let after_brace = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
-    let tag = after_brace.iter().position(|byte| *byte == b'}').and_then(|end| after_brace.get(..end));
-    crc16::State::<crc16::XMODEM>::calculate(tag.filter(|tag| !tag.is_empty()).unwrap_or(key)) % SLOTS
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_first_tag_counts_and_only_if_it_is_not_empty() {
-        assert_eq!(slot_of(b"123456789"), 0x31c3);
-        assert_eq!([slot_of(b"a{b}{c}"), slot_of(b"a{{b}}")], [slot_of(b"b"), slot_of(b"{b")]);
-        assert_ne!(slot_of(b"a{}{b}"), slot_of(b"b"));
-    }
 }

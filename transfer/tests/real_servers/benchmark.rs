@@ -8,8 +8,9 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use ring::rand::{SecureRandom as _, SystemRandom};
+use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::transfer::{Consistency, Task};
-use valkey_cluster_core::model::{SLOTS, Slots};
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 use valkey_cluster_transfer::Value;
 use valkey_cluster_transfer::archive::{Archive, ObjectStorage};
@@ -103,8 +104,7 @@ fn write_sets(shard: u16, keys: usize, size: usize, path: &Path) {
     let (digits, slots) = (hex::encode(random), Slots::share(shard, 3));
     let mut to = BufWriter::new(File::create(path).unwrap());
     let names = (0..keys).map(|at| format!("key:{at}"));
-    let own =
-        names.filter(|key| slots.contains(crc16::State::<crc16::XMODEM>::calculate(key.as_bytes()) % SLOTS));
+    let own = names.filter(|key| slots.contains(slot_of(key.as_bytes())));
     for (key, value) in own.zip(digits.as_bytes().chunks_exact(size).cycle()) {
         write_command(&mut to, &[b"SET", key.as_bytes(), value]);
     }

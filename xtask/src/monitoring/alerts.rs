@@ -39,8 +39,8 @@ const CLUSTERS: &[Alert] = &[
                      or valkey_operator_shards_lost_total > 0 \
                      unless max_over_time(valkey_operator_shards_lost_total[60m] offset 15m))",
         summary: "A shard of @ has lost its data",
-        description: "All copies of the shard were lost, and it has started again without keys; or only a \
-                      stale copy was left. Load the missing data again.",
+        description: "All copies of the shard were lost, and it has started again without keys; or its last \
+                      writes were lost in a failover. status.lastLoss says which. Load the missing data again.",
     },
     // While a large cluster is upgraded, some Pod is always pending, but others become ready.
     Alert {

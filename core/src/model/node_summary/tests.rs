@@ -1,6 +1,7 @@
 use std::net::Ipv4Addr;
 
 use super::*;
+use crate::model::lost_writes::WriteHistory;
 use crate::model::modules::LoadedModules;
 use crate::model::{FullSyncs, OpenSlots, Version, WriteState};
 
@@ -53,6 +54,7 @@ fn last(n: u8) -> NodeReport {
         syncs: FullSyncs::default(),
         modules: LoadedModules::default(),
         writes: WriteState::default(),
+        write_history: WriteHistory::default(),
         keys: 0,
         loading: false,
         replication_enabled: true,

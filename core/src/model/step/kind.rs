@@ -80,7 +80,9 @@ step_kinds! {
         Library = "Library", "Copies or deletes a function library";
         AssignSlots = "AssignSlots", "Assigns slots to a new primary";
         SetEpoch = "SetEpoch", "Sets the first config epoch of a node";
+        KeepServing = "KeepServing", "Opens the fence of a node, or lets it serve without a majority";
         BumpEpoch = "BumpEpoch", "Raises the config epoch of a primary above that of its replica";
+        RaiseEpochs = "RaiseEpochs", "Raises the config epochs of all primaries after a majority was replaced";
         Meet = "Meet", "Introduces nodes to each other";
         Replicate = "Replicate", "Makes a node a replica";
         GuardFork = "GuardFork", "Paces the writers of a primary while it is copied";

@@ -67,6 +67,8 @@ impl Step {
                     | ApiStep::CutOver { .. }
             ) | Step::Node(
                 NodeStep::Configure { .. }
+                    | NodeStep::KeepServing { .. }
+                    | NodeStep::RaiseEpochs { .. }
                     | NodeStep::SetUser { .. }
                     | NodeStep::RemoveUser { .. }
                     | NodeStep::UpdateReplicationPassword { .. }

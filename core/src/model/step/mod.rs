@@ -21,7 +21,7 @@ pub use api::ApiStep;
 pub use kind::StepKind;
 pub use lane::ExecutionLane;
 pub use node::NodeStep;
-pub use preconditions::{DeathEvidence, DeletionPrecondition, FailoverBasis};
+pub use preconditions::{DeathEvidence, DeletionPrecondition, FailoverBasis, StopEvidence};
 pub use target::{Object, Target};
 
 /// One effect on the cluster.
@@ -88,10 +88,16 @@ impl Step {
         matches!(self, Self::Api(ApiStep::CreatePod { constraints, .. }) if constraints.prestarted)
     }
 
-    /// Whether the step depends only on reports of the nodes and succeeds only with the votes of
-    /// other primaries. Such a step is safe even without a valid leader election lease.
-    pub fn is_decided_by_votes(&self) -> bool {
-        matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())
+    /// Whether the step only keeps a node serving, which changes nothing about the cluster.
+    pub fn keeps_serving(&self) -> bool {
+        matches!(self, Self::Node(NodeStep::KeepServing { .. }))
+    }
+
+    /// Whether the step is safe without the Lease: the votes of the other primaries decide it, or
+    /// its rule has taken the role of this process into account.
+    pub fn needs_no_lease(&self) -> bool {
+        self.keeps_serving()
+            || matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())
     }
 }
 

@@ -143,10 +143,24 @@ pub enum NodeStep {
         /// The epoch, unique in the cluster.
         epoch: u64,
     },
+    /// Opens the fence of a node, or suspends or restores its node timeout.
+    KeepServing {
+        /// The node.
+        on: Target,
+        /// The settings that do it.
+        settings: BTreeMap<String, String>,
+    },
     /// Gives a primary a config epoch above all others.
     BumpEpoch {
         /// The primary.
         on: Target,
+    },
+    /// Raises the config epochs of primaries in turn, until all are above this one.
+    RaiseEpochs {
+        /// The primaries.
+        on: Vec<Target>,
+        /// The highest epoch that an election behind a cut can give.
+        above: u64,
     },
     /// Sends `CLUSTER MEET` to a node, so that it joins other nodes.
     Meet {
@@ -298,6 +312,7 @@ impl NodeStep {
             | Self::ReassignLostSlots { on, .. }
             | Self::RestoreSlots { on, .. }
             | Self::SetEpoch { on, .. }
+            | Self::KeepServing { on, .. }
             | Self::BumpEpoch { on }
             | Self::Meet { on, .. }
             | Self::Replicate { on, .. }
@@ -311,6 +326,7 @@ impl NodeStep {
             | Self::CloseClients { on, .. }
             | Self::AllowTermination { on, .. } => Some((&on.pod, on.shard)),
             Self::SwitchTlsMode { .. }
+            | Self::RaiseEpochs { .. }
             | Self::Shutdown { .. }
             | Self::Forget { .. }
             | Self::ForgetLostPrimary { .. } => None,
@@ -326,7 +342,7 @@ impl NodeStep {
                 "Ending a slot migration on"
             }
             Self::SwitchTlsMode { .. } => "Switching between plain text and TLS",
-            Self::Configure { .. } => "Changing settings of",
+            Self::Configure { .. } | Self::KeepServing { .. } => "Changing settings of",
             Self::SetUser { .. } | Self::RemoveUser { .. } | Self::UpdateReplicationPassword { .. } => {
                 "Changing users of"
             }
@@ -336,6 +352,7 @@ impl NodeStep {
                 "Assigning slots to"
             }
             Self::SetEpoch { .. } | Self::BumpEpoch { .. } => "Setting the config epoch of",
+            Self::RaiseEpochs { .. } => "Raising the config epochs of the primaries",
             Self::Meet { .. } => "Introducing other nodes to",
             Self::GuardFork { .. } => "Preparing a copy of",
             Self::MarkStale { .. } | Self::Retire { .. } => "Retiring",
@@ -351,12 +368,12 @@ impl NodeStep {
     /// See [`super::Step::backoff_key`].
     pub(super) fn backoff_key(&self) -> String {
         match self {
-            Self::Configure { on, settings, .. } => {
-                let list: Vec<String> = settings.iter().map(|(k, v)| format!("{k}={v}")).collect();
-                format!("configure {} {}", on.uid, list.join(" "))
+            Self::Configure { on, settings, .. } | Self::KeepServing { on, settings } => {
+                format!("configure {} {}", on.uid, settings_text(settings))
             }
             Self::SetUser { on, user, rules } => format!("user {} {user} {}", on.uid, rules.join(" ")),
             Self::Library { on, name, .. } => format!("library {name} on {}", on.uid),
+            Self::RaiseEpochs { .. } => "raise epochs".to_owned(),
             Self::Meet { on, .. } => format!("meet {}", on.uid),
             Self::CloseClients { on, .. } => format!("close clients of {}", on.uid),
             Self::Forget { id, .. } => format!("forget {id}"),
@@ -412,9 +429,8 @@ impl fmt::Display for NodeStep {
                 write!(f, "clear migration state of {slots} on {}", on.pod)
             }
             Self::SwitchTlsMode { on, to } => write!(f, "switch {} to {to}", pod_names(on)),
-            Self::Configure { on, settings, .. } => {
-                let list: Vec<String> = settings.iter().map(|(k, v)| format!("{k}={v}")).collect();
-                write!(f, "configure {} {}", on.pod, list.join(" "))
+            Self::Configure { on, settings, .. } | Self::KeepServing { on, settings } => {
+                write!(f, "configure {} {}", on.pod, settings_text(settings))
             }
             Self::SetUser { on, user, .. } => write!(f, "user {user} on {}", on.pod),
             Self::RemoveUser { on, user } => write!(f, "remove user {user} on {}", on.pod),
@@ -423,6 +439,7 @@ impl fmt::Display for NodeStep {
             Self::EnableReplication { on } => write!(f, "enable replication on {}", on.pod),
             Self::AssignSlots { on, slots } => write!(f, "slots {} {slots}", on.pod),
             Self::SetEpoch { on, epoch } => write!(f, "epoch {} {epoch}", on.pod),
+            Self::RaiseEpochs { on, above } => write!(f, "raise epochs of {} above {above}", pod_names(on)),
             Self::BumpEpoch { on } => write!(f, "bump epoch of {}", on.pod),
             Self::Meet { on, with } => write!(f, "meet {} with {}", on.pod, pod_names(with)),
             Self::Replicate { on, primary } => write!(f, "replicate {} of {primary}", on.pod),
@@ -452,6 +469,11 @@ impl fmt::Display for NodeStep {
             Self::RestoreSlots { on, slots } => write!(f, "restore slots of {} {slots}", on.pod),
         }
     }
+}
+
+fn settings_text(settings: &BTreeMap<String, String>) -> String {
+    let list: Vec<String> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    list.join(" ")
 }
 
 fn pod_names(of: &[Target]) -> String {

@@ -13,6 +13,9 @@ pub enum FailoverBasis {
     /// The primary's host acknowledges nothing, and its replicas and the majority of the slot
     /// owners wait for its reply to a ping. They vote.
     HostUnreachable,
+    /// The primary's worker or zone is lost, and too few slot owners are left to vote. The primary
+    /// may still run, so only the holder of the Lease may replace it.
+    WithoutMajority(StopEvidence),
     /// The primary is proven dead, and too few slot owners are left to vote, or they refuse their
     /// votes.
     WithoutVotes(DeathEvidence),
@@ -25,6 +28,18 @@ impl FailoverBasis {
     pub fn needs_votes(self) -> bool {
         matches!(self, Self::ConnectionRefused | Self::MajoritySuspects | Self::HostUnreachable)
     }
+}
+
+/// Why a primary that may still run does not go on accepting writes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum StopEvidence {
+    /// Its fence was armed, and it has lost a replica that the fence needs.
+    Fence,
+    /// It has reached no majority of the slot owners for longer than the node timeout.
+    Minority,
+    /// Kubernetes has given up its worker, and has removed it from the Services. Clients on its
+    /// side of a cut may still write to it.
+    WorkerNotReady,
 }
 
 /// Proof that a process is dead. An unreachable node, a worker that is not Ready and a deleted Pod
@@ -42,6 +57,8 @@ pub enum DeathEvidence {
     Refused,
     /// A user has declared the node dead by its id, and no node is connected to it.
     DeclaredByUser,
+    /// No copy of its shard has been reachable for `spec.failoverPolicy.giveUpShardAfterSeconds`.
+    GivenUp,
 }
 
 /// Why a Pod is safe to delete. The guard checks it again.
@@ -60,8 +77,8 @@ pub enum DeletionPrecondition {
     /// Its worker has been unreachable for a long time or is tainted as out of service. Its node is
     /// unreachable and owns no slots according to all other nodes.
     Unreachable,
-    /// Its node is unreachable, and its shard is complete without it. The Pod gets some seconds to
-    /// terminate properly.
+    /// Its node is unreachable, and its shard is complete without it or was given up. The Pod gets
+    /// some seconds to terminate properly.
     Unresponsive,
     /// Its node is a retired replica, and its primary still sends every write to this number of
     /// others.

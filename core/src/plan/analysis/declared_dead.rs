@@ -60,7 +60,7 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         None if at.is_some() => return Some(format!("node {node} was not checked yet")),
         None => {}
     }
-    let connected = v.peer_lists().lines_about(id).any(|p| !Peer::is_unreachable(p));
+    let connected = v.peer_lists().lines_about(id).any(Peer::is_reached);
     connected.then(|| format!("other nodes are still connected to node {node}"))
 }
 

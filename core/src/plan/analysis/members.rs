@@ -4,7 +4,7 @@ use crate::model::history::UNREACHABLE_MS;
 use crate::model::{
     Moment, NodeId, NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName,
 };
-use crate::plan::analysis::missing_primaries::{election_quorum, is_unacknowledged};
+use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
@@ -45,7 +45,11 @@ pub(crate) fn is_retired(m: &Member<'_>) -> bool {
 /// Returns the workers with a missing member. New members are not placed there, whatever Kubernetes
 /// still reports about these workers.
 pub(crate) fn workers_with_missing_members<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = &'a WorkerName> {
-    v.all_members().filter(|m| m.is_staying() && is_missing(v, m)).filter_map(|m| m.pod.worker.as_ref())
+    // The Pod of a member that was given up stays until its worker returns.
+    let is_left_behind =
+        |m: &Member<'_>| m.pod.terminating && v.snapshot.is_unacknowledged(m.pod) && !v.is_alive(m);
+    let lost = v.all_members().filter(move |m| (m.is_staying() && is_missing(v, m)) || is_left_behind(m));
+    lost.filter_map(|m| m.pod.worker.as_ref())
 }
 
 /// Whether the member needs a replacement because it is unreachable, both for this operator and for
@@ -57,7 +61,7 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         return false;
     }
     let Some((_, primary)) = v.primary(m.pod.shard) else { return false };
-    let is_host_lost = is_unacknowledged(v, m);
+    let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
     let patience = if is_host_lost && is_small { SMALL_SHARD_PATIENCE_MS } else { UNREACHABLE_MS };
     let counts_on = |p: &Peer| p.ip == m.pod.ip && if is_host_lost { p.is_reached() } else { !p.failed };

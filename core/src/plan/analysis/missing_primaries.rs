@@ -8,9 +8,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::declared_dead;
+use super::{declared_dead, given_up};
 use crate::model::step::DeathEvidence;
-use crate::model::valkey_config::PING_INTERVAL;
 use crate::model::{
     NodeId, NodeReport, Observed, Peer, Phase, PodUid, ProbeFailure, Role, Shard, Slots, WorkerName,
 };
@@ -131,7 +130,7 @@ impl<'a> MissingPrimary<'_, 'a> {
     /// off itself, and the nodes also wait for a primary that is only busy.
     pub(crate) fn is_host_unreachable(&self, v: &ClusterView<'_>) -> bool {
         let waits = |p: Option<&Peer>| p.is_some_and(|p| !p.is_reached());
-        self.pod.is_some_and(|m| is_unacknowledged(v, m))
+        self.pod.is_some_and(|m| v.snapshot.is_unacknowledged(m.pod))
             && self.replicas.iter().filter_map(|m| m.node()).all(|n| waits(n.peers.get(self.id)))
             && v.peer_lists().count_owners_if(self.id, waits) >= election_quorum(v)
     }
@@ -151,10 +150,18 @@ impl<'a> MissingPrimary<'_, 'a> {
     fn external_proof(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
         let proof = match self.pod {
             Some(m) => proof_for_member(v, m),
-            None => self.worker(v).and_then(|worker| proof_for_worker(v, worker)),
+            None => self.worker(v).and_then(|worker| self.proof_without_pod(v, worker)),
         };
         proof
             .or_else(|| declared_dead::is_confirmed_dead(v, self.id).then_some(DeathEvidence::DeclaredByUser))
+    }
+
+    fn proof_without_pod(&self, v: &ClusterView<'_>, worker: &WorkerName) -> Option<DeathEvidence> {
+        let known = v.snapshot.kubernetes.workers.get(worker);
+        let is_given_up = self.reachability == Reachability::TimedOut
+            && self.replicas.iter().all(|m| has_no_data(m) || m.is_stale())
+            && known.is_some_and(|worker| given_up::is_given_up_with(v.snapshot, worker));
+        proof_for_worker(v, worker).or(is_given_up.then_some(DeathEvidence::GivenUp))
     }
 
     /// Returns the worker of its process, if it is known. The Pod may be deleted, but a process
@@ -172,19 +179,13 @@ impl<'a> MissingPrimary<'_, 'a> {
     }
 }
 
-/// Whether the host of this member acknowledges nothing. A spec that gives the pings back to Valkey
-/// asks that this be ignored, so that only the node timeout counts.
-pub(crate) fn is_unacknowledged(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    v.snapshot.history.unacknowledged.contains(&m.pod.uid)
-        && v.snapshot.desired.config.get(PING_INTERVAL).is_none_or(|ms| ms != "0")
-}
-
-/// Returns what Kubernetes proves about the process in this Pod.
+/// Returns what Kubernetes proves about the process in this Pod, or what the spec assumes.
 pub(crate) fn proof_for_member(v: &ClusterView<'_>, m: &Member<'_>) -> Option<DeathEvidence> {
     if matches!(m.pod.phase, Phase::Finished { .. }) {
         return Some(DeathEvidence::ContainerExited);
     }
-    proof_for_worker(v, m.pod.worker.as_ref()?)
+    let proof = proof_for_worker(v, m.pod.worker.as_ref()?);
+    proof.or_else(|| given_up::is_given_up(v, m).then_some(DeathEvidence::GivenUp))
 }
 
 /// Returns what Kubernetes proves about every process on this worker.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::closed_shards::admits_restore;
 use super::forks;
+use crate::model::fence::is_setting_of_fence;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::{RestoreReason, Work};
@@ -186,7 +187,7 @@ pub(crate) fn restore_settings(
 }
 
 /// Whether the operator sets this key on the member whatever the spec says, because a full sync
-/// could otherwise kill it or never end, or because it would give wrong answers.
+/// could otherwise kill it or never end, because it would give wrong answers, or for its fence.
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,
@@ -194,7 +195,7 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
         SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),
-        _ => false,
+        _ => is_setting_of_fence(&v.snapshot.desired, key),
     }
 }
 

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLogin};
 use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
 use crate::model::valkey_config::{
-    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
-    is_in_effect, managed_settings,
+    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, NODE_TIMEOUT, PING_INTERVAL, SERVE_STALE_DATA,
+    SLOT_STATISTICS, is_in_effect, managed_settings,
 };
 use crate::model::{
     ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Version,
@@ -27,6 +27,7 @@ use crate::plan::analysis::settings::{self, SettingChange};
 use crate::plan::analysis::statistics::wants_statistics;
 use crate::plan::analysis::tls::certificate_settings_to_set;
 use crate::plan::analysis::{formation, shards};
+use crate::plan::failover::minority::has_suspended_timeout;
 use crate::resources::tls::secret;
 use crate::view::{ClusterView, Member};
 
@@ -123,7 +124,10 @@ fn apply_managed_settings(
     let wanted = known
         .entry((node.version, timeout))
         .or_insert_with(|| managed_settings(&v.snapshot.desired, node.version, timeout));
-    let differs = |(k, value): &(&String, &String)| !is_in_effect(node, k, value, &v.snapshot.valkey.applied);
+    let differs = |(key, value): &(&String, &String)| {
+        let is_suspended = *key == NODE_TIMEOUT && has_suspended_timeout(node);
+        !is_suspended && !is_in_effect(node, key, value, &v.snapshot.valkey.applied)
+    };
     let differ: BTreeMap<String, String> =
         wanted.iter().filter(differs).map(|(k, value)| (k.clone(), value.clone())).collect();
     let Some(on) = member.target().filter(|_| !differ.is_empty()) else { return };
@@ -205,7 +209,7 @@ fn apply_spec_settings(
 ) -> Vec<String> {
     let mut refused = Vec::new();
     // The node-timeout is a managed setting, because the formation may lower it.
-    let is_managed = |key: &str| key == "cluster-node-timeout" || settings::is_overridden(v, member, key);
+    let is_managed = |key: &str| key == NODE_TIMEOUT || settings::is_overridden(v, member, key);
     for (key, value) in spec_settings(v, member, node).filter(|(key, _)| !is_managed(key)) {
         let value = match settings::setting_change(v, member, node, key, value) {
             SettingChange::InEffect => continue,

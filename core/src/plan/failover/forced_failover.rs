@@ -10,30 +10,30 @@
 //!
 //! The replica must have been observed in sync with this very primary. Without this record, or
 //! without a second witness, Valkey's own election decides. If no node is left to elect a replica,
-//! or the others refuse their votes, a replica takes over without votes only when its primary is
-//! proven dead.
+//! or the others refuse their votes, a replica takes over without votes when its primary is proven
+//! dead, or [cannot go on accepting writes](super::takeover).
 //!
 //! A stale replica is the last resort: it takes over only when the primary and all other copies are
 //! proven dead.
 //!
-//! Only one failover is forced at a time: simultaneous candidates take votes from each other, and a
+//! Only one election is forced at a time: simultaneous candidates take votes from each other, and a
 //! running election is not visible to the operator. Shards take turns, so that an election without
 //! a chance does not block the others.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
+use super::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
+use super::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
 use crate::model::ids::short_id;
-use crate::model::step::{DeathEvidence, FailoverBasis};
-use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
+use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
 use crate::model::{
-    BlockReason, Blocked, MigrationState, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Slots, Stage,
-    Target, Waiting,
+    BlockReason, Blocked, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Stage, Target, Waiting,
 };
 use crate::plan::analysis::declared_dead;
+use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, Reachability, answering_owners, count_votes, election_quorum, evidence_about,
-    has_no_data, has_stale_epoch, missing_primaries, possibly_alive_replicas, silent_member_with_copy,
+    MissingPrimary, Reachability, answering_owners, count_votes, election_quorum, has_no_data,
+    has_stale_epoch, missing_primaries, possibly_alive_replicas, silent_member_with_copy,
 };
 use crate::view::{ClusterView, Member};
 
@@ -44,9 +44,6 @@ const WITNESSES: usize = 8;
 /// Milliseconds that elections get at least. On Valkey 8.0, a replica that has lost one tries again
 /// only after four node timeouts.
 const ELECTION_MS: i64 = 10_000;
-
-/// Milliseconds after a slot migration for which the replicas of its target may still lack keys.
-const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
 
 /// Milliseconds that a node must have been unreachable before a user is asked to act.
 const PATIENCE_MS: i64 = 5_000;
@@ -59,8 +56,9 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    let decisions: Vec<_> =
-        missing_primaries(v).into_iter().map(|primary| (decide_failover(v, &primary), primary)).collect();
+    let domains = FailureDomains::new(v);
+    let decide = |primary| (decide_failover(v, &domains, &primary), primary);
+    let decisions: Vec<_> = missing_primaries(v).into_iter().map(decide).collect();
     let ready = decisions.iter().filter(|(decision, _)| matches!(decision, Decision::Promote { .. }));
     let longest_ago =
         ready.map(|(_, primary)| primary.id).min_by_key(|id| v.snapshot.history.last_forced_at(id));
@@ -77,7 +75,9 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
                         explain_unconfirmed_failures(v, &primary, "its replica gets no votes").map(blocked),
                     );
                 }
-                if next.as_ref() == Some(primary.id) {
+                // The primaries of a lost worker are replaced together: none of them needs a vote.
+                let is_takeover = matches!(by, FailoverBasis::WithoutMajority(_)) && !is_electing;
+                if is_takeover || next.as_ref() == Some(primary.id) {
                     let witnesses = failover_witnesses(v, &primary, &on.node, by);
                     let (dead, at) = (primary.id.clone(), primary.address);
                     let step = NodeStep::ForceFailover { on, dead, at, by, offset, witnesses };
@@ -127,7 +127,11 @@ struct Candidate<'v, 'a> {
 }
 
 /// Decides about a missing primary. The first condition that applies decides.
-fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
+fn decide_failover<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    primary: &MissingPrimary<'_, 'a>,
+) -> Decision {
     let timed_out = match primary.reachability {
         Reachability::Responding | Reachability::Unknown => return Decision::Nothing,
         Reachability::Refused => false,
@@ -142,18 +146,17 @@ fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
             None => Decision::Nothing,
         };
     }
-    let majority = timed_out.then(|| lost_by_majority(v, primary)).flatten();
+    if timed_out && proof.is_none() && answering_owners(v).count() < election_quorum(v) {
+        return decide_without_majority(v, domains, primary);
+    }
+    let majority = timed_out.then(|| lost_by_majority(v, domains, primary)).flatten();
     // The link to a worker without power stays open until its own timeout.
     let ignore_links = majority.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
     let candidates = takeover_candidates(v, primary, ignore_links);
     let Some(synced) = candidate_with_most_data(&candidates, |c| c.last_synced_offset.is_some()) else {
         return match proof {
             Some(proof) => decide_without_synced_replica(v, primary, proof, &candidates),
-            None if timed_out
-                && (answering_owners(v).count() < election_quorum(v) || has_only_stale_copies(primary)) =>
-            {
-                decide_unproven(v, primary)
-            }
+            None if timed_out && has_only_stale_copies(primary) => decide_unproven(v, primary),
             None => Decision::Wait("waiting for the replicas to elect a new primary"),
         };
     };
@@ -187,26 +190,54 @@ fn decide_failover(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
 
 /// Returns the evidence that the majority of the slot owners has lost a primary that does not
 /// reply.
-fn lost_by_majority(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<FailoverBasis> {
+fn lost_by_majority(
+    v: &ClusterView<'_>,
+    domains: &FailureDomains<'_, '_>,
+    primary: &MissingPrimary<'_, '_>,
+) -> Option<FailoverBasis> {
+    let s = v.snapshot;
     if primary.is_suspected(v) {
         return Some(FailoverBasis::MajoritySuspects);
     }
-    (primary.is_host_unreachable(v) && !may_lose_copied_writes(v, primary))
-        .then_some(FailoverBasis::HostUnreachable)
+    if s.desired.failover.is_safe || !primary.is_host_unreachable(v) {
+        return None;
+    }
+    // A short cut must not lose what two nodes had. A silent replica may still get the writes.
+    if possibly_alive_replicas(v, primary).next().is_some() || may_have_migrated_keys_alone(v, primary) {
+        return None;
+    }
+    // A majority in one domain may be the side that is cut off, and is being replaced itself.
+    let is_wide = answering_owners(v).next().is_some_and(|voter| domains.is_with_wide_majority(voter));
+    let is_with_api =
+        s.history.lost_primaries.get(primary.id).is_some_and(|since| s.has_reached_api_since(*since));
+    (is_wide || is_with_api).then_some(FailoverBasis::HostUnreachable)
 }
 
-/// Whether a failover may lose what two nodes had, so that a short cut must not cause one. A silent
-/// replica may still get the writes of the primary, and migrated keys may be on the primary alone.
-fn may_lose_copied_writes(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
-    let has_open_slots = |m: &&Member<'_>| m.node().is_some_and(NodeReport::is_moving_slots);
-    let migrates_with_it = |n: &NodeReport| {
-        let mut jobs = n.slot_migrations.iter().filter(|job| job.other.as_ref() == Some(primary.id));
-        n.open_slots.outgoing.contains_key(primary.id)
-            || jobs.any(|job| job.state == MigrationState::Running || job.age_ms < REPLICATED_MS)
+/// Decides where the primary may still run, and too few others reply to elect a replica.
+///
+/// An operator that has just started does not know which replicas were in sync. It relies on their
+/// readiness gates, which do not change while the primary is missing.
+fn decide_without_majority<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    primary: &MissingPrimary<'_, 'a>,
+) -> Decision {
+    let is_complete = |c: &Candidate<'_, '_>| {
+        let was_in_sync =
+            c.last_synced_offset.is_some() || (c.member.is_in_service() && !c.member.is_stale());
+        was_in_sync && !v.snapshot.history.copies.behind.contains(&c.node.id)
     };
-    possibly_alive_replicas(v, primary).next().is_some()
-        || primary.replicas.iter().any(has_open_slots)
-        || answering_owners(v).any(migrates_with_it)
+    let candidates = takeover_candidates(v, primary, true);
+    let Some(best) = candidate_with_most_data(&candidates, is_complete) else {
+        return decide_unproven(v, primary);
+    };
+    match (decide_takeover(v, domains, primary, &best.node.id), best.member.target()) {
+        (Takeover::Now(evidence), Some(on)) => {
+            Decision::Promote { on, by: FailoverBasis::WithoutMajority(evidence), offset: best.offset }
+        }
+        (Takeover::Later(why), _) => Decision::Wait(why),
+        (Takeover::Now(_) | Takeover::Never, _) => decide_unproven(v, primary),
+    }
 }
 
 /// Decides where the primary is proven dead and no replica is known to have been in sync.
@@ -261,12 +292,6 @@ fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> 
         "Slots {} are unavailable: {} does not respond, but may still have their keys; {way_out}",
         primary.slots, copy.pod.name
     )))
-}
-
-/// Whether replicas with keys reply, and all of them are stale. Valkey elects none of them.
-fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
-    let mut copies = primary.replicas.iter().filter(|m| m.node().is_some_and(|n| n.keys > 0)).peekable();
-    copies.peek().is_some() && copies.all(|m| m.is_stale())
 }
 
 /// Returns the replicas that could take over. Those with a link to the primary are left out, unless
@@ -336,6 +361,9 @@ fn failover_note(primary: &MissingPrimary<'_, '_>, by: FailoverBasis) -> String 
         FailoverBasis::HostUnreachable => {
             "unavailable: its worker does not respond, and a majority has lost it, too".to_owned()
         }
+        FailoverBasis::WithoutMajority(evidence) => {
+            format!("unavailable: too few primaries are left to vote, and {}", describe_stop(evidence))
+        }
         FailoverBasis::WithoutVotes(proof) => {
             format!("dead ({}), and no replica was elected", describe_proof(proof))
         }
@@ -346,6 +374,14 @@ fn failover_note(primary: &MissingPrimary<'_, '_>, by: FailoverBasis) -> String 
     format!("its primary {} is {why}", short_id(primary.id))
 }
 
+fn describe_stop(evidence: StopEvidence) -> &'static str {
+    match evidence {
+        StopEvidence::Fence => "its fence stops its writes",
+        StopEvidence::Minority => "it has stopped serving for lack of a majority",
+        StopEvidence::WorkerNotReady => "its worker is NotReady",
+    }
+}
+
 fn describe_proof(proof: DeathEvidence) -> &'static str {
     match proof {
         DeathEvidence::ContainerExited => "its container has ended",
@@ -353,6 +389,7 @@ fn describe_proof(proof: DeathEvidence) -> &'static str {
         DeathEvidence::OutOfService => "its worker is tainted as out of service",
         DeathEvidence::Refused => "connection refused, and other nodes lost the connection, too",
         DeathEvidence::DeclaredByUser => "confirmed by annotation",
+        DeathEvidence::GivenUp => "unreachable for spec.failoverPolicy.giveUpShardAfterSeconds",
     }
 }
 
@@ -395,71 +432,4 @@ fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
         return Decision::Wait("no response; waiting until a majority reports it as failing");
     };
     explain_unconfirmed_failures(v, primary, why).map_or(Decision::Nothing, Decision::Blocked)
-}
-
-/// Returns which of these nodes are not proven dead, and what a user may do about it. The result is
-/// `None` if all are, or if one of them evidently runs.
-fn explain_unconfirmed_failures(
-    v: &ClusterView<'_>,
-    primary: &MissingPrimary<'_, '_>,
-    why: &str,
-) -> Option<String> {
-    let owner = primary.proof_of_death(v).is_none().then_some(primary.id);
-    let copies = possibly_alive_replicas(v, primary)
-        .filter(|_| primary.replicas.is_empty() || has_only_stale_copies(primary));
-    let open: Vec<MissingPrimary<'_, '_>> =
-        owner.into_iter().chain(copies).map(|id| evidence_about(v, id, Slots::none())).collect();
-    if open.is_empty() || open.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m)) {
-        return None;
-    }
-    let names: Vec<&str> = open.iter().map(|a| short_id(a.id)).collect();
-    let (nodes, do_not) = if names.len() == 1 { ("node", "does not") } else { ("nodes", "do not") };
-    Some(format!(
-        "Slots {} are unavailable: {nodes} {} {do_not} respond but may still be running, and {why}; {}",
-        primary.slots,
-        names.join(", "),
-        manual_remedy(v, &open, price_of_declaring(primary))
-    ))
-}
-
-/// Returns the clause that says what a user gives up who declares the nodes dead.
-fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
-    if primary.replicas.iter().all(|m| has_no_data(m) && m.link().is_some_and(|(_, link)| link.offset <= 1)) {
-        " and give up the data of these slots"
-    } else if has_only_stale_copies(primary) {
-        " and give up the writes that the stale copy lacks"
-    } else {
-        ""
-    }
-}
-
-/// Returns the commands for a user who is sure that these nodes are dead.
-fn manual_remedy(v: &ClusterView<'_>, open: &[MissingPrimary<'_, '_>], price: &str) -> String {
-    let (mut by_pod_or_worker, mut ids) = (BTreeSet::new(), Vec::new());
-    for node in open {
-        match pod_or_worker_advice(v, node, price) {
-            Some(advice) => drop(by_pod_or_worker.insert(advice)),
-            None => ids.push(node.id),
-        }
-    }
-    let mut remedies: Vec<String> = by_pod_or_worker.into_iter().collect();
-    if !ids.is_empty() {
-        let names: Vec<&str> = ids.iter().map(|id| short_id(id)).collect();
-        let (nodes, have) = if names.len() == 1 { ("node", "has") } else { ("nodes", "have") };
-        remedies.push(format!(
-            "if {nodes} {} {have} stopped, confirm it{price}: {}",
-            names.join(", "),
-            declared_dead::declare_dead_command(v, &ids)
-        ));
-    }
-    remedies.join("; ")
-}
-
-/// Returns how a user gives up the node by its Pod or its worker, if one of them still exists.
-fn pod_or_worker_advice(v: &ClusterView<'_>, node: &MissingPrimary<'_, '_>, price: &str) -> Option<String> {
-    if let Some(member) = node.pod {
-        return Some(declared_dead::give_up_advice(v, member, price));
-    }
-    let worker = node.worker(v).filter(|worker| v.snapshot.kubernetes.workers.contains_key(*worker))?;
-    Some(declared_dead::taint_advice(worker, price))
 }

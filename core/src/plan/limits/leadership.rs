@@ -1,4 +1,5 @@
-//! Limits a process that is not the leader to forced failovers of dead primaries.
+//! Limits a process that is not the leader to forced failovers of dead primaries, and to steps that
+//! keep nodes serving.
 //!
 //! A forced failover depends only on the evidence of Valkey, the votes of the other primaries
 //! decide, and a repeated request is safe. So if the leader fails together with a primary, the
@@ -19,12 +20,12 @@ pub(super) fn restrict_to_role(snapshot: &Snapshot, plan: &mut Plan) {
         return;
     }
     plan.balance_record = None;
-    plan.steps.retain(|p| p.step.is_decided_by_votes());
+    plan.steps.retain(|p| p.step.needs_no_lease());
     let missing_since = snapshot.history.primary_missing_since;
     let has_head_start = missing_since.is_none_or(|since| snapshot.now.since(since) < HEAD_START_MS);
     if snapshot.leadership == LeadershipState::Standby && has_head_start {
-        plan.is_left_to_leader = !plan.steps.is_empty();
-        plan.steps.clear();
+        plan.is_left_to_leader = plan.steps.iter().any(|p| !p.step.keeps_serving());
+        plan.steps.retain(|p| p.step.keeps_serving());
     }
 }
 

@@ -23,7 +23,7 @@ use crate::view::history::shards_in_vote_cooldown;
 /// Returns the plan with only those steps that may be done now.
 pub(super) fn apply_limits(v: &ClusterView<'_>, mut proposed: Plan, attempts: &FailureBackoff) -> Plan {
     closed_shards::wait_until_closed(v, &mut proposed);
-    let Plan { steps, mut blocked, mut waiting, shards_to_close, mut balance_record, .. } = proposed;
+    let Plan { steps, mut blocked, mut waiting, fences, shards_to_close, mut balance_record, .. } = proposed;
     let mut limits = Limits::new(v, attempts, &steps, !waiting.is_empty());
     let mut admitted: Vec<Proposal> = Vec::with_capacity(steps.len());
     for p in steps {
@@ -60,6 +60,7 @@ pub(super) fn apply_limits(v: &ClusterView<'_>, mut proposed: Plan, attempts: &F
         steps: without_duplicates(admitted),
         blocked,
         waiting,
+        fences,
         shards_to_close,
         balance_record,
         ..Plan::default()
@@ -128,6 +129,13 @@ impl<'v, 'a> Limits<'v, 'a> {
     /// Checks a step. The first check that rejects it decides what is reported. An admitted step
     /// uses the budget, so that the checks of the next ones depend on it.
     fn check(&mut self, p: &Proposal) -> Result<(), Rejection> {
+        if p.step.keeps_serving() {
+            // Clients wait for it, also in a pause.
+            let is_held_back = self.attempts.held_back(&p.step, self.view.snapshot.now).is_some();
+            if !is_held_back {
+                return Ok(());
+            }
+        }
         if self.is_early_balance(p) || self.is_overtaken(&p.step) || self.lacks_cluster_bus(&p.step) {
             return Err(Rejection::Postponed);
         }
@@ -251,6 +259,7 @@ fn is_independent(p: &Proposal) -> bool {
     p.why == Reason::Balance
         || p.step.is_for_backup()
         || p.step.is_for_address()
+        || p.step.keeps_serving()
         || matches!(
             p.step,
             Step::Api(ApiStep::SetGate { .. } | ApiStep::SetMetadata { .. } | ApiStep::Apply(_))

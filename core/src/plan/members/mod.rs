@@ -1,6 +1,7 @@
 //! Rules that create, replace, label and remove the members of a shard.
 
 pub mod finished_pods;
+pub(crate) mod given_up;
 pub(crate) mod missing;
 pub(crate) mod new_member;
 pub(crate) mod obsolete;

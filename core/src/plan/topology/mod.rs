@@ -6,4 +6,5 @@ pub(crate) mod enable_replication;
 pub(crate) mod forget;
 pub mod formation;
 pub(crate) mod meet;
+pub(crate) mod outrank_replicas;
 pub(crate) mod replicate;

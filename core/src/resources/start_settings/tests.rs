@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::model::lost_writes::WriteHistory;
 use crate::model::modules::LoadedModules;
 use crate::model::{
     FullSyncs, Memory, NodeId, OpenSlots, Peers, Revision, Role, Shard, Slots, WriteState, acl,
@@ -47,6 +48,7 @@ impl Cluster {
             syncs: FullSyncs::default(),
             modules: LoadedModules::default(),
             writes: WriteState::default(),
+            write_history: WriteHistory::default(),
             keys: 0,
             loading: false,
             replication_enabled: true,

@@ -180,12 +180,13 @@ async fn wait_for_copies_elsewhere(cluster: &Cluster, lost: &str) -> Result<()> 
     .await
 }
 
-/// Writes until the node notices that it has no majority.
+/// Writes until the node is fenced, or notices that it has no majority.
 async fn write_until_refused(node: &mut Connection, key: &str) -> Result<()> {
     let began = Instant::now();
     loop {
         if let Some(error) = node.call(&["SET", key, "1"], ANSWER).await?.error() {
-            ensure!(error.starts_with("CLUSTERDOWN"), "the primary that is cut off replies {error}");
+            let has_stopped = error.starts_with("CLUSTERDOWN") || error.starts_with("NOREPLICAS");
+            ensure!(has_stopped, "the primary that is cut off replies {error}");
             return Ok(());
         }
         ensure!(began.elapsed() < LIMIT, "the primary that is cut off accepts writes after {LIMIT:?}");

@@ -1,5 +1,6 @@
 //! What applications do during a scenario, and what they notice.
 
+pub(crate) mod both_sides;
 pub(crate) mod bulk_data;
 pub(crate) mod client_library;
 pub(crate) mod client_programs;

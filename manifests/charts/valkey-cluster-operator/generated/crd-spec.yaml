@@ -872,6 +872,31 @@ versions:
               description: "Always refused: failover is not supported: the operator keeps primaries spread by itself (spec.scheduling); remove spec.failover."
               type: object
               x-kubernetes-preserve-unknown-fields: true
+            failoverPolicy:
+              description: "What the loss of a worker may cost: whether a failover puts speed or safety first, and whether a shard without a reachable copy is given up. A change is applied live."
+              nullable: true
+              properties:
+                giveUpShardAfterSeconds:
+                  description: |-
+                    The seconds after which a shard starts again WITHOUT its keys if none of its copies can be reached, from 1 to 86400. The node timeout is the least that counts. With `spec.backup.onShardLoss: Refill`, the shard is loaded from the newest backup.
+                    
+                    Use this for caches. Without this field the operator waits until a copy returns, or until you declare its worker dead. If no primary at all responds, it also waits until Kubernetes reports the worker as NotReady.
+                  format: int32
+                  maximum: 86400.0
+                  minimum: 1.0
+                  nullable: true
+                  type: integer
+                mode:
+                  default: Fast
+                  description: |-
+                    When a replica takes over from a primary whose worker is lost or cut off. With `Fast`, the default, it does after about a second. A primary that is only cut off then accepts writes for up to 3 s more, which are lost.
+                    
+                    With `Safe` it waits until that primary refuses writes, which takes 5 to 8 s with the default node timeout. Two nodes then never accept writes for one slot, and a shorter cut loses nothing. It needs a `cluster-node-timeout` of 5000 or more. A crashed primary is replaced at once in both modes.
+                  enum:
+                  - Fast
+                  - Safe
+                  type: string
+              type: object
             image:
               default: docker.io/valkey/valkey:9.1.4
               description: |-
@@ -2267,7 +2292,7 @@ versions:
               type: object
             shards:
               description: |-
-                The number of shards, from 1 to 1000. The 16384 hash slots are distributed over them evenly, or as `spec.balance` asks. With 3 or more shards, the remaining primaries can elect a replacement for a lost primary by themselves.
+                The number of shards, from 1 to 1000. The 16384 hash slots are distributed over them evenly, or as `spec.balance` asks.
                 
                 A change is applied live. `kubectl scale` and autoscalers set this field, not `spec.replicas`.
               format: int32
@@ -2553,6 +2578,11 @@ versions:
             rule: "!has(self.containers) || !self.containers.exists(c, c.name == 'metrics-exporter') || (has(self.exporter) && has(self.exporter.enabled) && self.exporter.enabled)"
           - message: "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their outside names; remove one of them"
             rule: "!has(self.modules) || !has(self.networking) || !has(self.networking.external) || !self.modules.exists(m, has(m.args) && '--use-coordinator' in m.args)"
+          - message: >-
+              failoverPolicy.mode Safe needs a cluster-node-timeout of 5000 or more, or
+              Valkey could elect a replica before its primary is fenced; raise it in config, or
+              leave it out
+            rule: "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' || !has(self.config) || !('cluster-node-timeout' in self.config) || !string(self.config['cluster-node-timeout']).matches('^0*[0-4]?[0-9]{1,3}$')"
           - message: replicas and replicasPerShard mean the same; remove one of them
             rule: "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard"
           - message: users and acl.users both have users; move all of them to one list
@@ -2859,7 +2889,9 @@ versions:
                   description: The hash slots concerned, as ranges that include both ends, such as `0-5460`.
                   type: string
                 time:
-                  description: The time at which the slots were served again without the lost data.
+                  description: >-
+                    The time at which the slots were served again without the lost data, or at
+                    which a former primary returned with it.
                   format: date-time
                   type: string
               required:

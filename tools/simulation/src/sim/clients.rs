@@ -42,18 +42,31 @@ impl Clients {
     /// Tries to write each counter once. A node names the owner of the slot, and that one takes the
     /// write if it agrees. The first node is in the Service (`open`), or was when it got its keys,
     /// because clients stay connected.
-    pub(crate) fn write(&mut self, valkey: &mut Valkey, open: &BTreeSet<&NodeId>, rng: &mut StdRng) {
+    pub(crate) fn write(
+        &mut self,
+        valkey: &mut Valkey,
+        open: &BTreeSet<&NodeId>,
+        now: i64,
+        rng: &mut StdRng,
+    ) {
         if !self.writing {
             return;
         }
         for slot in written_slots() {
             if rng.random_bool(0.5) {
-                self.write_one(valkey, open, slot, rng);
+                self.write_one(valkey, open, slot, now, rng);
             }
         }
     }
 
-    fn write_one(&mut self, valkey: &mut Valkey, open: &BTreeSet<&NodeId>, slot: u16, rng: &mut StdRng) {
+    fn write_one(
+        &mut self,
+        valkey: &mut Valkey,
+        open: &BTreeSet<&NodeId>,
+        slot: u16,
+        now: i64,
+        rng: &mut StdRng,
+    ) {
         let known = |n: &Node| open.contains(&n.id) || !n.data.is_empty();
         let ours = |n: &&Node| n.cluster == 0 && valkey.replies(n, None) && known(n);
         let seeds: Vec<&Node> = valkey.nodes.values().filter(ours).collect();
@@ -72,7 +85,9 @@ impl Clients {
             return;
         }
         let node = valkey.get_mut(&owner);
-        if node.cluster == 0 && node.state_ok && node.of.is_none() && takes(node, slot) && !node.is_closed() {
+        let is_open = node.state_ok && !node.is_closed() && !node.lacks_replicas(now);
+        if node.cluster == 0 && node.of.is_none() && takes(node, slot) && is_open {
+            node.record_write();
             let value = node.data.entry(slot).or_insert(0);
             *value += 1;
             let value = *value;

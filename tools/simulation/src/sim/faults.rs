@@ -9,7 +9,6 @@ use valkey_cluster_operator::model::{NodeId, Object, PodName, PodUid, Shard, Wor
 use crate::sim::run::script::{Action, Who};
 use crate::sim::run::tally;
 use crate::sim::state::advice::Advised;
-use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
 use crate::sim::valkey::{Cause, Node};
 use crate::sim::world::World;
@@ -59,6 +58,7 @@ impl World {
             | Action::User(..)
             | Action::Disrupted(_)
             | Action::Memory(_)
+            | Action::Failover(_)
             | Action::Purge(_) => {
                 self.edit(action);
             }
@@ -126,9 +126,16 @@ impl World {
             Action::KillShard(s) => self.kill_all(|shard, _| shard == Shard(*s)),
             Action::KillPrimaries(n) => self.kill_all(|shard, leads| leads && shard.0 < *n),
             Action::KillAll => self.kill_all(|_, _| true),
-            Action::Operators(n) => {
-                self.operators.resize(*n, Operator::default());
-                self.guards.retain(|(operator, _), _| operator < n);
+            Action::Operators(n) => self.set_operators(*n),
+            Action::PlaceOperators(leader, standby) => {
+                self.place_operators(worker(*leader), worker(*standby))
+            }
+            Action::FreezeOperator(seconds) => {
+                self.processes[0].frozen_until = self.now + ticks(seconds * 1000)
+            }
+            Action::CutTogether(first, second) => {
+                self.valkey.cut.extend([worker(*first), worker(*second)]);
+                self.valkey.cut_together.extend([worker(*first), worker(*second)]);
             }
             Action::LargeSlots => self.valkey.has_large_slots = true,
             Action::LargeKey(slot) => self.set_large_key(*slot),
@@ -230,6 +237,7 @@ impl World {
                 self.watch.purgeable = true;
                 self.watch.upset_at = self.now;
             }
+            Action::Failover(settings) => desired.failover = *settings,
             Action::Purge(yes) => desired.purge = *yes,
             Action::Disrupted(n) => desired.max_disrupted_shards = *n,
             Action::User(name, rule) => self.user(name, rule.as_deref()),

@@ -8,16 +8,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use valkey_cluster_operator::model::{LeadershipState, Pod, PodUid, Snapshot};
+use valkey_cluster_operator::model::{Pod, PodUid, Snapshot};
 
 use crate::sim::run::script::Action;
 use crate::sim::state::operator::{Away, Operator};
-use crate::sim::ticks;
+use crate::sim::state::process::Process;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
-
-/// Validity of a lease after its last renewal, in milliseconds (`renew_deadline`).
-const LEASE_MS: i64 = 10_000;
 
 impl World {
     /// Makes the API server unreachable or reachable.
@@ -25,13 +22,27 @@ impl World {
         self.kube.unreachable = !back;
         if back {
             self.away = None;
-            self.operators.iter_mut().for_each(|o| o.blind = false);
             self.wake();
         } else if self.away.is_none() {
-            let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
-            let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect();
-            self.away = Some(Away { since: self.now, pods, workers });
+            self.away = Some(self.last_watched());
         }
+    }
+
+    /// Returns the state that the watches keep when they lose the API server now.
+    pub(crate) fn last_watched(&self) -> Away {
+        let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
+        let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect();
+        Away { since: self.now, pods, workers }
+    }
+
+    /// Returns the process whose pass runs.
+    pub(crate) fn acting_process(&self) -> &Process {
+        self.processes.get(self.acting).unwrap_or(&self.processes[0])
+    }
+
+    /// Returns the last state of the watches, if the acting process cannot reach the API server.
+    pub(crate) fn without_api(&self) -> Option<&Away> {
+        self.acting_process().cut_off.as_ref().or(self.away.as_ref())
     }
 
     /// Whether an action needs the API server while that is unreachable.
@@ -59,6 +70,8 @@ impl World {
                     | Action::Shutdown(_)
                     | Action::Boot(_)
                     | Action::Operators(_)
+                    | Action::PlaceOperators(..)
+                    | Action::Failover(_)
                     | Action::Certificate(..)
                     | Action::Rotate
                     | Action::Memory(_)
@@ -72,16 +85,10 @@ impl World {
     /// Observes the nodes with the last state of the watches. Returns `None` if the operator
     /// started after the API server became unreachable.
     pub(crate) fn look_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
-        let away = self.away.as_ref()?;
+        let away = self.without_api()?;
         let mut seen = self.snapshot_with(away.pods.clone(), &operator.applied, &mut operator.history);
         seen.kubernetes.workers.clone_from(&away.workers);
         Some(seen)
-    }
-
-    /// Returns whether the operator still holds its lease.
-    pub(crate) fn leadership(&self) -> LeadershipState {
-        let has_expired = self.away.as_ref().is_some_and(|away| self.now - away.since >= ticks(LEASE_MS));
-        if has_expired { LeadershipState::LeaseExpired } else { LeadershipState::Leader }
     }
 
     /// Returns the Pods whose hosts acknowledge nothing, as the monitors of this operator know
@@ -89,10 +96,7 @@ impl World {
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let past = &operator.history.observations;
         let is_lost = |pod: &&Pod| {
-            let is_away = |w| {
-                let is_off = self.kube.workers.get(w).is_some_and(|object| object.off);
-                is_off || self.valkey.cut.contains(w) || self.valkey.hidden.contains(w)
-            };
+            let is_away = |w| !self.reaches_worker(self.acting_process(), w);
             let was_connected = |w| past.worker_of_node.values().any(|known| known == w);
             past.unreachable_since.contains_key(&pod.uid)
                 && pod.worker.as_ref().is_some_and(|w| is_away(w) && was_connected(w))
@@ -102,11 +106,14 @@ impl World {
 
     /// Returns the process at an address, if the operator can reach it.
     pub(crate) fn heard(&self, ip: IpAddr) -> Option<&Node> {
-        self.valkey.listening(ip, None).filter(|n| !self.valkey.hidden.contains(&n.worker))
+        self.valkey.nodes.values().find(|n| n.ip == ip).filter(|n| self.talks_to(self.acting_process(), n))
     }
 
     /// Whether the address is on a worker that the operator cannot reach.
     pub(crate) fn is_hidden(&self, ip: IpAddr) -> bool {
+        if self.acting_process().cut_off.is_some() {
+            return self.heard(ip).is_none();
+        }
         let hidden = &self.valkey.hidden;
         let there = |o: &&crate::sim::kubernetes::PodObject| o.pod.ip == Some(ip);
         !hidden.is_empty()

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use valkey_cluster_operator::model::announcement::CLIENT_IPV4;
+use valkey_cluster_operator::model::lost_writes::{StreamPosition, WriteHistory};
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
 use valkey_cluster_operator::model::valkey_config::{
     BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
     ping_interval_ms,
 };
+use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName};
 use valkey_cluster_operator::plan::configuration::users::users_of_acl_file;
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
@@ -83,6 +85,11 @@ impl World {
             lineage: self.lineages,
             repl: Replication { down_since: self.now, ..Replication::default() },
             stream: Stream::default(),
+            write_history: WriteHistory {
+                end: StreamPosition { id: id.to_string(), offset: 0 },
+                ..WriteHistory::default()
+            },
+            acknowledged: BTreeMap::new(),
             stale_since: None,
             memory: Taken::default(),
             counters: Counters::default(),
@@ -110,6 +117,8 @@ impl World {
             ("maxmemory", "0"),
             ("maxmemory-policy", "noeviction"),
             ("timeout", "0"),
+            (MIN_REPLICAS, "0"),
+            (MAX_LAG, "10"),
             (SLOT_STATISTICS, "no"),
             (SERVE_STALE_DATA, "yes"),
             (CLIENT_IPV4, ""),

@@ -27,6 +27,7 @@ use crate::sim::state::checks::Watch;
 use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::state::operator::Away;
 use crate::sim::state::operator::Operator;
+use crate::sim::state::process::Process;
 use crate::sim::state::secrets::SystemSecret;
 use crate::sim::state::services::Services;
 use crate::sim::state::start::Start;
@@ -91,6 +92,10 @@ pub struct World {
     /// The clients that write.
     pub clients: Clients,
     pub(crate) operators: Vec<Operator>,
+    /// The processes of these operators.
+    pub(crate) processes: Vec<Process>,
+    /// The number of the operator whose pass runs, or ran last.
+    pub(crate) acting: usize,
     /// The guards of forks, by the number of their operator and their Pod.
     pub(crate) guards: BTreeMap<(usize, PodUid), GuardTask>,
     /// Set while the API server is unreachable.
@@ -171,6 +176,8 @@ impl World {
             valkey,
             clients: Clients::default(),
             operators: vec![Operator::default()],
+            processes: vec![Process::default()],
+            acting: 0,
             guards: BTreeMap::new(),
             away: None,
             operator_faults: OperatorFaults::default(),
@@ -253,6 +260,8 @@ impl World {
         self.valkey.transfers(self.now, &mut self.rng);
         self.run_transfers();
         self.valkey.replication(self.now, &mut self.rng);
+        self.valkey.acknowledge(self.now);
+        self.run_processes();
         self.valkey.bus(self.now, &mut self.rng);
         self.valkey.elections(self.now, &mut self.rng);
         for old in std::mem::take(&mut self.valkey.left_behind) {
@@ -261,7 +270,8 @@ impl World {
         let open = self.kube.pods.values().filter(|o| o.pod.gate == Some(true));
         let open: BTreeSet<&NodeId> = open.filter_map(|o| o.process.as_ref()).collect();
         self.clients.writing |= !open.is_empty();
-        self.clients.write(&mut self.valkey, &open, &mut self.rng);
+        self.clients.write(&mut self.valkey, &open, self.now, &mut self.rng);
+        self.write_behind_cuts();
         self.traffic();
         self.valkey.serve_demand();
         self.look_at_load();
@@ -359,6 +369,12 @@ impl World {
             return;
         }
         (object.off, object.shutdown) = (false, None);
+        for number in 0..self.processes.len() {
+            if self.processes[number].worker.as_ref() == Some(worker) {
+                let ended = std::mem::take(&mut self.operators[number]);
+                self.operators[number] = self.successor(number, ended);
+            }
+        }
         let (at, now) = (self.moment(), self.now);
         let here = self.kube.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
         for object in here.filter(|o| o.pod.phase == Phase::Running) {
@@ -388,6 +404,7 @@ impl World {
         if !self.valkey.cut.remove(worker) {
             return;
         }
+        self.valkey.cut_together.remove(worker);
         self.valkey.healed_at = self.now;
         let known: BTreeSet<NodeId> = self.kube.pods.values().filter_map(|o| o.process.clone()).collect();
         let zombies = self.valkey.nodes.values_mut().filter(|n| n.worker == *worker && n.cluster == 0);

@@ -134,6 +134,8 @@ fn spec(s: &mut Snapshot, word: &str) -> Done {
         "shards" => s.desired.shards = parse(value)?,
         "replicas" => s.desired.replicas = parse(value)?,
         "maxDisruptedShards" => s.desired.max_disrupted_shards = parse(value)?,
+        "safe" => s.desired.failover.is_safe = parse(value)?,
+        "give-up" => s.desired.failover.give_up_after_ms = Some(parse(value)?),
         "purge" => s.desired.purge = parse(value)?,
         "grace" => s.desired.template.termination_grace_period_seconds = parse(value)?,
         "image" => value.clone_into(&mut s.desired.template.image),

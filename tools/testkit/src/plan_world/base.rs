@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
 use valkey_cluster_core::model::balance::{SizeObservation, SlotSizes};
 use valkey_cluster_core::model::external::ServiceTarget;
+use valkey_cluster_core::model::lost_writes::WriteHistory;
 use valkey_cluster_core::model::modules::LoadedModules;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
@@ -209,6 +210,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
         syncs: FullSyncs::default(),
         modules: LoadedModules::default(),
         writes: WriteState::default(),
+        write_history: WriteHistory::default(),
         online_replicas: if healthy && index == 0 {
             (1..=s.desired.replicas).map(|i| ip(shard, i)).collect()
         } else {

@@ -1,5 +1,7 @@
 //! Parses the lines about the cluster memory, and about how other nodes see a node.
 
+use valkey_cluster_core::model::LeadershipState;
+use valkey_cluster_core::model::fence::LastContact;
 use valkey_cluster_core::model::full_sync::{GuardState, MeasuredSync, SyncAttempts};
 use valkey_cluster_core::model::history::RoleChange;
 use valkey_cluster_core::model::pacing::GuardFailure;
@@ -41,6 +43,19 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
             let (shard, index) = place(at)?;
             s.history.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
         }
+        ["cut-off", at, ms] => {
+            let (shard, index) = place(at)?;
+            s.history.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
+            s.history.lost_primaries.insert(node_id(shard, index), ago(ms)?);
+        }
+        ["armed", at] => {
+            let (shard, index) = place(at)?;
+            let contact = LastContact { was_armed: true, changes: 0 };
+            s.history.last_contacts.insert(PodUid::new(format!("u{shard}-{index}")), contact);
+        }
+        ["epoch", epoch] => s.history.epoch_before_loss = Some(parse(epoch)?),
+        ["api", ms] => s.api_silence_ms = parse(ms)?,
+        ["standby"] => s.leadership = LeadershipState::Standby,
         ["sync", bytes, ms] => {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
         }

@@ -56,6 +56,11 @@
 //! past unowned 3000              # some slots have had no owner for so many ms
 //! past home 1-0 w2               # the last known worker of a node
 //! past unacknowledged 1-0        # its host acknowledges nothing to the operator
+//! past cut-off 1-0 500           # the same, and this primary has been lost for so many ms
+//! past armed 1-0                 # its fence was armed at the last contact
+//! past epoch 3                   # the highest epoch when a primary was lost
+//! past api 3000                  # the API server last answered so many ms ago; or `past standby`
+//! spec safe=true give-up=20000   # spec.failoverPolicy; in ms
 //! suspected 1-0                  # by all other nodes
 //! unanswered 1-0                 # all other nodes wait for its reply to a ping
 //! declared-dead n1-0                   # declared dead by annotation

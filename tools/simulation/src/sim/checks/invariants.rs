@@ -6,6 +6,7 @@ use valkey_cluster_operator::model::pod::RoleLabel;
 use valkey_cluster_operator::model::valkey_config::{
     FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, SERVE_STALE_DATA,
 };
+use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{
     Blocked, NodeId, Phase, Plan, PodName, Shard, Slots, SpreadMode, WorkerName,
 };
@@ -61,7 +62,7 @@ impl World {
         if let Some(why) = self.lies().or_else(|| self.stale_primary()).or_else(|| self.stalled_slot()) {
             return Some(why);
         }
-        if self.resource.whole { self.owners() } else { None }
+        if self.resource.whole { self.owners().or_else(|| self.cut_violation()) } else { None }
     }
 
     fn low_timeout(&mut self) -> Option<String> {
@@ -272,7 +273,7 @@ impl World {
         let (first, config) = (self.first_config(), &self.resource.desired.config);
         let wanted =
             |key: &String| config.get(key).map(|v| as_shown_by_server(v)).or_else(|| first.get(key).cloned());
-        let free = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA];
+        let free = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
         let differs = |(k, v): &(&String, &String)| {
             free.contains(&k.as_str()) && wanted(k).is_some_and(|w| w != **v && w != "nonsense")
         };

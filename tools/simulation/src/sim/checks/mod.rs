@@ -2,7 +2,8 @@
 
 mod balance;
 pub(crate) mod copies;
-pub(crate) mod invariants;
+pub(crate) mod cuts;
+mod invariants;
 pub(crate) mod overlaps;
 mod slot_moves;
 mod stalls;

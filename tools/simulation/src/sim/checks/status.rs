@@ -148,7 +148,10 @@ impl World {
         if self.now % LOOKED_AT != 0 {
             return None;
         }
-        let ready = self.away.is_none() && self.resource.status.as_ref().is_some_and(says_ready);
+        if !self.has_acting_leader() {
+            self.watch.unreported.false_since = None;
+        }
+        let ready = self.resource.status.as_ref().is_some_and(says_ready);
         let Some(why) = ready.then(|| self.not_serving()).flatten() else {
             self.watch.unreported.false_since = None;
             return None;

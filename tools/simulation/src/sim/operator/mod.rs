@@ -9,6 +9,7 @@ mod guard;
 mod load_watch;
 pub mod mutant;
 pub(crate) mod observe;
+mod processes;
 mod reorder;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,8 +17,8 @@ use std::sync::Arc;
 
 use rand::Rng;
 use valkey_cluster_operator::model::{
-    BlockReason, ExecutionLane, FailureBackoff, NodeReport, Observed, Outcome, Plan, Proposal, SecretState,
-    Snapshot, StepResult, ValkeyState,
+    BlockReason, ExecutionLane, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan,
+    Proposal, SecretState, Snapshot, StepResult, ValkeyState,
 };
 
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
@@ -47,13 +48,16 @@ impl World {
     /// Runs one pass of the operator with this number.
     pub(crate) fn pass(&mut self, number: usize) -> Pass {
         let mut operator = std::mem::take(&mut self.operators[number]);
-        if operator.blind {
+        self.acting = number;
+        operator.blind &= self.without_api().is_some();
+        if operator.blind || !self.runs(self.acting_process()) {
             operator.next_pass = self.now + World::period(true);
             self.operators[number] = operator;
             return Pass { plan: Plan::default(), results: Vec::new(), crashed: false, fresh: false };
         }
         operator.history.observations.guards = self.guard_states(number);
         operator.history.observations.unacknowledged = self.unacknowledged(&operator);
+        operator.history.observations.last_contacts = self.last_contacts();
         let (mut snapshot, fresh) = self.observe(&mut operator);
         let load = self.renew_load_watch(&snapshot, &mut operator);
         if operator.load.is_some() {
@@ -68,6 +72,9 @@ impl World {
         if let Some(why) = self.unrecorded_move(&snapshot, &plan) {
             self.watch.broken(self.now, why);
         }
+        self.processes[number].orders.clone_from(&plan.fences);
+        self.processes[number].known_lost.clone_from(&snapshot.history.unacknowledged);
+        self.disarm_without_order(number);
         let sees_now = fresh && self.operator_faults.slow == 0;
         let (results, crashed) = self.execute_plan((number, sees_now), &plan, &snapshot, &mut operator);
         self.watch.turns.acting = None;
@@ -82,7 +89,7 @@ impl World {
         }
         self.operators[number] = operator;
         let pass = Pass { plan, results, crashed, fresh };
-        if !crashed && self.away.is_none() {
+        if !crashed && self.without_api().is_none() && snapshot.leadership == LeadershipState::Leader {
             self.publish(&snapshot, &pass, sees_now);
         }
         self.tally.one(tally::PASSES);
@@ -100,11 +107,13 @@ impl World {
     pub(crate) fn successor(&mut self, number: usize, ended: Operator) -> Operator {
         self.watch.turns.forget(number);
         self.watch.rounds.busy_at = self.now;
+        self.watch.cuts.restarted_at = self.now;
         self.guards.retain(|(operator, _), _| *operator != number);
+        self.close_fence_connections(number);
         Operator {
             past: ended.past,
             next_pass: self.now + 1,
-            blind: self.away.is_some(),
+            blind: self.away.is_some() || self.processes[number].cut_off.is_some(),
             ..Operator::default()
         }
     }
@@ -129,6 +138,7 @@ impl World {
             let (old, fresh) = (Snapshot::clone(&old), Arc::unwrap_or_clone(fresh));
             let old = Snapshot {
                 now: fresh.now,
+                leadership: fresh.leadership,
                 history: fresh.history,
                 recorded: fresh.recorded,
                 valkey: ValkeyState { applied: fresh.valkey.applied, ..old.valkey },
@@ -159,8 +169,10 @@ impl World {
             }
             // Recent failures are stored under names that the other order changes.
             ASKED_AGAIN if *attempts == FailureBackoff::default() => {
-                let again = self.mutant.plan(&with_reversed_uids(snapshot), attempts);
-                let (here, there) = (without_lane_order(first), without_lane_order(&again));
+                let reversed = with_reversed_uids(snapshot);
+                let again = self.mutant.plan(&reversed, attempts);
+                let (here, there) =
+                    (without_lane_order(first, snapshot), without_lane_order(&again, &reversed));
                 if here != there {
                     let why =
                         format!("the same facts in another order gave another plan: {here:#?} {there:#?}");

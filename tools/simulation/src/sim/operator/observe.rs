@@ -55,7 +55,8 @@ impl World {
             desired,
             low_timeout_budget: 40,
             history: past.clone(),
-            leadership: self.leadership(),
+            leadership: self.leadership_of(self.acting_process()),
+            api_silence_ms: (self.now - self.acting_process().api_at) * TICK_MS,
             kubernetes: KubernetesState {
                 outdated_objects: self.kube.drifted.clone(),
                 pods,
@@ -169,7 +170,9 @@ impl World {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None if !self.valkey.refuses(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None => Observed::Unreachable(ProbeFailure::Refused),
-            Some(n) if self.valkey.is_absent(n) => Observed::Unreachable(ProbeFailure::Timeout),
+            Some(n) if !self.talks_to(self.acting_process(), n) => {
+                Observed::Unreachable(ProbeFailure::Timeout)
+            }
             Some(n) if n.cluster != 0 || !self.system_secret.opens(&n.users) => {
                 Observed::Unreachable(ProbeFailure::Auth)
             }
@@ -233,6 +236,7 @@ impl World {
             syncs: self.valkey.full_syncs(node),
             modules: LoadedModules::default(),
             writes: WriteState::default(),
+            write_history: node.write_history.clone(),
             keys: node.key_count(self.valkey.load),
             redirects: 0,
             loading: node.repl.loading,

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
-use valkey_cluster_operator::model::{ExecutionLane, NodeReport, Observed, Plan, PodUid, Snapshot};
+use valkey_cluster_operator::model::{ExecutionLane, NodeReport, Observed, Plan, Pod, PodUid, Snapshot};
 
 /// Returns the snapshot with the UIDs of its Pods in reverse order, so that code that iterates over
 /// nodes by UID meets them in another order. The role changes are reversed as well, and no two
-/// nodes share a peer list. Plans do not contain UIDs.
+/// nodes share a peer list. The steps of a plan do not show UIDs.
 pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     let uids: Vec<&PodUid> = s
         .kubernetes
@@ -35,6 +35,7 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     out.history.unreachable_since =
         s.history.unreachable_since.iter().map(|(uid, since)| (of(uid), *since)).collect();
     out.history.unacknowledged = s.history.unacknowledged.iter().map(of).collect();
+    out.history.last_contacts = s.history.last_contacts.iter().map(|(uid, last)| (of(uid), *last)).collect();
     out.history.guards = s.history.guards.iter().map(|(uid, guard)| (of(uid), *guard)).collect();
     out.history.role_changes.reverse();
     out
@@ -55,13 +56,15 @@ fn marked(node: &mut NodeReport, of: impl Fn(&PodUid) -> PodUid) {
 }
 
 /// Returns a plan without the order of its lanes, which run in parallel. The order within each lane
-/// is kept.
-pub(crate) fn without_lane_order(plan: &Plan) -> (Vec<Vec<String>>, Plan) {
+/// is kept. The fences are a further lane, with the names of the Pods in this snapshot.
+pub(crate) fn without_lane_order(plan: &Plan, s: &Snapshot) -> (Vec<Vec<String>>, Plan) {
     let mut lanes: BTreeMap<ExecutionLane, Vec<String>> = BTreeMap::new();
     for p in &plan.steps {
         lanes.entry(p.step.lane()).or_default().push(format!("{} | {:?}: {}", p.step, p.why, p.note));
     }
     let mut lanes: Vec<Vec<String>> = lanes.into_values().collect();
     lanes.sort();
-    (lanes, Plan { steps: Vec::new(), ..plan.clone() })
+    let fence = |pod: &Pod| format!("{} {:?}", pod.name, plan.fences.get(&pod.uid));
+    lanes.push(s.kubernetes.pods.values().map(fence).collect());
+    (lanes, Plan { steps: Vec::new(), fences: BTreeMap::new(), ..plan.clone() })
 }

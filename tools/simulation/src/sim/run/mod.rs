@@ -3,6 +3,7 @@
 mod full_nodes;
 mod hindered_evictions;
 pub mod random;
+mod random_cuts;
 pub mod random_recoveries;
 pub mod random_rounds;
 pub mod script;

@@ -9,6 +9,7 @@ use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 
 use crate::sim::run::full_nodes::{self, FULL_AT};
 use crate::sim::run::hindered_evictions;
+use crate::sim::run::random_cuts;
 use crate::sim::run::run_script;
 use crate::sim::run::script::{Action, Command, Script, When, Who};
 use crate::sim::state::start::Start;
@@ -63,6 +64,7 @@ pub fn random_script(seed: u64) -> Script {
     let mut newest = StdRng::seed_from_u64(seed ^ 0x0AFE);
     events.extend(out_of_reach(&mut newest, &start, span));
     events.extend(changes_of_addresses(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
+    events.extend(random_cuts::random_events(&start, span));
     if start.load.is_some() {
         events = on_full_nodes(&mut full, &start, events, span);
     } else if full.random_bool(0.1) {

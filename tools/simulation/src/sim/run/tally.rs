@@ -98,6 +98,11 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Capacity(_, 0..100) => "worker without room",
         Action::Quota(Some(_)) => "quota of Pods",
         Action::Cut(_) => "worker cut off",
+        Action::CutTogether(first, second) if first == second => "worker cut off, whatever the majority is",
+        Action::CutTogether(..) => "two workers cut off together",
+        Action::PlaceOperators(..) => "leader and standby on workers",
+        Action::FreezeOperator(_) => "operator frozen",
+        Action::Failover(_) => "spec: failover",
         Action::Hide(_) => "worker that the operator alone cannot reach",
         Action::Api(false) => "API server away",
         Action::Power(_) => "worker without power",
@@ -139,6 +144,8 @@ pub(crate) const ANSWER_LOST: &str = "step done, answer lost";
 pub(crate) const SLOW: &str = "pass with 100 ms between its steps";
 pub(crate) const LAYOUT_REFUSED: &str = "status with a layout refused";
 pub(crate) const IN_ROUND: &str = "~ events during a round";
+pub(crate) const TAKEOVERS: &str = "~ takeovers without a majority";
+pub(crate) const CUT_OFF_LOSSES: &str = "~ primaries that returned with lost writes";
 pub(crate) const ROUNDS: &str = "~ rounds of balancing";
 pub(crate) const BACKUPS: &str = "~ backups completed";
 pub(crate) const RESTORES: &str = "~ restores and refills loaded";

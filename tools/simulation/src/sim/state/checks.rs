@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use valkey_cluster_operator::model::lost_writes::StreamPosition;
 use valkey_cluster_operator::model::{BlockReason, NodeId, PodUid, Reason, Shard, Slots};
 
 /// What the checks remember between ticks.
@@ -42,6 +43,39 @@ pub(crate) struct Watch {
     /// The copies that the operator can know to be stale.
     pub stale: BTreeMap<NodeId, Mark>,
     pub rounds: Rounds,
+    pub cuts: Cuts,
+}
+
+/// What the checks of cuts remember.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Cuts {
+    /// The last write that each primary has acknowledged behind a cut.
+    pub writes: BTreeMap<NodeId, CutOffWrite>,
+    /// The tick from which a replaced primary has to refuse writes.
+    pub must_refuse_from: BTreeMap<NodeId, i64>,
+    /// The slots of primaries that were replaced without a fence.
+    pub unfenced: Slots,
+    /// The nodes that were given up, as the spec allows.
+    pub given_up: BTreeSet<NodeId>,
+    /// Since when two nodes accept writes for one slot.
+    pub overlap_since: Option<i64>,
+    /// When no leader last could see or do everything.
+    pub hindered_at: i64,
+    /// When the network last had a fault, or a node was blocked.
+    pub disturbed_at: i64,
+    /// When an operator process last ended.
+    pub restarted_at: i64,
+}
+
+/// A write that a primary has acknowledged behind a cut.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct CutOffWrite {
+    pub slot: u16,
+    /// Its place in the replication stream.
+    pub position: StreamPosition,
+    pub at: i64,
+    /// When the primary returned, and the owner of the slot lacked the write.
+    pub lost_at: Option<i64>,
 }
 
 /// The ticks that the checks of `spec.balance` depend on.

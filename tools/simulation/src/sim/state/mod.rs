@@ -7,6 +7,7 @@ pub(crate) mod fork_guard;
 pub mod load;
 pub(crate) mod memory;
 pub(crate) mod operator;
+pub(crate) mod process;
 pub(crate) mod secrets;
 pub(crate) mod services;
 pub mod start;

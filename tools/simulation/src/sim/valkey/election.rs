@@ -87,6 +87,7 @@ impl Valkey {
             ..Replication::default()
         };
         node.stream.branch(epoch);
+        node.branch_history(epoch);
         node.election_at = None;
         if let Some(entry) = old.as_ref().and_then(|p| node.view.get_mut(p)) {
             entry.slots = Slots::none();
@@ -191,12 +192,13 @@ impl Valkey {
         if !linked || !self.replies(old, Some(&node.worker)) || votes < node.voters() / 2 + 1 {
             return Ok(false);
         }
-        let (slots, data) = (old.slots.clone(), old.data.clone());
+        let old = old.clone();
         let epoch = self.nodes.values().map(|n| n.current_epoch).max().unwrap_or(0) + 1;
         let replica = self.get_mut(id);
-        replica.data = data;
+        replica.follow_history(&old);
+        replica.data = old.data;
         replica.current_epoch = epoch;
-        self.promote(id, epoch, &slots, now, rng);
+        self.promote(id, epoch, &old.slots, now, rng);
         Ok(true)
     }
 

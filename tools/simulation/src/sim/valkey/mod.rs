@@ -12,6 +12,7 @@ pub(crate) mod slot_migration;
 mod slot_stats;
 mod stream;
 pub(crate) mod users;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,6 +20,7 @@ use std::net::IpAddr;
 use rand::Rng;
 use rand::rngs::StdRng;
 use valkey_cluster_operator::model::acl::AclList;
+use valkey_cluster_operator::model::lost_writes::WriteHistory;
 use valkey_cluster_operator::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_operator::model::{MigrationState, NodeId, PodUid, Slots, Version, WorkerName};
 
@@ -154,6 +156,10 @@ pub struct Node {
     /// The link to its primary.
     pub repl: Replication,
     pub(crate) stream: Stream,
+    /// The writes of the clients' counters, as its replication stream has them.
+    pub(crate) write_history: WriteHistory,
+    /// Its replicas, each with its address and the tick of its last acknowledgement.
+    pub(crate) acknowledged: BTreeMap<NodeId, (IpAddr, i64)>,
     /// Since when it has keys that only a full sync can bring up to date.
     pub(crate) stale_since: Option<i64>,
     pub(crate) memory: Taken,
@@ -209,6 +215,8 @@ pub struct Valkey {
     /// All processes by node id.
     pub nodes: BTreeMap<NodeId, Node>,
     pub(crate) cut: BTreeSet<WorkerName>,
+    /// Those of the cut-off workers that still reach each other.
+    pub(crate) cut_together: BTreeSet<WorkerName>,
     /// Pairs of workers: the first cannot open connections to the second, which can still reach it.
     pub(crate) one_way_cuts: BTreeSet<(WorkerName, WorkerName)>,
     /// Workers that only the operator cannot reach.
@@ -281,10 +289,10 @@ impl Valkey {
     }
 
     pub(crate) fn reach(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
-        let is_dropped = |from: &WorkerName| {
-            self.cut.contains(from) || self.one_way_cuts.iter().any(|(a, b)| a == from && b == to)
-        };
-        from == Some(to) || !(self.cut.contains(to) || from.is_some_and(is_dropped))
+        let Some(from) = from else { return !self.cut.contains(to) };
+        let is_on_same_side = (!self.cut.contains(from) && !self.cut.contains(to))
+            || (self.cut_together.contains(from) && self.cut_together.contains(to));
+        from == to || (is_on_same_side && !self.one_way_cuts.iter().any(|(a, b)| a == from && b == to))
     }
 
     /// Whether a node can reach the majority of the slot owners that it knows.

@@ -102,6 +102,7 @@ impl Node {
             self.data.clone_from(&source.data);
         }
         self.dropped = source.dropped;
+        self.follow_history(source);
         self.memory.data = source.memory.data;
         (self.stream.at, self.stream.branched) = (source.stream.at, source.stream.branched);
         self.stale_since = None;

@@ -10,7 +10,7 @@ use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::announcement::address_in;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
-use valkey_cluster_operator::model::step::DeletionPrecondition;
+use valkey_cluster_operator::model::step::{DeathEvidence, DeletionPrecondition, FailoverBasis};
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
     DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
@@ -23,6 +23,9 @@ use crate::sim::world::World;
 
 /// Milliseconds for which a hand-over holds the clients, until the other copies have reconnected.
 const RELINK_MS: i64 = 300;
+
+/// Rounds in which primaries raise their epochs within one step.
+const EPOCH_ROUNDS: usize = 10;
 
 /// Why a step was not done.
 enum No {
@@ -38,7 +41,7 @@ impl World {
             self.tally.one(tally::REFUSED);
             return Outcome::Failed("refused by the world".to_owned());
         }
-        if self.away.is_some() && matches!(step, Step::Api(_)) {
+        if self.without_api().is_some() && matches!(step, Step::Api(_)) {
             return Outcome::Failed("the API server does not answer".to_owned());
         }
         let effect = match step {
@@ -145,6 +148,11 @@ impl World {
                     self.valkey.set_config_epoch(&on.node, epoch).map_err(No::Failed)?;
                 }
             }
+            NodeStep::KeepServing { on, settings } => {
+                self.identity(on).map_err(stale)?;
+                self.valkey.get_mut(&on.node).config.extend(settings.clone());
+            }
+            NodeStep::RaiseEpochs { on, above } => self.raise_epochs(on, *above)?,
             NodeStep::BumpEpoch { on } => {
                 guard::check_bump_epoch(&self.identity(on).map_err(stale)?).map_err(stale)?;
                 self.valkey.bump_epoch(&on.node);
@@ -204,6 +212,22 @@ impl World {
         Ok(())
     }
 
+    /// Lets the primaries outbid each other, with a ping after each bid.
+    fn raise_epochs(&mut self, on: &[Target], above: u64) -> Result<(), No> {
+        for target in on.iter().cycle().take(on.len() * EPOCH_ROUNDS) {
+            if self.identity(target).map_err(No::Stale)?.own.slots.is_empty() {
+                return Err(No::Stale("it owns no slots".to_owned()));
+            }
+            if self.valkey.nodes[&target.node].epoch <= above {
+                self.valkey.bump_epoch(&target.node);
+                for other in on.iter().filter(|other| other.node != target.node) {
+                    self.valkey.ping(&target.node, &other.node, self.now, &mut self.rng);
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn check_route(&self, service: IpAddr, to: &Target) -> Result<(), No> {
         let arrives = self.node_behind(service).is_some_and(|node| node.id == to.node);
         if arrives { Ok(()) } else { Err(No::Stale(format!("{service} does not lead to {}", to.pod))) }
@@ -250,8 +274,15 @@ impl World {
             return Ok(());
         }
         let votes = by.needs_votes();
+        let is_given_up = matches!(
+            by,
+            FailoverBasis::WithoutVotes(DeathEvidence::GivenUp)
+                | FailoverBasis::WithoutData(DeathEvidence::GivenUp)
+        );
+        let may_be_alive = votes || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
+        self.replaces(dead, *by);
         if let Some(alive) = self.valkey.nodes.get(dead)
-            && !(votes && self.valkey.is_absent(alive))
+            && !(may_be_alive && !self.valkey.replies(alive, Some(&self.valkey.nodes[&on.node].worker)))
         {
             self.watch
                 .broken(self.now, format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod));
@@ -284,9 +315,10 @@ impl World {
         let alive = at.and_then(|ip| self.heard(ip)).is_some_and(|n| n.id == *id);
         let said = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
         self.unless("abandon: it answers", said, || ())?;
-        if self.valkey.nodes.contains_key(id) {
+        if self.valkey.nodes.get(id).is_some_and(|node| !self.may_give_up(node)) {
             self.watch.broken(self.now, format!("{id} is alive and given up with its slots"));
         }
+        self.gives_up(id);
         let listed = self.valkey.nodes.values().filter_map(|n| n.view.get(id));
         self.watch.abandoned = listed.fold(self.watch.abandoned.clone(), |all, e| all.or(&e.slots));
         for node in todo {
@@ -395,6 +427,12 @@ impl World {
         let (shard, only_if) = about;
         self.watch.operator_deletes(uid.clone());
         let Some(node) = self.process(name) else { return };
+        if only_if == DeletionPrecondition::Unresponsive && self.may_give_up(node) {
+            return self.gives_up(&node.id.clone());
+        }
+        if self.watch.cuts.given_up.contains(&node.id) && self.valkey.is_absent(node) {
+            return;
+        }
         // An isolated node may still claim slots. What counts is the owner according to the others.
         let unheard = matches!(
             only_if,

@@ -14,6 +14,9 @@
 //! quiet balance cpu                     # or traffic, memory, off; report: starts no round
 //! quiet back up                         # sets spec.backup with refills, and requests a backup
 //! quiet restore into 2                  # creates the cluster again from it, with 2 shards
+//! quiet failover safe give-up 20        # or fast; give-up: seconds, optional
+//! quiet leader on w1 standby on w2      # otherwise the operator runs beside the API server
+//! quiet cut w1 with w2                  # both are cut off, and reach each other
 //! at 0 follow advice 1                  # from now on, applies the second remedy of each problem
 //! round 0.4 restart the operator        # seconds since the last round of balancing began
 //! ```
@@ -24,6 +27,7 @@ use std::fmt;
 
 use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
+use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
 use crate::sim::state::demand::Demand;
 use crate::sim::state::start::Start;
@@ -104,6 +108,8 @@ pub enum Action {
     Disrupted(u16),
     /// Sets whether a change of the shards or of the image drops all keys.
     Purge(bool),
+    /// Sets `spec.failoverPolicy`.
+    Failover(FailoverSettings),
     /// Sets or removes `spec.balance`.
     Balance(Option<BalanceSettings>),
     /// Sets how the work of the clients is spread over the slots.
@@ -149,6 +155,8 @@ pub enum Action {
     Quota(Option<usize>),
     /// Cuts the network of the worker; its processes keep running.
     Cut(u16),
+    /// Cuts off two workers, which still reach each other.
+    CutTogether(u16, u16),
     /// Ends the cut of the network.
     Heal(u16),
     /// Makes the nodes on this worker unreachable for the operator only. They still reach each
@@ -181,6 +189,10 @@ pub enum Action {
     KillAll,
     /// Sets the number of operators.
     Operators(usize),
+    /// Runs the leader on the first of these workers, and a standby on the second.
+    PlaceOperators(u16, u16),
+    /// Stops the first operator for this many seconds. Its connections stay open.
+    FreezeOperator(i64),
     /// Crashes the operator after this many steps of a pass. Its memory is lost.
     Crash(usize),
     /// The age of the observed state in observations, and for how many passes.
@@ -261,6 +273,8 @@ impl Action {
                 | Action::Addresses(_)
                 | Action::Paused(_)
                 | Action::Operators(_)
+                | Action::PlaceOperators(..)
+                | Action::Failover(_)
                 | Action::Capacity(..)
                 | Action::Quota(_)
                 | Action::Api(true)
@@ -318,6 +332,13 @@ impl fmt::Display for Action {
             Action::DeleteServices => write!(f, "delete the services"),
             Action::Paused(yes) => write!(f, "paused {yes}"),
             Action::Purge(yes) => write!(f, "purge {yes}"),
+            Action::Failover(settings) => {
+                write!(f, "failover {}", if settings.is_safe { "safe" } else { "fast" })?;
+                settings.give_up_after_ms.map_or(Ok(()), |ms| write!(f, " give-up {}", ms / 1000))
+            }
+            Action::CutTogether(first, second) => write!(f, "cut w{first} with w{second}"),
+            Action::PlaceOperators(leader, standby) => write!(f, "leader on w{leader} standby on w{standby}"),
+            Action::FreezeOperator(seconds) => write!(f, "freeze the operator for {seconds}"),
             Action::Balance(None) => write!(f, "balance off"),
             Action::Balance(Some(settings)) => {
                 let by = MEASURES.iter().find(|(_, by)| *by == settings.by).map_or("", |(word, _)| word);

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::addresses::Addresses;
+use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
 use super::{Action, Command, MEASURES, Script, TransferAction, When, Who, short_window};
 use crate::sim::state::start::Start;
@@ -112,6 +113,13 @@ fn action(text: &str) -> Result<Action, String> {
         ["delete", "the", "services"] => Action::DeleteServices,
         ["paused", yes] => Action::Paused(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
         ["purge", yes] => Action::Purge(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
+        ["failover", mode @ ("fast" | "safe"), rest @ ..] => Action::Failover(FailoverSettings {
+            is_safe: *mode == "safe",
+            give_up_after_ms: if rest.is_empty() { None } else { Some(i64::from(short(3)?) * 1000) },
+        }),
+        ["cut", _, "with", _] => Action::CutTogether(short(1)?, short(3)?),
+        ["leader", "on", _, "standby", "on", _] => Action::PlaceOperators(short(2)?, short(5)?),
+        ["freeze", "the", "operator", "for", _] => Action::FreezeOperator(short(4)?.into()),
         ["balance", "off"] => Action::Balance(None),
         ["balance", by] => balance(by, true)?,
         ["balance", by, "report"] => balance(by, false)?,

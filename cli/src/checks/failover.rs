@@ -1,0 +1,81 @@
+//! Judges what the loss of a worker would cost a cluster. Pure.
+
+use std::collections::BTreeMap;
+
+use valkey_cluster_core::api::ValkeyClusterStatus;
+use valkey_cluster_core::model::Desired;
+
+use super::{Finding, Level};
+
+/// Returns the findings about `spec.failoverPolicy`, and about a worker with half of the primaries or more.
+pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClusterStatus) -> Vec<Finding> {
+    let mut all = Vec::new();
+    if let Some(worker) = worker_with_half_of_the_primaries(status).filter(|_| desired.replicas > 0) {
+        let text = format!(
+            "half of the primaries or more are on {worker}: if it is lost, an operator on another worker promotes \
+             their replicas"
+        );
+        all.push(Finding::new(name, Level::Ok, text));
+    }
+    let evicts = desired.config.get("maxmemory-policy").is_some_and(|policy| !policy.contains("noeviction"));
+    if let Some(ms) = desired.failover.give_up_after_ms.filter(|_| !evicts && desired.backup.is_none()) {
+        let text = format!(
+            "it evicts no keys and has no backup, but gives up a shard that cannot be reached for {} s",
+            ms / 1000
+        );
+        let next = "remove spec.failoverPolicy.giveUpShardAfterSeconds, unless this is a cache";
+        all.push(Finding::new(name, Level::Warning, text).with_next_step(next));
+    }
+    all
+}
+
+/// Returns such a worker if one of these primaries has a replica on another one.
+fn worker_with_half_of_the_primaries(status: &ValkeyClusterStatus) -> Option<&str> {
+    let mut primaries: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
+    for shard in &status.topology {
+        let Some(primary) = &shard.primary else { continue };
+        let (count, has_replica_elsewhere) = primaries.entry(&primary.worker).or_default();
+        *count += 1;
+        *has_replica_elsewhere |= shard.replicas.iter().any(|replica| replica.worker != primary.worker);
+    }
+    let mut workers = primaries.into_iter();
+    workers
+        .find(|(_, (count, is_spread))| *is_spread && 2 * count >= status.topology.len())
+        .map(|(worker, _)| worker)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    fn findings(desired: &Desired, workers: &[(&str, &str)]) -> Vec<(Level, String)> {
+        let shard = |(primary, replica): &(&str, &str)| {
+            let replicas = json!([{"pod": "r", "worker": replica, "inSync": true}]);
+            json!({"shard": 0, "primary": {"pod": "p", "worker": primary}, "replicas": replicas})
+        };
+        let status = from_value(json!({"topology": workers.iter().map(shard).collect::<Vec<_>>()})).unwrap();
+        check_failover("c", desired, &status)
+            .into_iter()
+            .map(|finding| (finding.level, finding.text))
+            .collect()
+    }
+
+    #[test]
+    fn a_cluster_that_depends_on_the_operator_is_told_so() {
+        let desired = Desired { replicas: 1, ..Desired::default() };
+        assert_eq!(findings(&desired, &[("a", "b"), ("b", "c"), ("c", "a")]), []);
+        assert_eq!(findings(&desired, &[("a", "a")]), []);
+        assert!(findings(&desired, &[("a", "b"), ("b", "a"), ("b", "a")])[0].1.contains("are on b:"));
+    }
+
+    #[test]
+    fn a_store_that_gives_up_shards_gets_a_warning() {
+        let mut desired = Desired::default();
+        desired.failover.give_up_after_ms = Some(30_000);
+        assert_eq!(findings(&desired, &[])[0].0, Level::Warning);
+        desired.config.insert("maxmemory-policy".to_owned(), "allkeys-lru".to_owned());
+        assert_eq!(findings(&desired, &[]), []);
+    }
+}

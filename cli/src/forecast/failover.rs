@@ -1,0 +1,42 @@
+//! What a spec or a change means for the loss of a worker. Pure.
+
+use valkey_cluster_core::model::Desired;
+
+/// Returns the notes about `spec.failoverPolicy`. `before` is `None` for a new cluster.
+pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
+    let (was, is) = (before.map(|desired| desired.failover).unwrap_or_default(), after.failover);
+    let mut notes = Vec::new();
+    if is.is_safe && !was.is_safe {
+        notes.push("after the loss of a worker, its shards wait until their primaries are fenced".to_owned());
+    }
+    if was.is_safe && !is.is_safe {
+        notes.push("after a network cut, two nodes can accept writes for one slot for up to 3 s".to_owned());
+    }
+    if let Some(ms) = is.give_up_after_ms.filter(|_| is.give_up_after_ms != was.give_up_after_ms) {
+        notes.push(format!(
+            "a shard loses its keys when none of its copies can be reached for {} s",
+            ms / 1000
+        ));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use valkey_cluster_core::model::failover_settings::FailoverSettings;
+
+    use super::*;
+
+    #[test]
+    fn only_a_change_of_the_settings_is_noted() {
+        let spec = |is_safe, give_up_after_ms| Desired {
+            failover: FailoverSettings { is_safe, give_up_after_ms },
+            ..Desired::default()
+        };
+        let (fast, safe, cache) = (spec(false, None), spec(true, None), spec(false, Some(30_000)));
+        assert!(notes(None, &fast).is_empty() && notes(Some(&cache), &cache).is_empty());
+        assert!(notes(None, &safe).concat().contains("fenced"));
+        assert!(notes(Some(&safe), &fast).concat().contains("two nodes"));
+        assert!(notes(Some(&fast), &cache).concat().ends_with("reached for 30 s"));
+    }
+}

@@ -1,0 +1,119 @@
+//! Failure domains: the parts of the Kubernetes cluster that are lost as a whole, and how the
+//! primaries are spread over them.
+//!
+//! Replicas take over without a majority only from primaries in one domain. A majority that spans
+//! two domains can therefore never be replaced, and needs no Lease to go on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::missing_primaries::{MissingPrimary, election_quorum, may_hold_copy, missing_primaries};
+use crate::model::{NodeReport, Peer, WorkerName, Zone};
+use crate::view::{ClusterView, Member};
+
+/// A zone if the workers are in several, and otherwise a worker.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Domain<'a> {
+    Zone(&'a Zone),
+    Worker(&'a WorkerName),
+}
+
+/// What the loss of the domain with the most primaries would leave.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Spread {
+    /// A majority of the primaries.
+    Wide,
+    /// Exactly half of them, so that neither side of a cut can elect a replica.
+    Halved,
+    /// A minority, so that only the lost side of a cut can.
+    Concentrated,
+}
+
+/// The failure domains of a cluster, and its primaries that are missing and may still run.
+pub(crate) struct FailureDomains<'v, 'a> {
+    view: &'v ClusterView<'a>,
+    has_zones: bool,
+    missing: Vec<MissingPrimary<'v, 'a>>,
+}
+
+impl<'v, 'a> FailureDomains<'v, 'a> {
+    pub(crate) fn new(view: &'v ClusterView<'a>) -> Self {
+        let allowed = view.snapshot.kubernetes.workers.values().filter(|worker| worker.excluded_by.is_none());
+        let mut zones = allowed.filter_map(|worker| worker.zone.as_ref());
+        let has_zones = zones.next().is_some_and(|first| zones.any(|zone| zone != first));
+        let mut missing = missing_primaries(view);
+        missing.retain(|primary| primary.proof_of_death(view).is_none());
+        Self { view, has_zones, missing }
+    }
+
+    /// Returns the domain of a worker.
+    pub(crate) fn of_worker(&self, worker: &'a WorkerName) -> Domain<'a> {
+        let zone = self.view.snapshot.kubernetes.workers.get(worker).and_then(|known| known.zone.as_ref());
+        match zone {
+            Some(zone) if self.has_zones => Domain::Zone(zone),
+            Some(_) | None => Domain::Worker(worker),
+        }
+    }
+
+    /// Returns the domain of a member that has a worker.
+    pub(crate) fn of(&self, member: &Member<'a>) -> Option<Domain<'a>> {
+        member.pod.worker.as_ref().map(|worker| self.of_worker(worker))
+    }
+
+    /// Returns the domain of a node that does not reply, if its worker is known.
+    pub(crate) fn of_missing(&self, node: &MissingPrimary<'_, 'a>) -> Option<Domain<'a>> {
+        node.worker(self.view).map(|worker| self.of_worker(worker))
+    }
+
+    /// Returns how the primaries are spread.
+    pub(crate) fn spread(&self) -> Spread {
+        let replying = self.replying_owners().map(|(member, _)| self.of(member));
+        let mut primaries: BTreeMap<Option<Domain<'a>>, usize> = BTreeMap::new();
+        for domain in replying.chain(self.missing.iter().map(|primary| self.of_missing(primary))) {
+            *primaries.entry(domain).or_default() += 1;
+        }
+        let most = primaries.values().copied().max().unwrap_or(0);
+        match (2 * most).cmp(&self.view.peer_lists().voters()) {
+            std::cmp::Ordering::Less => Spread::Wide,
+            std::cmp::Ordering::Equal => Spread::Halved,
+            std::cmp::Ordering::Greater => Spread::Concentrated,
+        }
+    }
+
+    /// Whether the node is connected to a majority of the primaries that spans two domains or more.
+    pub(crate) fn is_with_wide_majority(&self, node: &NodeReport) -> bool {
+        let is_reached = |owner: &NodeReport| {
+            owner.id == node.id || node.peers.get(&owner.id).is_some_and(Peer::is_reached)
+        };
+        let reached: Vec<_> = self.replying_owners().filter(|(_, owner)| is_reached(owner)).collect();
+        let domains: BTreeSet<_> = reached.iter().map(|(member, _)| self.of(member)).collect();
+        reached.len() >= election_quorum(self.view) && domains.len() >= 2
+    }
+
+    /// Whether the missing primaries are a majority, so that they can elect replicas on their side.
+    pub(crate) fn is_majority_missing(&self) -> bool {
+        self.missing.len() >= election_quorum(self.view)
+    }
+
+    /// Returns the domain of the missing primaries, if all are in the same one and their workers are
+    /// lost.
+    pub(crate) fn lost_domain(&self) -> Option<Domain<'a>> {
+        let domain = self.of_missing(self.missing.first()?)?;
+        let lost = &self.view.snapshot.history.lost_primaries;
+        for primary in &self.missing {
+            if self.of_missing(primary) != Some(domain) || !lost.contains_key(primary.id) {
+                return None;
+            }
+        }
+        // A replica that they elect in another domain would make their majority a wide one.
+        let can_elect = self.is_majority_missing() && self.view.peer_lists().voters() >= 3;
+        let is_lost_elsewhere = |m: &Member<'a>| may_hold_copy(self.view, m) && self.of(m) != Some(domain);
+        if can_elect && self.view.all_members().any(is_lost_elsewhere) {
+            return None;
+        }
+        Some(domain)
+    }
+
+    fn replying_owners(&self) -> impl Iterator<Item = (&'v Member<'a>, &'a NodeReport)> + use<'v, 'a> {
+        self.view.responding().filter(|(_, node)| !node.slots().is_empty())
+    }
+}

@@ -1,0 +1,107 @@
+//! Which nodes need a fence, how many replicas it asks for, and whether that of a lost primary
+//! closes.
+
+use super::failure_domains::FailureDomains;
+use super::missing_primaries::{MissingPrimary, evidence_about, may_hold_copy, possibly_alive_replicas};
+use crate::model::fence::{HOLD_MS, WriteCondition};
+use crate::model::{LeadershipState, NodeId, NodeReport, Slots, Snapshot};
+use crate::view::{ClusterView, Member};
+
+/// The other copies of a member's shard.
+pub(crate) struct Rivals {
+    /// The number of those that reply and are in sync.
+    pub linked: u64,
+    /// The number of those that do not reply, and may be promoted behind a cut.
+    pub silent: u64,
+    /// The number of linked ones in the failure domain of the member.
+    beside: u64,
+    /// Whether one is on another worker, so that a cut can come between them.
+    is_apart: bool,
+}
+
+impl Rivals {
+    /// Finds the rivals of a member whose shard has a primary that replies.
+    pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
+        let mut rivals = Self { linked: 0, silent: 0, beside: 0, is_apart: false };
+        let Some((_, primary)) = v.primary(member.pod.shard) else { return rivals };
+        for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
+            if is_linked(other, primary) {
+                rivals.linked += 1;
+                rivals.beside += u64::from(domains.of(other) == domains.of(member));
+            } else if may_hold_copy(v, other) {
+                rivals.silent += 1;
+            } else {
+                continue;
+            }
+            rivals.is_apart |= other.pod.worker != member.pod.worker;
+        }
+        // A process that is cut off from the API server does not know the newest Pods.
+        if !may_hold_fences(v.snapshot) && rivals.silent == 0 {
+            let may_run = |id: &&NodeId| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none();
+            if v.silent_copies(&primary.id).any(|id| may_run(&id)) {
+                (rivals.silent, rivals.is_apart) = (1, true);
+            }
+        }
+        rivals
+    }
+
+    /// Returns how many replicas the fence asks for: one more than would be lost together with the
+    /// member, but no more than it has. `None` if it needs no fence.
+    pub(crate) fn needed_replicas(&self) -> Option<u64> {
+        self.is_apart.then(|| (self.beside + 1).min(self.linked + self.silent))
+    }
+}
+
+/// Whether the member is this primary, or acknowledges its writes. One that is about to leave counts,
+/// too.
+pub(crate) fn is_linked(member: &Member<'_>, primary: &NodeReport) -> bool {
+    let Some(node) = member.node() else { return false };
+    let follows = member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync());
+    let is_online = member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip));
+    node.id == primary.id || (follows && is_online && !node.loading)
+}
+
+/// Whether this process may keep a node serving whose rivals it cannot see. No other process can
+/// get the Lease before the fences that it renews have closed.
+pub(crate) fn may_hold_fences(s: &Snapshot) -> bool {
+    s.leadership == LeadershipState::Leader && s.api_silence_ms <= HOLD_MS
+}
+
+/// Whether the node has the settings of a closed fence, and not those of the spec.
+pub(crate) fn is_closed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let Some(shown) = WriteCondition::in_settings(&node.config) else { return false };
+    let open = WriteCondition::of_spec(&v.snapshot.desired);
+    shown != open && shown == open.closed(shown.replicas.max(1))
+}
+
+/// Whether the fence of a lost primary refuses writes within
+/// [`FENCED_AFTER_MS`](crate::model::fence::FENCED_AFTER_MS): it was armed, and it asks for more
+/// replicas than can still follow that primary. `successor` is the replica that is to take over.
+pub(crate) fn will_be_fenced<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    primary: &MissingPrimary<'_, 'a>,
+    successor: &NodeId,
+) -> bool {
+    let history = &v.snapshot.history;
+    let Some(member) = primary.pod else { return false };
+    let was_armed = history.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed);
+    let was_linked = |replica: &NodeId| {
+        history.synced_with(replica, primary.id).is_some()
+            && !history.copies.unlinked_since.contains_key(replica)
+    };
+    if !was_armed || !was_linked(successor) {
+        return false;
+    }
+    // The fence has allowed for the replicas in the domain of the primary, and for no others.
+    let mut allowed_for = Vec::new();
+    for replica in possibly_alive_replicas(v, primary) {
+        let silent = evidence_about(v, replica, Slots::none());
+        if !was_linked(replica) || domains.of_missing(&silent) != domains.of(member) {
+            return false;
+        }
+        allowed_for.push(silent.address);
+    }
+    let mut others = v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid);
+    others.all(|other| !may_hold_copy(v, other) || allowed_for.contains(&other.pod.ip))
+}

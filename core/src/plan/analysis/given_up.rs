@@ -1,0 +1,53 @@
+//! Shards that the spec gives up, because none of their copies has been reachable for
+//! `spec.failoverPolicy.giveUpShardAfterSeconds`.
+//!
+//! The operator may be cut off itself, so it needs a second witness: the other primaries, or
+//! Kubernetes if none of them replies.
+
+use super::missing_primaries::answering_owners;
+use crate::model::{LeadershipState, Observed, ProbeFailure, Snapshot, Worker};
+use crate::view::{ClusterView, Member};
+
+/// Whether the member does not reply, and its shard is given up.
+pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some(patience_ms) = patience_ms(v.snapshot) else { return false };
+    if !is_silent(member) || v.primary(member.pod.shard).is_some() {
+        return false;
+    }
+    for other in v.members(member.pod.shard) {
+        let has_copy = other.node().is_some_and(|node| node.keys > 0 || node.loading) && !other.is_stale();
+        let may_return = is_silent(other) && !is_lost_for(v, other, patience_ms);
+        if has_copy || may_return || other.replies_with_error() {
+            return false;
+        }
+    }
+    true
+}
+
+/// Whether a primary without a Pod is given up, because this worker of it has been unreachable for
+/// long enough.
+pub(crate) fn is_given_up_with(s: &Snapshot, worker: &Worker) -> bool {
+    let lost_ms = worker.unreachable_since.map(|since| s.now.since(since));
+    lost_ms.zip(patience_ms(s)).is_some_and(|(lost_ms, patience_ms)| lost_ms >= patience_ms)
+}
+
+/// Returns the time of the spec. A primary that is busy always gets the node timeout.
+fn patience_ms(s: &Snapshot) -> Option<i64> {
+    let asked = s.desired.failover.give_up_after_ms.filter(|_| s.leadership == LeadershipState::Leader)?;
+    Some(asked.max(i64::from(s.desired.node_timeout_ms())))
+}
+
+fn is_silent(member: &Member<'_>) -> bool {
+    *member.observed == Observed::Unreachable(ProbeFailure::Timeout)
+}
+
+/// Whether the member has been unreachable for this long, and not only for the operator.
+fn is_lost_for(v: &ClusterView<'_>, member: &Member<'_>, patience_ms: i64) -> bool {
+    let s = v.snapshot;
+    let Some(since) = s.history.unreachable_since.get(&member.pod.uid) else { return false };
+    let is_reached = v.peer_lists().lines().any(|(_, peer)| peer.ip == member.pod.ip && peer.is_reached());
+    let is_lost_for_kubernetes =
+        member.pod.unready || s.worker_of(member.pod).is_none_or(Worker::is_given_up);
+    let has_witness = answering_owners(v).next().is_some() || is_lost_for_kubernetes;
+    s.now.since(*since) >= patience_ms && s.has_reached_api_since(*since) && has_witness && !is_reached
+}

@@ -1,0 +1,123 @@
+//! Fences: every primary that a replica could replace behind a cut gets one, and a fence that has
+//! closed is opened when its node may go on.
+//!
+//! A node may go on if no copy of its shard can be promoted unseen, if it belongs to a majority that
+//! cannot be replaced, or if this process has just renewed the Lease. Only in the last case does it
+//! depend on the operator.
+
+use crate::model::fence::{Fence, FenceOrder, WriteCondition};
+use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
+use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
+use crate::plan::analysis::fences::{Rivals, is_closed, is_linked, may_hold_fences};
+use crate::resources::system_users::{FENCE_RIGHT, OPERATOR_USER};
+use crate::view::{ClusterView, Member};
+
+/// What to do about the fence of a node.
+enum Decision {
+    /// Arm it, and open it if it is closed.
+    Hold(Fence),
+    /// Disarm it, and open it if it is closed.
+    Remove,
+    /// Let it close, or stay closed.
+    LetClose,
+}
+
+pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    let domains = FailureDomains::new(v);
+    let spread = domains.spread();
+    for member in v.all_members() {
+        let Some((node, on)) = member.node().zip(member.target()) else {
+            plan.fences.insert(member.pod.uid.clone(), FenceOrder::LetClose);
+            continue;
+        };
+        match decide(v, &domains, spread, member, node) {
+            Decision::Hold(fence) => drop(plan.fences.insert(on.uid.clone(), FenceOrder::Arm(fence))),
+            Decision::Remove => {}
+            Decision::LetClose => {
+                plan.fences.insert(on.uid, FenceOrder::LetClose);
+                continue;
+            }
+        }
+        if has_to_change(v, node) {
+            let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
+            let note = "its fence has closed, or the spec has other values";
+            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Settings, note));
+        }
+    }
+    plan
+}
+
+/// Whether the node is to get the values of the spec. In a pause only a fence is undone.
+fn has_to_change(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let open = WriteCondition::of_spec(&v.snapshot.desired);
+    match WriteCondition::in_settings(&node.config) {
+        Some(_) if v.snapshot.desired.paused => is_closed(v, node),
+        Some(shown) => shown != open,
+        None => false,
+    }
+}
+
+fn decide<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    spread: Spread,
+    member: &Member<'a>,
+    node: &NodeReport,
+) -> Decision {
+    let s = v.snapshot;
+    if !s.recorded.formation_complete {
+        return Decision::Remove;
+    }
+    let Some((_, primary)) = v.primary(member.pod.shard) else {
+        // A replica whose primary is missing may be elected, and is judged when it has been.
+        return if member.link().is_some() { Decision::LetClose } else { Decision::Remove };
+    };
+    let leads = primary.id == node.id;
+    if !leads && !node.slots().is_empty() {
+        // It was replaced, and has not heard of that yet.
+        return Decision::LetClose;
+    }
+    // Where one domain has most primaries, they can elect a replica after the operator has replaced
+    // them.
+    let can_be_elected_behind_cut = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
+    let needs_fence = leads || (can_be_elected_behind_cut && is_linked(member, primary));
+    if !needs_fence {
+        return Decision::Remove;
+    }
+    let rivals = Rivals::of(v, domains, member);
+    let Some(needed) = rivals.needed_replicas() else { return Decision::Remove };
+    let lacks_replicas = rivals.linked < needed;
+    if !may_hold_fences(s) {
+        let is_worth_asking = lacks_replicas || is_closed(v, node);
+        let may_go_on = is_worth_asking && domains.is_with_wide_majority(node);
+        return if may_go_on { Decision::Remove } else { Decision::LetClose };
+    }
+    if lacks_replicas && domains.is_with_wide_majority(node) {
+        return Decision::Remove;
+    }
+    if rivals.silent > 0 && domains.is_majority_missing() {
+        // They will elect its replica, whose epoch wins unless they are replaced themselves.
+        return Decision::LetClose;
+    }
+    // No replica takes over without a majority in a pause, so a fence could only do harm.
+    if s.desired.paused || s.desired.deleting || !allows_fence(node) {
+        return Decision::Remove;
+    }
+    let open = WriteCondition::of_spec(&s.desired);
+    // With a wide spread, a primary that is cut off is in a minority, and stops by itself.
+    let expires_after_ms = (spread == Spread::Wide).then(|| u64::from(s.desired.node_timeout_ms()));
+    Decision::Hold(Fence {
+        open,
+        closed: open.closed(needed),
+        expires_after_ms,
+        replicated_slot: primary.slots().iter().next().filter(|_| !leads),
+    })
+}
+
+/// Whether the operator may run the commands of a fence. On a node of an earlier release it first
+/// has to give itself the permission.
+fn allows_fence(node: &NodeReport) -> bool {
+    let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
+    rules.is_some_and(|rules| rules.contains(FENCE_RIGHT))
+}

@@ -1,0 +1,69 @@
+//! Serving without a majority: when half of the primaries or more are lost with one worker or zone,
+//! the other nodes would answer `CLUSTERDOWN` after the node timeout, and for up to 5 s after a
+//! takeover. Their node timeout is suspended until they have a majority again.
+//!
+//! That timeout also stops a primary that was replaced behind a cut. It is therefore suspended only
+//! on the side of the API server, and only where a fence does that job or none is needed.
+
+use crate::model::fence::SUSPENDED_TIMEOUT_MS;
+use crate::model::valkey_config::NODE_TIMEOUT;
+use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
+use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::fences::{Rivals, is_closed, may_hold_fences};
+use crate::plan::analysis::missing_primaries::{answering_owners, election_quorum};
+use crate::view::{ClusterView, Member};
+
+pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    let domains = FailureDomains::new(v);
+    let is_outnumbered = answering_owners(v).count() < election_quorum(v);
+    let is_needed = is_outnumbered && domains.lost_domain().is_some() && !v.snapshot.desired.paused;
+    for (member, node) in v.responding() {
+        let (timeout, note) = if has_suspended_timeout(node) {
+            if !has_majority_again(v, node) {
+                continue;
+            }
+            (v.snapshot.desired.node_timeout_ms(), "it has a majority of the primaries again")
+        } else if is_needed && node.state_ok && may_go_on(v, &domains, member, node) {
+            (SUSPENDED_TIMEOUT_MS, "it is to serve while half of the primaries or more are lost")
+        } else {
+            continue;
+        };
+        let Some(on) = member.target() else { continue };
+        let settings = [(NODE_TIMEOUT.to_owned(), timeout.to_string())].into();
+        plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Repair, note));
+    }
+    plan
+}
+
+/// Whether this rule has suspended the node timeout of the node. It also restores it.
+pub(crate) fn has_suspended_timeout(node: &NodeReport) -> bool {
+    node.config.get(NODE_TIMEOUT).is_some_and(|ms| ms.parse() == Ok(SUSPENDED_TIMEOUT_MS))
+}
+
+/// Whether the node does not have to stop by itself.
+fn may_go_on<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    member: &Member<'a>,
+    node: &NodeReport,
+) -> bool {
+    let s = v.snapshot;
+    let has_silent_rival = Rivals::of(v, domains, member).silent > 0;
+    if v.primary(member.pod.shard).is_some() && !has_silent_rival {
+        return true;
+    }
+    if !s.history.lost_primaries.values().all(|since| s.has_reached_api_since(*since)) {
+        return false;
+    }
+    let is_held = may_hold_fences(s) && !domains.is_majority_missing();
+    node.slots().is_empty() || is_held || is_closed(v, node)
+}
+
+/// Whether the node would not find itself in a minority with the usual timeout. After a long cut its
+/// own links recover slowly, but the messages that it gets from the others count as well.
+fn has_majority_again(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let reaches = |from: &NodeReport, to: &NodeReport| from.peers.get(&to.id).is_some_and(Peer::is_reached);
+    let is_heard = |owner: &&NodeReport| owner.id == node.id || reaches(node, owner) || reaches(owner, node);
+    answering_owners(v).filter(is_heard).count() >= election_quorum(v) || v.peer_lists().voters() == 0
+}

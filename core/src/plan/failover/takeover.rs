@@ -1,0 +1,109 @@
+//! Takeover without a majority: when too few primaries are left to elect a replica, Kubernetes is
+//! the witness. Only one side of a cut can renew the Lease, and the primaries on the other side
+//! stop accepting writes.
+
+use crate::model::fence::FENCED_AFTER_MS;
+use crate::model::step::StopEvidence;
+use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
+use crate::model::{MigrationState, NodeId, NodeReport, Worker};
+use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::fences::will_be_fenced;
+use crate::plan::analysis::missing_primaries::{MissingPrimary, answering_owners, possibly_alive_replicas};
+use crate::view::{ClusterView, Member};
+
+/// Milliseconds that a primary gets while one of its replicas is lost with it. That one may confirm
+/// writes, which a short cut must not lose.
+const WITH_REPLICA_MS: i64 = 3_000;
+
+/// Milliseconds after the node timeout by which a primary has found itself in a minority.
+const MINORITY_MARGIN_MS: i64 = 1_000;
+
+/// Milliseconds after a slot migration for which the replicas of its target may still lack keys.
+const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
+
+/// Whether a replica may take over from a primary that is not proven dead.
+pub(super) enum Takeover {
+    Now(StopEvidence),
+    /// Later, without a person; the text says what it waits for.
+    Later(&'static str),
+    /// Only a person can know that the primary has stopped.
+    Never,
+}
+
+/// Decides about a missing primary whose replica cannot get the votes. `successor` is that replica.
+pub(super) fn decide_takeover<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    primary: &MissingPrimary<'_, 'a>,
+    successor: &NodeId,
+) -> Takeover {
+    let s = v.snapshot;
+    let Some(since) = s.history.lost_primaries.get(primary.id).copied() else { return Takeover::Never };
+    if domains.lost_domain().is_none() {
+        return Takeover::Never;
+    }
+    let Some((evidence, stops_after_ms)) = how_it_stops(v, domains, primary, successor) else {
+        if s.desired.failover.is_safe {
+            return Takeover::Never;
+        }
+        return Takeover::Later("it had no fence; waiting until Kubernetes reports its worker as NotReady");
+    };
+    if s.now.since(since) < stops_after_ms {
+        return Takeover::Later("waiting until it has stopped accepting writes");
+    }
+    if s.now.since(since) < patience_ms(v, primary) {
+        return Takeover::Later(
+            "waiting a moment, because it may have writes that are confirmed or migrated",
+        );
+    }
+    if !s.has_reached_api_since(since) {
+        return Takeover::Later("waiting for a renewal of the Lease");
+    }
+    Takeover::Now(evidence)
+}
+
+/// Returns why the primary stops accepting writes, and how many milliseconds after its loss a
+/// replica may rely on that.
+fn how_it_stops<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    primary: &MissingPrimary<'_, 'a>,
+    successor: &NodeId,
+) -> Option<(StopEvidence, i64)> {
+    let s = v.snapshot;
+    let is_safe = s.desired.failover.is_safe;
+    let is_fenced = will_be_fenced(v, domains, primary, successor);
+    if is_fenced && !is_safe {
+        return Some((StopEvidence::Fence, 0));
+    }
+    // This comes first in the safe mode, because a standby may have opened the fence of a primary
+    // that was part of a majority a moment before the cut.
+    if !domains.is_majority_missing() {
+        return Some((StopEvidence::Minority, i64::from(s.desired.node_timeout_ms()) + MINORITY_MARGIN_MS));
+    }
+    if is_fenced {
+        return Some((StopEvidence::Fence, FENCED_AFTER_MS));
+    }
+    let worker = primary.worker(v).and_then(|name| s.kubernetes.workers.get(name));
+    (!is_safe && worker.is_some_and(Worker::is_given_up)).then_some((StopEvidence::WorkerNotReady, 0))
+}
+
+/// Returns for how many milliseconds a cut must not cause a takeover, because that could lose what
+/// two nodes had.
+fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
+    if may_have_migrated_keys_alone(v, primary) {
+        return i64::from(v.snapshot.desired.node_timeout_ms());
+    }
+    if possibly_alive_replicas(v, primary).next().is_some() { WITH_REPLICA_MS } else { 0 }
+}
+
+/// Whether the primary may have received keys that its replicas lack, and their source has deleted.
+pub(super) fn may_have_migrated_keys_alone(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+    let has_open_slots = |m: &&Member<'_>| m.node().is_some_and(NodeReport::is_moving_slots);
+    let migrates_with_it = |n: &NodeReport| {
+        let mut jobs = n.slot_migrations.iter().filter(|job| job.other.as_ref() == Some(primary.id));
+        n.open_slots.outgoing.contains_key(primary.id)
+            || jobs.any(|job| job.state == MigrationState::Running || job.age_ms < REPLICATED_MS)
+    };
+    primary.replicas.iter().any(has_open_slots) || answering_owners(v).any(migrates_with_it)
+}

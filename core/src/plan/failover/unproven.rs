@@ -1,0 +1,85 @@
+//! Tells a user which nodes are not proven dead while their slots are unavailable, and how to declare
+//! them dead.
+
+use std::collections::BTreeSet;
+
+use crate::model::Slots;
+use crate::model::ids::short_id;
+use crate::plan::analysis::declared_dead;
+use crate::plan::analysis::missing_primaries::{
+    MissingPrimary, evidence_about, has_no_data, possibly_alive_replicas,
+};
+use crate::view::ClusterView;
+
+/// Whether replicas with keys reply, and all of them are stale. Valkey elects none of them.
+pub(super) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
+    let mut copies = primary.replicas.iter().filter(|m| m.node().is_some_and(|n| n.keys > 0)).peekable();
+    copies.peek().is_some() && copies.all(|m| m.is_stale())
+}
+
+/// Returns which of these nodes are not proven dead, and what a user may do about it. The result is
+/// `None` if all are, or if one of them evidently runs.
+pub(super) fn explain_unconfirmed_failures(
+    v: &ClusterView<'_>,
+    primary: &MissingPrimary<'_, '_>,
+    why: &str,
+) -> Option<String> {
+    let owner = primary.proof_of_death(v).is_none().then_some(primary.id);
+    let copies = possibly_alive_replicas(v, primary)
+        .filter(|_| primary.replicas.is_empty() || has_only_stale_copies(primary));
+    let open: Vec<MissingPrimary<'_, '_>> =
+        owner.into_iter().chain(copies).map(|id| evidence_about(v, id, Slots::none())).collect();
+    if open.is_empty() || open.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m)) {
+        return None;
+    }
+    let names: Vec<&str> = open.iter().map(|a| short_id(a.id)).collect();
+    let (nodes, do_not) = if names.len() == 1 { ("node", "does not") } else { ("nodes", "do not") };
+    Some(format!(
+        "Slots {} are unavailable: {nodes} {} {do_not} respond but may still be running, and {why}; {}",
+        primary.slots,
+        names.join(", "),
+        manual_remedy(v, &open, price_of_declaring(primary))
+    ))
+}
+
+/// Returns the clause that says what a user gives up who declares the nodes dead.
+fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
+    if primary.replicas.iter().all(|m| has_no_data(m) && m.link().is_some_and(|(_, link)| link.offset <= 1)) {
+        " and give up the data of these slots"
+    } else if has_only_stale_copies(primary) {
+        " and give up the writes that the stale copy lacks"
+    } else {
+        ""
+    }
+}
+
+/// Returns the commands for a user who is sure that these nodes are dead.
+fn manual_remedy(v: &ClusterView<'_>, open: &[MissingPrimary<'_, '_>], price: &str) -> String {
+    let (mut by_pod_or_worker, mut ids) = (BTreeSet::new(), Vec::new());
+    for node in open {
+        match pod_or_worker_advice(v, node, price) {
+            Some(advice) => drop(by_pod_or_worker.insert(advice)),
+            None => ids.push(node.id),
+        }
+    }
+    let mut remedies: Vec<String> = by_pod_or_worker.into_iter().collect();
+    if !ids.is_empty() {
+        let names: Vec<&str> = ids.iter().map(|id| short_id(id)).collect();
+        let (nodes, have) = if names.len() == 1 { ("node", "has") } else { ("nodes", "have") };
+        remedies.push(format!(
+            "if {nodes} {} {have} stopped, confirm it{price}: {}",
+            names.join(", "),
+            declared_dead::declare_dead_command(v, &ids)
+        ));
+    }
+    remedies.join("; ")
+}
+
+/// Returns how a user gives up the node by its Pod or its worker, if one of them still exists.
+fn pod_or_worker_advice(v: &ClusterView<'_>, node: &MissingPrimary<'_, '_>, price: &str) -> Option<String> {
+    if let Some(member) = node.pod {
+        return Some(declared_dead::give_up_advice(v, member, price));
+    }
+    let worker = node.worker(v).filter(|worker| v.snapshot.kubernetes.workers.contains_key(*worker))?;
+    Some(declared_dead::taint_advice(worker, price))
+}

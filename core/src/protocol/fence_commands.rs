@@ -1,0 +1,41 @@
+//! The commands that arm a [fence](crate::model::fence). A node discards the commands behind a
+//! blocked one when their connection closes (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+
+use super::guard_commands::{Burst, burst, switch_key_in, wait};
+use crate::model::Slots;
+use crate::model::fence::{CLOSES_AFTER_MS, Fence, WriteCondition};
+use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
+
+/// Milliseconds of a second wait. A node that was busy during the first one uses them to read the
+/// renewal and the acknowledgements of its replicas.
+const LAST_WAIT_MS: u64 = 500;
+
+/// Returns the command that disarms the fence on the connection with this id. It also stands before
+/// the first fence, because its statistics show that fences are renewed.
+pub fn disarm(client: Option<u64>) -> Burst {
+    burst(&format!("CLIENT KILL ID {}", client.unwrap_or(i64::MAX.unsigned_abs())))
+}
+
+/// Returns the commands that close the fence unless their connection is closed in time.
+pub fn arm(fence: &Fence) -> Burst {
+    let key = fence.replicated_slot.and_then(|slot| switch_key_in(&Slots::from_iter([slot])));
+    let key = key.as_deref();
+    let mut commands = if key.is_some() { burst("READONLY") } else { Burst::new() };
+    commands.extend(wait(CLOSES_AFTER_MS - LAST_WAIT_MS, key));
+    commands.extend(wait(LAST_WAIT_MS, key));
+    commands.extend(set(fence.closed));
+    if let Some(ms) = fence.expires_after_ms {
+        commands.extend(wait(ms, key));
+        commands.extend(open(fence));
+    }
+    commands
+}
+
+/// Returns the command that opens the fence.
+pub fn open(fence: &Fence) -> Burst {
+    set(fence.open)
+}
+
+fn set(condition: WriteCondition) -> Burst {
+    burst(&format!("CONFIG SET {MIN_REPLICAS} {} {MAX_LAG} {}", condition.replicas, condition.lag_s))
+}

@@ -1,0 +1,124 @@
+//! Remembers the members that fall silent, and compares the writes of those that return with the
+//! writes of their shard's primary.
+
+use crate::model::history::ObservationHistory;
+use crate::model::lost_writes::{Absence, LossHistory, LostWrites};
+use crate::model::node::one_per_peer_list;
+use crate::model::pod::RoleLabel;
+use crate::model::{NodeReport, Observed, Pod, Role, Shard, Snapshot};
+
+/// How long a loss is remembered, in milliseconds. The status cannot be written while the API
+/// server is away, and a standby reports what it has seen only when it is the leader.
+const REMEMBERED_MS: i64 = 3_600_000;
+
+/// Updates the history of losses. `past.copies` and `past.departed` must be up to date.
+pub(super) fn record_losses(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    if !s.recorded.formation_complete {
+        return;
+    }
+    record_absences(past, s, reports);
+    if past.losses.absent.is_empty() && past.losses.found.is_empty() {
+        return;
+    }
+    for node in reports {
+        compare_returned(&mut past.losses, s, node);
+    }
+    past.losses.found.retain(|loss| s.now.since(loss.at) < REMEMBERED_MS);
+    let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
+    past.losses.absent.retain(|id, _| {
+        let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
+        is_listed || past.departed.contains_key(id)
+    });
+}
+
+fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let absence = |pod: &Pod, was_primary: bool| Absence {
+        pod: pod.name.clone(),
+        shard: pod.shard,
+        was_primary,
+        changes: s.history.last_contacts.get(&pod.uid).map(|contact| contact.changes),
+        is_compared: false,
+    };
+    for pod in s.kubernetes.pods.values() {
+        match s.valkey.nodes.get(&pod.uid) {
+            Some(Observed::Unreachable(_)) => {
+                let lines = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.iter());
+                for (id, peer) in lines.filter(|(_, peer)| peer.ip == pod.ip && !peer.handshake) {
+                    let known = past.losses.absent.entry(id.clone()).or_insert_with(|| absence(pod, false));
+                    if !known.is_compared {
+                        known.was_primary |= !peer.slots.is_empty() || pod.role_label.is_some();
+                    }
+                }
+            }
+            // The label keeps the record for an operator that has not seen the failover.
+            Some(Observed::Reported(node)) if has_unseen_failover(past, pod, node) => {
+                past.losses.absent.entry(node.id.clone()).or_insert_with(|| absence(pod, true));
+            }
+            Some(_) | None => {}
+        }
+    }
+}
+
+fn has_unseen_failover(past: &ObservationHistory, pod: &Pod, node: &NodeReport) -> bool {
+    let is_labelled = pod.role_label == Some(RoleLabel::Deposed) && !node.is_marked_stale();
+    is_labelled || past.copies.silent_owners.contains(&node.id)
+}
+
+/// Compares a node that has returned with the primary of its shard. A node that still claims slots
+/// may go on accepting writes, and is compared again.
+fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
+    let Some(absence) = losses.absent.get_mut(&node.id) else { return };
+    let Some((primary, is_complete)) = primary_of(s, absence.shard) else { return };
+    if primary.id == node.id {
+        if !absence.was_primary && !absence.is_compared {
+            absence.is_compared = true;
+            losses.found.extend(lost_to_returned(s, absence.shard, node));
+        }
+        // A member that does not reply may have replaced it.
+        if is_complete {
+            losses.absent.remove(&node.id);
+        }
+        return;
+    }
+    let (own, theirs) = (&node.write_history, &primary.write_history);
+    let has_led = absence.was_primary || own.has_branched_from(theirs);
+    if has_led
+        && !absence.is_compared
+        && let Some(extent) = own.lost_for(theirs, absence.changes)
+    {
+        let slots = primary.slots().or(node.slots());
+        losses.found.push(LostWrites {
+            at: s.now,
+            pod: absence.pod.clone(),
+            shard: absence.shard,
+            slots,
+            extent,
+        });
+        absence.is_compared = true;
+    }
+    if let Role::Replica { link, .. } = node.role {
+        absence.is_compared |= has_led;
+        let is_labelled = s.kubernetes.pods.get(&absence.pod).is_some_and(|pod| pod.role_label.is_some());
+        if link.in_sync() && !is_labelled && !s.history.copies.silent_owners.contains(&node.id) {
+            losses.absent.remove(&node.id);
+        }
+    }
+}
+
+/// Returns the writes of the labelled primary of a shard that a replica lacks which was elected
+/// behind a cut, and has won.
+fn lost_to_returned(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<LostWrites> {
+    let pod = s.kubernetes.pods.values().find(|pod| pod.shard == shard && pod.is_labelled_primary())?;
+    let loser = s.valkey.nodes.get(&pod.uid)?.reported().filter(|node| node.id != winner.id)?;
+    let extent = loser.write_history.lost_for(&winner.write_history, None)?;
+    Some(LostWrites { at: s.now, pod: pod.name.clone(), shard, slots: winner.slots().clone(), extent })
+}
+
+/// Returns the slot owner of the shard with the highest epoch, and whether all members reply.
+fn primary_of(s: &Snapshot, shard: Shard) -> Option<(&NodeReport, bool)> {
+    let members = s.kubernetes.pods.values().filter(|pod| pod.shard == shard);
+    let observed: Vec<_> = members.filter_map(|pod| s.valkey.nodes.get(&pod.uid)).collect();
+    let owners = observed.iter().filter_map(|seen| seen.reported()).filter(|node| !node.slots().is_empty());
+    let is_complete = observed.iter().all(|seen| seen.reported().is_some());
+    Some((owners.max_by_key(|node| node.epoch)?, is_complete))
+}

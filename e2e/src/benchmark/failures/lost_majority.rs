@@ -1,0 +1,59 @@
+//! Measures the loss of a worker with half of the primaries or more, in clusters on two workers with
+//! full and busy nodes. Valkey alone never recovers from that, so there is no baseline.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Figure, Goal, Row, Table};
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::WorkerLoss;
+use crate::scenarios::failures::lost_majority::round::{Outcome, Round, Shape};
+use crate::scenarios::failures::lost_majority::{GAP, GAP_WITH_LEADER, OVERLAP, SHAPES};
+
+pub(in crate::benchmark) const WITHOUT_LEADER: Measurement = Measurement {
+    name: "lost_majority",
+    run: Run::OnSandbox(|context, table| measure(context, table, false).boxed_local()),
+};
+
+pub(in crate::benchmark) const WITH_LEADER: Measurement = Measurement {
+    name: "lost_majority_and_leader",
+    run: Run::OnSandbox(|context, table| measure(context, table, true).boxed_local()),
+};
+
+/// The number of clusters in one round. Each has a client that writes at full speed.
+const AT_ONCE: usize = 3;
+
+async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {
+    let shapes = [&SHAPES[..], &[Shape::safe(1, 1)]].concat();
+    for loss in [WorkerLoss::Power, WorkerLoss::Cable] {
+        let round = Round { loss, with_leader, with_most_primaries: true, is_loaded: true };
+        for some in shapes.chunks(AT_ONCE) {
+            for outcome in round.run(context, some).await? {
+                add_rows(table, round, &outcome)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn add_rows(table: &Table, round: Round, outcome: &Outcome) -> Result<()> {
+    let Outcome { shape, gap, findings, .. } = outcome;
+    ensure!(findings.lost_although_confirmed == 0, "{shape}: writes are lost that all replicas had");
+    let at_most = |time: Duration| Goal::AtMost(time.as_secs_f64());
+    let row = Row::new(format!("{shape}, {round}: longest gap"), *gap);
+    table.add(match (round.with_leader, shape.is_safe) {
+        (true, _) => row.with_goal(at_most(GAP_WITH_LEADER)),
+        (false, false) => row.with_goal(at_most(GAP)),
+        (false, true) => row,
+    });
+    if round.loss == WorkerLoss::Cable {
+        let overlap = Row::new(format!("{shape}, {round}: two nodes accept writes"), findings.overlap);
+        table.add(overlap.with_goal(at_most(if shape.is_safe { Duration::ZERO } else { OVERLAP })));
+        let lost = Figure::new(f64::from(u32::try_from(findings.lost)?), "writes");
+        table.add(Row::new(format!("{shape}, {round}: lost on its side"), lost));
+    }
+    Ok(())
+}

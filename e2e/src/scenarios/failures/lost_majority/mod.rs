@@ -1,0 +1,203 @@
+//! Tests clusters that lose half of their primaries or more with one worker. They recover without a
+//! person, the primaries behind a cut stop accepting writes, and lost writes are reported.
+
+pub(crate) mod round;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use sandbox::Container;
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use crate::harness::context::{Suite, TestContext};
+use crate::harness::fault_guard::{WorkerLoss, cut_worker, kill_server, suspend_server};
+use crate::harness::load::both_sides::BothSides;
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::operator::operator_install;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::failures::workers::{primary_on, wait_for_worker, workers_without_leader};
+use crate::scenarios::scenario::Scenario;
+use round::{Outcome, Round, Shape, spec_on, wait_for_fences};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "one shard, two shards and two workers survive a lost worker; fences stop the other side, and only that",
+    run: |context| run(context).boxed_local(),
+};
+
+/// The shapes that Valkey cannot repair by itself on two workers.
+pub(crate) const SHAPES: [Shape; 5] =
+    [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(2, 1), Shape::fast(4, 1), Shape::fast(3, 1)];
+
+/// The longest gap while the leading operator stays.
+pub(crate) const GAP: Duration = Duration::from_secs(5);
+/// The same in the safe mode, which may wait for the node timeout.
+const SAFE_GAP: Duration = Duration::from_secs(10);
+/// The longest gap if the Lease has to expire first.
+pub(crate) const GAP_WITH_LEADER: Duration = Duration::from_secs(20);
+/// The longest time for which two nodes accept writes for one slot in the fast mode.
+pub(crate) const OVERLAP: Duration = Duration::from_secs(3);
+/// Longer than the node timeout, after which nodes without a majority would answer `CLUSTERDOWN`.
+const PAST_NODE_TIMEOUT: Duration = Duration::from_secs(9);
+/// The time after which the cache gives up a shard.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
+/// Limit for a new Pod to start and join.
+const NEW_MEMBER: Duration = Duration::from_secs(15);
+
+async fn run(context: &TestContext) -> Result<()> {
+    let cut =
+        Round { loss: WorkerLoss::Cable, with_leader: false, with_most_primaries: true, is_loaded: false };
+    check_round(context, cut, &[Shape::safe(1, 1), Shape::fast(3, 1)]).await?;
+    shards_without_a_copy(context).await?;
+    if context.suite != Suite::Full {
+        return Ok(());
+    }
+    silent_operator_and_dead_replica(context).await?;
+    let shapes = [&SHAPES[..], &[Shape::safe(1, 2), Shape::safe(2, 1)]].concat();
+    for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
+        for (with_leader, with_most_primaries) in [(false, true), (true, true), (false, false), (true, false)]
+        {
+            check_round(context, Round { loss, with_leader, with_most_primaries, ..cut }, &shapes).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn check_round(context: &TestContext, round: Round, shapes: &[Shape]) -> Result<()> {
+    let outcomes = round.run(context, shapes).await.with_context(|| round.to_string())?;
+    for Outcome { shape, gap, findings, .. } in &outcomes {
+        context.say(format_args!("{shape}, {round}: gap {gap:.1?}, {findings:.1?}"));
+    }
+    for outcome in &outcomes {
+        judge(context, round, outcome).with_context(|| format!("{}, {round}", outcome.shape))?;
+    }
+    Ok(())
+}
+
+fn judge(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
+    let Outcome { shape, gap, findings, reported } = outcome;
+    let longest_gap = match (round.with_leader, shape.is_safe) {
+        (true, _) => GAP_WITH_LEADER,
+        (false, true) => SAFE_GAP,
+        (false, false) => GAP,
+    };
+    ensure!(*gap <= context.bound(longest_gap), "a gap of {gap:?}");
+    let longest_overlap = if shape.is_safe { Duration::ZERO } else { context.bound(OVERLAP) };
+    ensure!(findings.overlap <= longest_overlap, "two nodes accepted writes for {:?}", findings.overlap);
+    ensure!(findings.lost_although_confirmed == 0, "writes are lost that all replicas had: {findings:?}");
+    if round.loss == WorkerLoss::Cable && round.with_most_primaries {
+        ensure!(findings.fenced > 0, "no fence has refused a write");
+    }
+    // A primary that has lost its power does not return, so nobody knows what it had.
+    let is_to_report = round.loss == WorkerLoss::Cable && findings.lost > 0;
+    let is_reported = reported.as_ref().is_some_and(|loss| loss.reason == "WritesLost");
+    ensure!(
+        is_reported == is_to_report,
+        "{} writes are lost, and status.lastLoss is {reported:?}",
+        findings.lost
+    );
+    Ok(())
+}
+
+/// Cuts off one of two shards without replicas. A store waits for it and keeps serving the other
+/// shard. A cache gives it up.
+async fn shards_without_a_copy(context: &TestContext) -> Result<()> {
+    let [lost, kept] = two_workers(context).await?;
+    let store = context.cluster(spec_on([&lost, &kept], 2, 0, &json!({}))).await?;
+    let cache = context
+        .cluster(spec_on(
+            [&lost, &kept],
+            2,
+            0,
+            &json!({ "giveUpShardAfterSeconds": GIVE_UP_AFTER.as_secs() }),
+        ))
+        .await?;
+    for cluster in [&store, &cache] {
+        cluster.ready(cluster.applied, LIMIT).await?;
+    }
+    let (_, survivor, _) = primary_on(&store, |worker| worker == kept).await?;
+    let (given_up, ..) = primary_on(&cache, |worker| worker == lost).await?;
+    let mut survivor = Server::of_pod(&store, &survivor).await?;
+    let (writes, pods) = (BothSides::start(context, &store).await?, store.uids().await?);
+
+    let (cable, cut_at) = (cut_worker(context.sandbox("takes cables from workers")?, &lost)?, Instant::now());
+    let has_lost_shard = |cr: &ValkeyCluster| {
+        let status = cr.status.as_ref().filter(|status| status.shards == 2);
+        status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.reason == "ShardLost")
+    };
+    let took = cache.says("the cache to give its shard up", LIMIT, has_lost_shard).await?;
+    context.say(format_args!("shard {given_up} of a cache serves again after {took:.1?}"));
+    let is_in_time = took >= GIVE_UP_AFTER && took <= GIVE_UP_AFTER + context.bound(NEW_MEMBER);
+    ensure!(is_in_time, "the shard was given up after {took:?}");
+    store
+        .says("the store to wait", LIMIT, |cr| {
+            cr.status.as_ref().is_some_and(|s| s.message.contains("may still be running"))
+        })
+        .await?;
+    tokio::time::sleep_until((cut_at + PAST_NODE_TIMEOUT).into()).await;
+    let state = survivor.call(&["CLUSTER", "INFO"]).await?;
+    ensure!(
+        state.text().is_some_and(|info| info.contains("cluster_state:ok")),
+        "the other shard is down: {state:?}"
+    );
+    cable.repair()?;
+
+    for cluster in [&store, &cache] {
+        cluster.whole(2, 0, LIMIT).await?;
+        cluster.ready(Instant::now(), LIMIT).await?;
+    }
+    let findings = writes.finish(&store).await?;
+    ensure!(
+        findings.lost == 0 && store.uids().await? == pods,
+        "the store has not come back whole: {findings:?}"
+    );
+    ensure!(survivor.setting("cluster-node-timeout").await? == "6000", "the node timeout stays suspended");
+    wait_for_worker(context, &lost).await?;
+    context.clean().await
+}
+
+/// Freezes the leader until the fence has closed, and later kills the replica. No write is refused.
+async fn silent_operator_and_dead_replica(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("stops the operator")?;
+    let [first, second] = two_workers(context).await?;
+    let cluster = context.cluster(spec_on([&first, &second], 1, 1, &json!({}))).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    wait_for_fences(&cluster).await?;
+    let writes = BothSides::start(context, &cluster).await?;
+
+    let pod = operator_install::leader_pod(&context.client).await?;
+    let leader =
+        Container { namespace: operator_install::NAMESPACE, pod: &pod, name: operator_install::CONTAINER };
+    let frozen = suspend_server(sandbox, sandbox.find(&leader).await?)?;
+    wait_for_needed_replicas(&cluster, "1").await?;
+    frozen.repair()?;
+    wait_for_needed_replicas(&cluster, "0").await?;
+
+    let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
+    kill_server(context, &cluster, &replica).await?;
+    cluster.whole(1, 1, LIMIT).await?;
+    wait_for_fences(&cluster).await?;
+    let findings = writes.finish(&cluster).await?;
+    ensure!(findings.fenced == 0 && findings.lost == 0, "a healthy primary was disturbed: {findings:?}");
+    context.clean().await
+}
+
+async fn wait_for_needed_replicas(cluster: &Cluster, expected: &str) -> Result<()> {
+    let mut primary = Server::primary(cluster, 0).await?;
+    eventually("the fence to close or open", LIMIT, async || {
+        let needed = primary.setting("min-replicas-to-write").await?;
+        ensure!(needed == expected, "the primary needs {needed} replicas");
+        Ok(())
+    })
+    .await
+}
+
+async fn two_workers(context: &TestContext) -> Result<[String; 2]> {
+    let mut workers = workers_without_leader(context).await?;
+    workers.truncate(2);
+    workers.try_into().ok().context("there are fewer than three workers")
+}

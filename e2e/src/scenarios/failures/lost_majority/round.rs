@@ -1,0 +1,220 @@
+//! One round: clusters on two workers lose one of them at the same moment, and get it back.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
+use ledger::{WriteChecker, WriteCheckerHandle};
+use serde_json::{Value, json};
+use valkey_cluster_operator::api::status::DataLoss;
+
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::WorkerLoss;
+use crate::harness::load::both_sides::{BothSides, Findings};
+use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::outage_report::LIMIT;
+use crate::harness::load::overwrites::Overwrites;
+use crate::harness::load::write_load::light_options;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::failures::workers::{wait_for_worker, worker_of_leader, workers_without_leader};
+
+/// How long a cut lasts at least. Valkey's own election behind it is over by then.
+const SHORTEST_CUT: Duration = Duration::from_secs(10);
+
+/// A cluster to try.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shape {
+    pub(crate) shards: u16,
+    pub(crate) replicas: u16,
+    pub(crate) is_safe: bool,
+}
+
+impl Shape {
+    pub(crate) const fn fast(shards: u16, replicas: u16) -> Self {
+        Self { shards, replicas, is_safe: false }
+    }
+
+    pub(crate) const fn safe(shards: u16, replicas: u16) -> Self {
+        Self { shards, replicas, is_safe: true }
+    }
+}
+
+impl fmt::Display for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}×{}{}", self.shards, self.replicas, if self.is_safe { " Safe" } else { "" })
+    }
+}
+
+/// How a worker is lost.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Round {
+    pub(crate) loss: WorkerLoss,
+    /// Whether the leading operator runs on it.
+    pub(crate) with_leader: bool,
+    /// Whether it has half of the primaries or more; otherwise it has half of them or fewer.
+    pub(crate) with_most_primaries: bool,
+    /// Whether the nodes are nine tenths full, and a client overwrites their keys at full speed.
+    pub(crate) is_loaded: bool,
+}
+
+impl fmt::Display for Round {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = if self.loss == WorkerLoss::Power { "power" } else { "network" };
+        let share = if self.with_most_primaries { "most" } else { "fewest" };
+        let leader = if self.with_leader { " and the leader" } else { "" };
+        write!(f, "the worker with the {share} primaries{leader} loses its {what}")
+    }
+}
+
+/// What the loss has cost one cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Outcome {
+    pub(crate) shape: Shape,
+    /// The longest time without an acknowledged write, for a cluster client beside the API server.
+    pub(crate) gap: Duration,
+    pub(crate) findings: Findings,
+    /// `status.lastLoss` after the return of the worker.
+    pub(crate) reported: Option<DataLoss>,
+}
+
+/// Returns a spec whose Pods run only on these workers.
+pub(super) fn spec_on(workers: [&str; 2], shards: u16, replicas: u16, failover: &Value) -> Value {
+    let allowed = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": workers });
+    let required = json!({ "nodeSelectorTerms": [{ "matchExpressions": [allowed] }] });
+    json!({
+        "shards": shards,
+        "replicas": replicas,
+        "failoverPolicy": failover,
+        "resources": { "limits": { "memory": "64Mi" } },
+        "scheduling": { "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": required } } },
+    })
+}
+
+/// Waits until the leader renews the fences of all primaries, and a standby can have seen that.
+pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
+    let armed = cluster.primaries().await?.into_iter().map(async |pod| {
+        let mut server = Server::of_pod(cluster, &pod).await?;
+        let mut renewals = async || -> Result<u64> {
+            let info = server.call(&["INFO", "commandstats"]).await?;
+            let calls = info
+                .text()
+                .and_then(|text| text.split("cmdstat_client|kill:calls=").nth(1)?.split(',').next());
+            Ok(calls.map_or(Ok(0), str::parse)?)
+        };
+        let before = renewals().await?;
+        eventually("renewals of the fence", LIMIT, async || {
+            ensure!(renewals().await? >= before + 3, "{pod} has too few");
+            Ok(())
+        })
+        .await
+    });
+    try_join_all(armed).await.map(drop)
+}
+
+impl Round {
+    /// Creates the clusters, takes the worker until all accept writes again, and deletes them.
+    pub(crate) async fn run(self, context: &TestContext, shapes: &[Shape]) -> Result<Vec<Outcome>> {
+        let sandbox = context.sandbox("takes power and cables from workers")?;
+        let mut others = workers_without_leader(context).await?;
+        let kept = others.pop().context("there is one worker alone")?;
+        let lost = if self.with_leader { Some(worker_of_leader(context).await?) } else { others.pop() };
+        let lost = lost.context("there are only two workers")?;
+        let mut clusters = Vec::new();
+        for shape in shapes {
+            clusters.push(self.prepare(context, *shape, &lost, &kept).await?);
+        }
+        try_join_all(clusters.iter().map(|(cluster, _)| wait_for_fences(cluster))).await?;
+        let loads = clusters.iter().map(|(cluster, data)| Clients::start(context, cluster, data.as_ref()));
+        let loads = try_join_all(loads).await?;
+
+        let (fault, lost_at) = (self.loss.cause(sandbox, &lost)?, Instant::now());
+        try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
+        tokio::time::sleep_until((lost_at + SHORTEST_CUT).into()).await;
+        try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
+        let mut gaps_and_clients = Vec::new();
+        for load in loads {
+            drop(load.overwrites);
+            gaps_and_clients.push((load.checker.stop().await?.longest_gap(), load.both_sides));
+        }
+        fault.repair()?;
+        wait_for_worker(context, &lost).await?;
+
+        let mut outcomes = Vec::new();
+        for ((shape, (cluster, _)), (gap, both_sides)) in shapes.iter().zip(&clusters).zip(gaps_and_clients) {
+            cluster
+                .whole(shape.shards.into(), shape.replicas.into(), LIMIT)
+                .await
+                .with_context(|| format!("{shape}"))?;
+            cluster.ready(Instant::now(), LIMIT).await?;
+            let findings = both_sides.finish(cluster).await?;
+            let reported = cluster.get().await?.status.and_then(|status| status.last_loss);
+            outcomes.push(Outcome { shape: *shape, gap, findings, reported });
+        }
+        context.clean().await?;
+        Ok(outcomes)
+    }
+
+    async fn prepare(
+        self,
+        context: &TestContext,
+        shape: Shape,
+        lost: &str,
+        kept: &str,
+    ) -> Result<(Cluster, Option<BulkData>)> {
+        let failover = json!({ "mode": if shape.is_safe { "Safe" } else { "Fast" } });
+        let cluster = context.cluster(spec_on([lost, kept], shape.shards, shape.replicas, &failover)).await?;
+        cluster.ready(cluster.applied, LIMIT).await?;
+        move_most_primaries(context, &cluster, shape, if self.with_most_primaries { lost } else { kept })
+            .await?;
+        if !self.is_loaded {
+            return Ok((cluster, None));
+        }
+        let data = BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Percent(90)).await?;
+        Ok((cluster, Some(data)))
+    }
+}
+
+/// Hands a shard over to this worker unless that has half of the primaries. They are spread evenly.
+async fn move_most_primaries(context: &TestContext, cluster: &Cluster, shape: Shape, to: &str) -> Result<()> {
+    let workers = cluster.workers().await?;
+    let is_there = |pod: &String| workers.get(pod).is_some_and(|worker| worker == to);
+    let has_most = async || -> Result<bool> {
+        Ok(2 * cluster.primaries().await?.iter().filter(|pod| is_there(pod)).count()
+            >= usize::from(shape.shards))
+    };
+    if !has_most().await? {
+        let primaries = cluster.primaries().await?;
+        let replica = workers.keys().find(|pod| is_there(pod) && !primaries.contains(pod));
+        let request = format!("valkey.io/hand-over={}", replica.context("the worker has no replica")?);
+        context.kubectl(&["annotate", "-n", &cluster.namespace, "vkc", &cluster.name, &request]).await?;
+    }
+    eventually("the primaries to move", LIMIT, async || {
+        ensure!(has_most().await?, "{to} has fewer than half of them");
+        Ok(())
+    })
+    .await?;
+    cluster.whole(shape.shards.into(), shape.replicas.into(), LIMIT).await.map(drop)
+}
+
+/// The clients of one cluster.
+struct Clients {
+    checker: WriteCheckerHandle,
+    both_sides: BothSides,
+    overwrites: Option<Overwrites>,
+}
+
+impl Clients {
+    async fn start(context: &TestContext, cluster: &Cluster, data: Option<&BulkData>) -> Result<Self> {
+        let both_sides = BothSides::start(context, cluster).await?;
+        let checker = WriteChecker::start(light_options(cluster, 0).await?).await?;
+        checker.wait_flowing().await?;
+        let overwrites = match data {
+            Some(data) => Some(Overwrites::start(cluster, data).await?),
+            None => None,
+        };
+        Ok(Self { checker, both_sides, overwrites })
+    }
+}

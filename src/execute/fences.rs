@@ -1,0 +1,41 @@
+//! Passes the orders of a plan on to the tasks that renew the fences.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::model::fence::{FenceOrder, HOLD_MS};
+use crate::model::{Plan, Snapshot};
+use crate::state::ClusterMemory;
+use crate::state::context::Ctx;
+use crate::valkey::fence::{Permit, Renewal};
+
+/// Makes the fences of the cluster follow the plan.
+pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &mut ClusterMemory) {
+    let Some(access) = memory.access() else { return };
+    let permit = permit(ctx, snapshot);
+    let mut orders = BTreeMap::new();
+    for pod in snapshot.kubernetes.pods.values() {
+        let renewal = match (plan.fences.get(&pod.uid), pod.ip) {
+            (Some(FenceOrder::Arm(fence)), Some(ip)) => {
+                let addr = SocketAddr::new(ip, ctx.ports.client);
+                Some(Renewal { addr, access: access.clone(), fence: *fence, permit: Arc::clone(&permit) })
+            }
+            (Some(_), _) => None,
+            (None, _) => continue,
+        };
+        orders.insert(pod.uid.clone(), renewal);
+    }
+    memory.connections.fences.keep(orders);
+}
+
+/// Returns the permit for renewals. It ends when the Lease is not renewed, and when a worker is lost
+/// that the plan does not know of: this process may be cut off, and its next pass may hang.
+fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
+    let leadership = ctx.leadership.clone();
+    let has_lost_host =
+        ctx.monitors.unacknowledged_beyond(&snapshot.desired.key, &snapshot.history.unacknowledged);
+    let hold = Duration::from_millis(HOLD_MS.unsigned_abs());
+    Arc::new(move || leadership.holds_lease() && leadership.api_silence() <= hold && !has_lost_host())
+}

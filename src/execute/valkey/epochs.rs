@@ -1,0 +1,47 @@
+//! Raises the config epochs of primaries.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::outcome::{Done, StepError, refusal_error, stale_error};
+use super::{ValkeyExecutor, guard};
+use crate::model::Target;
+use crate::valkey::commands;
+
+/// Pause between two rounds. A node raises its epoch only when it has heard of a higher one.
+const BETWEEN_ROUNDS: Duration = Duration::from_millis(50);
+
+/// The most rounds in one pass.
+const ROUNDS: usize = 40;
+
+impl ValkeyExecutor {
+    pub(super) async fn bump_epoch(&self, on: &Target) -> Done {
+        let (node, facts) = self.facts(on).await?;
+        guard::check_bump_epoch(&facts).map_err(|why| stale_error(on, &why))?;
+        commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
+    }
+
+    /// Lets the primaries outbid each other. It does not leave that to further passes, which may wait
+    /// for the API server until the cut has ended.
+    pub(super) async fn raise_epochs(&self, on: &[Target], above: u64) -> Done {
+        for _ in 0..ROUNDS {
+            let mut is_done = true;
+            for (target, asked) in self.facts_of(on).await {
+                let (node, facts) = asked?;
+                if facts.own.slots.is_empty() {
+                    return Err(stale_error(target, "it owns no slots"));
+                }
+                if facts.own.epoch <= above {
+                    is_done = false;
+                    commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
+                }
+            }
+            if is_done {
+                return Ok(());
+            }
+            sleep(BETWEEN_ROUNDS).await;
+        }
+        Err(StepError::Stale(format!("some epochs are not above {above} yet")))
+    }
+}

@@ -1,0 +1,160 @@
+//! The connection on which the commands of a fence wait.
+//!
+//! It does without the client library, which sends a packet for each command. A cut between two of
+//! them would disarm the old fence without arming the new one.
+
+use std::io::{Error, ErrorKind, Result};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsConnector;
+
+use super::Renewal;
+use crate::model::fence::{CLOSES_AFTER_MS, Fence};
+use crate::valkey::Tls;
+use crate::valkey::connection::ConnectOptions;
+use crate::valkey::protocol::fence_commands;
+use crate::valkey::protocol::guard_commands::Burst;
+
+/// Time limit for connecting and logging in.
+const LOGIN: Duration = Duration::from_secs(2);
+
+/// Time limit for the reply to a renewal. The node may have executed it, so the connection must stay
+/// open until the fence has closed.
+const CONFIRMATION: Duration = Duration::from_millis(2 * CLOSES_AFTER_MS);
+
+/// Age from which a fence may close before a renewal arrives.
+const LATE: Duration = Duration::from_millis(CLOSES_AFTER_MS - 500);
+
+/// The longest reply that is read, in bytes. All expected ones are short lines.
+const LONGEST_REPLY: u64 = 512;
+
+/// Sessions that are kept for one node. It sends two tickets for each connection.
+const SESSIONS: usize = 32;
+
+trait Transport: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
+
+/// A connection that has logged in. Dropping it resets the connection.
+struct Session {
+    stream: BufReader<Box<dyn Transport>>,
+    /// Its id on the node.
+    client: u64,
+    opened_at: Instant,
+}
+
+/// The fence of one node, with what its next renewal can use again.
+#[derive(Default)]
+pub(super) struct FenceConnection {
+    armed: Option<Session>,
+    /// The last fence with its commands. Finding the key for a replica takes a millisecond.
+    commands: Option<(Fence, Burst)>,
+    /// The certificates, with a configuration that resumes the sessions of this node. A full
+    /// handshake would take its main thread a millisecond or more.
+    tls: Option<(Tls, Arc<ClientConfig>)>,
+}
+
+impl FenceConnection {
+    /// Arms the fence on a new connection, and disarms it on the old one.
+    ///
+    /// # Errors
+    /// If the node does not confirm that in time, or the permit has ended meanwhile.
+    pub(super) async fn renew(&mut self, renewal: &Renewal) -> Result<()> {
+        let mut session = timeout(LOGIN, self.open(renewal.addr, &renewal.access)).await??;
+        if !(renewal.permit)() {
+            return Err(Error::other("this process may no longer renew it"));
+        }
+        self.commands.take_if(|(fence, _)| *fence != renewal.fence);
+        let (_, arm) =
+            self.commands.get_or_insert_with(|| (renewal.fence, fence_commands::arm(&renewal.fence)));
+        let disarm = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
+        // The old fence may have closed since the pass that ordered this one. Clients must not wait for
+        // the next pass, which may take seconds.
+        let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE);
+        let open = if is_late { fence_commands::open(&renewal.fence) } else { Burst::new() };
+        session.send(disarm.iter().chain(&open).chain(arm.iter())).await?;
+        timeout(CONFIRMATION, session.reply()).await??;
+        self.armed = Some(session);
+        Ok(())
+    }
+
+    async fn open(&mut self, addr: SocketAddr, access: &ConnectOptions) -> Result<Session> {
+        let (access, addresses) = access.towards(addr);
+        let mut failure = Error::from(ErrorKind::NotFound);
+        for addr in addresses {
+            match self.connect(addr, access.tls.as_ref()).await {
+                Ok(stream) => return Session::log_in(stream, &access).await,
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn connect(&mut self, addr: SocketAddr, tls: Option<&Tls>) -> Result<Box<dyn Transport>> {
+        let socket = TcpStream::connect(addr).await?;
+        socket.set_nodelay(true)?;
+        // A reset leaves no entry in TIME_WAIT, neither on the hosts nor in a table of connections.
+        socket.set_zero_linger()?;
+        let Some(tls) = tls else { return Ok(Box::new(socket)) };
+        self.tls.take_if(|(known, _)| known != tls);
+        let (_, config) = self.tls.get_or_insert_with(|| {
+            let mut config = ClientConfig::clone(tls.config());
+            config.resumption = Resumption::in_memory_sessions(SESSIONS);
+            (tls.clone(), Arc::new(config))
+        });
+        let connector = TlsConnector::from(Arc::clone(config));
+        Ok(Box::new(connector.connect(ServerName::from(addr.ip()), socket).await?))
+    }
+}
+
+impl Session {
+    /// Logs in with the current or the previous password.
+    async fn log_in(stream: Box<dyn Transport>, access: &ConnectOptions) -> Result<Self> {
+        let mut session = Self { stream: BufReader::new(stream), client: 0, opened_at: Instant::now() };
+        let user = access.username.as_deref().unwrap_or("default");
+        let mut outcome = Ok(());
+        for password in access.password.iter().chain(&access.former) {
+            outcome = session.call(&["AUTH", user, password]).await.map(drop);
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome?;
+        session.client = session.call(&["CLIENT", "ID"]).await?.parse().map_err(Error::other)?;
+        Ok(session)
+    }
+
+    async fn call(&mut self, words: &[&str]) -> Result<String> {
+        let command = words.iter().map(|word| (*word).to_owned()).collect();
+        self.send([&command].into_iter()).await?;
+        self.reply().await
+    }
+
+    /// Sends the commands in one write, which is smaller than any packet.
+    async fn send(&mut self, commands: impl Iterator<Item = &Vec<String>>) -> Result<()> {
+        let mut lines = Vec::new();
+        for words in commands {
+            lines.push(format!("*{}\r\n", words.len()));
+            lines.extend(words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())));
+        }
+        self.stream.write_all(lines.concat().as_bytes()).await?;
+        self.stream.flush().await
+    }
+
+    /// Reads a status or a number.
+    async fn reply(&mut self) -> Result<String> {
+        let mut line = String::new();
+        (&mut self.stream).take(LONGEST_REPLY).read_line(&mut line).await?;
+        match line.trim_end().strip_prefix(['+', ':']) {
+            Some(value) => Ok(value.to_owned()),
+            None => Err(Error::other(format!("unexpected reply {line:?}"))),
+        }
+    }
+}

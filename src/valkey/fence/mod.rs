@@ -1,0 +1,107 @@
+//! Arms and renews the [fences](crate::model::fence) of one cluster.
+//!
+//! Each fence has a task that runs beside the passes, because a pass may take longer than a fence
+//! waits.
+
+mod connection;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::connection::ConnectOptions;
+use crate::model::PodUid;
+use crate::model::fence::{Fence, RENEWAL_MS};
+use connection::FenceConnection;
+
+/// Pause after a renewal that has failed or was not allowed.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// Whether a fence may be renewed now. It is asked right before each renewal.
+pub type Permit = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// A fence that is to be renewed.
+#[derive(Clone)]
+pub struct Renewal {
+    /// The address of the node.
+    pub addr: SocketAddr,
+    /// The credentials and the encryption.
+    pub access: ConnectOptions,
+    /// The fence.
+    pub fence: Fence,
+    /// See [`Permit`].
+    pub permit: Permit,
+}
+
+/// The fences of one cluster. Dropping this disarms them, as the end of the process does.
+#[derive(Default)]
+pub struct Fences(BTreeMap<PodUid, Task>);
+
+struct Task {
+    renewal: watch::Sender<Option<Renewal>>,
+    _running: AbortOnDropHandle<()>,
+}
+
+impl std::fmt::Debug for Fences {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+impl Fences {
+    /// Renews the fences of the Pods with a renewal, lets those of the Pods with `None` close, and
+    /// disarms all others.
+    pub fn keep(&mut self, orders: BTreeMap<PodUid, Option<Renewal>>) {
+        self.0.retain(|pod, _| orders.contains_key(pod));
+        for (pod, order) in orders {
+            if let Some(task) = self.0.get(&pod) {
+                // Another fence is armed at once. Anything else can wait for the next renewal.
+                task.renewal.send_if_modified(|known| {
+                    let is_other = known.as_ref().map(|r| r.fence) != order.as_ref().map(|r| r.fence);
+                    *known = order;
+                    is_other
+                });
+            } else if order.is_some() {
+                let (renewal, orders) = watch::channel(order);
+                let running = AbortOnDropHandle::new(tokio::spawn(renew(orders)));
+                self.0.insert(pod, Task { renewal, _running: running });
+            }
+        }
+    }
+}
+
+/// Renews one fence for as long as it is ordered and permitted. The last connection stays open in
+/// any case, because closing it would disarm the fence.
+async fn renew(mut orders: watch::Receiver<Option<Renewal>>) {
+    let mut connection = FenceConnection::default();
+    loop {
+        let began = Instant::now();
+        let order = orders.borrow_and_update().clone();
+        let next = match order {
+            None => None,
+            Some(renewal) if !(renewal.permit)() => Some(began + RETRY),
+            Some(renewal) => match connection.renew(&renewal).await {
+                Ok(()) => Some(began + Duration::from_millis(RENEWAL_MS)),
+                Err(why) => {
+                    tracing::debug!(addr = %renewal.addr, %why, "failed to renew a fence");
+                    Some(began + RETRY)
+                }
+            },
+        };
+        let changed = match next {
+            Some(next) => timeout_at(next, orders.changed()).await.unwrap_or(Ok(())),
+            None => orders.changed().await,
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,183 @@
+//! Arms fences on real servers of each version.
+
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::future::join_all;
+use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
+use tokio::time::sleep;
+use valkey_cluster_transfer::{Access, Connection as Client};
+
+use super::*;
+use crate::model::fence::{CLOSES_AFTER_MS, WriteCondition};
+use crate::resources::system_users::{OPERATOR_USER, user_rights};
+use crate::valkey::protocol::Info;
+use crate::valkey::{Connection, Connector, FredConnector, commands};
+
+const OPEN: WriteCondition = WriteCondition { replicas: 0, lag_s: 10 };
+
+/// Longer than a fence waits.
+const PAST_CLOSING: Duration = Duration::from_millis(CLOSES_AFTER_MS + 1000);
+
+struct Node {
+    server: Server,
+    client: Client,
+    admin: Box<dyn Connection>,
+}
+
+impl Node {
+    async fn start(program: &str, subnet: &mut Subnet) -> Self {
+        let rights = user_rights(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+        let lines = format!("user {OPERATOR_USER} on >password {rights}\ncluster-node-timeout 60000");
+        let addr = SocketAddr::new(subnet.next_ip(), PORT);
+        let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));
+        let client = Client::open(&addr.to_string(), &Access::default()).unwrap();
+        let admin = FredConnector.connect(addr, &ConnectOptions::default()).await.unwrap();
+        Self { server, client, admin }
+    }
+
+    async fn info(&self) -> Info {
+        commands::info(self.admin.as_ref(), &["replication", "commandstats"]).await.unwrap()
+    }
+
+    async fn is_closed(&self) -> bool {
+        let settings = commands::config_get(self.admin.as_ref(), &["min-replicas-*"]).await.unwrap();
+        WriteCondition::in_settings(&settings) != Some(OPEN)
+    }
+
+    fn write(&mut self) -> Result<(), String> {
+        self.client.call(&["SET", "key", "value"]).map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Arms a fence, and returns when the node has it.
+    async fn arm(&self, fence: Fence, permit: Permit) -> Fences {
+        // The first password is one that the node does not have yet.
+        let access = ConnectOptions {
+            username: Some(OPERATOR_USER.to_owned()),
+            password: Some("next".to_owned()),
+            former: Some("password".to_owned()),
+            ..ConnectOptions::default()
+        };
+        let mut fences = Fences::default();
+        fences.keep([(pod(), Some(Renewal { addr: self.server.addr(), access, fence, permit }))].into());
+        wait_until("the fence is armed", async || self.info().await.get("cmdstat_client|kill").is_some())
+            .await;
+        fences
+    }
+}
+
+fn pod() -> PodUid {
+    PodUid::new("pod")
+}
+
+fn fence() -> Fence {
+    Fence { open: OPEN, closed: OPEN.closed(1), expires_after_ms: None, replicated_slot: None }
+}
+
+fn always() -> Permit {
+    Arc::new(|| true)
+}
+
+async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let began = Instant::now();
+    while !holds().await {
+        assert!(began.elapsed() < Duration::from_mins(1), "waited in vain until {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Runs a test with a primary and its replica, on all versions at the same time.
+async fn on_each_version(test: impl AsyncFn(Node, Node)) {
+    let run = async |program: String| {
+        let subnet = &mut Subnet::claim(PORT);
+        let (mut primary, mut replica) =
+            (Node::start(&program, subnet).await, Node::start(&program, subnet).await);
+        primary.client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
+        let (ip, id) = (primary.server.addr().ip(), commands::my_id(primary.admin.as_ref()).await.unwrap());
+        replica.client.call(&["CLUSTER", "MEET", &ip.to_string(), &PORT.to_string()]).unwrap();
+        wait_until("they have met", async || {
+            replica.client.call(&["CLUSTER", "REPLICATE", id.as_str()]).is_ok()
+        })
+        .await;
+        let is_online =
+            async || primary.info().await.get("slave0").is_some_and(|line| line.contains("online"));
+        wait_until("the replica is online", is_online).await;
+        wait_until("the primary serves", async || primary.write().is_ok()).await;
+        test(primary, replica).await;
+    };
+    join_all(real_programs().into_iter().map(run)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewed_fence_stays_open_when_the_primary_is_busy_and_when_the_operator_ends() {
+    on_each_version(async |mut primary, mut replica| {
+        let fences = primary.arm(fence(), always()).await;
+        replica.server.kill();
+        primary.server.signal("STOP");
+        sleep(PAST_CLOSING).await;
+        primary.server.signal("CONT");
+        sleep(PAST_CLOSING).await;
+        drop(fences);
+        sleep(PAST_CLOSING).await;
+        assert!(!primary.is_closed().await);
+        assert_eq!(primary.write(), Ok(()));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_fence_stops_the_writes_only_while_the_replica_is_silent_too() {
+    on_each_version(async |mut primary, replica| {
+        let holds_lease = Arc::new(AtomicBool::new(true));
+        let permit = Arc::clone(&holds_lease);
+        let _fences = primary.arm(fence(), Arc::new(move || permit.load(Ordering::Relaxed))).await;
+        holds_lease.store(false, Ordering::Relaxed);
+        wait_until("the fence is closed", async || primary.is_closed().await).await;
+        assert_eq!(primary.write(), Ok(()));
+
+        replica.server.signal("STOP");
+        wait_until("writes fail", async || primary.write().is_err_and(|why| why.contains("NOREPLICAS")))
+            .await;
+        primary.client.call(&["GET", "key"]).unwrap();
+        replica.server.signal("CONT");
+        wait_until("writes go on", async || primary.write().is_ok()).await;
+
+        holds_lease.store(true, Ordering::Relaxed);
+        wait_until("a late renewal opens the fence", async || !primary.is_closed().await).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fence_that_only_bridges_the_node_timeout_opens_by_itself() {
+    on_each_version(async |primary, _replica| {
+        let mut fences = primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always()).await;
+        fences.keep([(pod(), None)].into());
+        let has_run_both = async || {
+            primary.info().await.get("cmdstat_config|set").is_some_and(|s| s.starts_with("calls=2,"))
+        };
+        wait_until("the fence has closed and opened", has_run_both).await;
+        assert!(!primary.is_closed().await);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_promoted_behind_its_fence_refuses_writes() {
+    on_each_version(async |primary, mut replica| {
+        let is_ok =
+            async || replica.client.call(&["READONLY"]).and(replica.client.call(&["GET", "key"])).is_ok();
+        wait_until("the replica serves", is_ok).await;
+        let mut fences = replica.arm(Fence { replicated_slot: Some(7), ..fence() }, always()).await;
+        sleep(PAST_CLOSING).await;
+        assert!(!replica.is_closed().await);
+
+        fences.keep([(pod(), None)].into());
+        wait_until("the fence is closed", async || replica.is_closed().await).await;
+        primary.server.signal("STOP");
+        replica.client.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();
+        wait_until("writes fail", async || replica.write().is_err_and(|why| why.contains("NOREPLICAS")))
+            .await;
+    })
+    .await;
+}

@@ -1,0 +1,204 @@
+//! Checks what happens on both sides of a cut: clients write to cut-off primaries, too. Two nodes
+//! accept writes for one slot only briefly, each loss is reported, and no fence stops a cluster that
+//! nothing is wrong with.
+
+use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
+use valkey_cluster_operator::model::{NodeId, Slots};
+
+use crate::sim::clients::written_slots;
+use crate::sim::run::tally;
+use crate::sim::state::checks::CutOffWrite;
+use crate::sim::valkey::Node;
+use crate::sim::world::World;
+use crate::sim::{TICK_MS, ticks};
+
+/// Milliseconds for which a fenced primary may accept writes after a fast failover. The operator
+/// sees a cut sooner here than it can in fact, so this is the whole time of the fence.
+const FAST_OVERLAP_MS: i64 = 4_000;
+
+/// Milliseconds beyond the node timeout for which two nodes may accept writes for one slot.
+const LONGEST_OVERLAP_MS: i64 = 2_500;
+
+/// Ticks after which an undisturbed operator has seen a change and has acted on it.
+const NOTICED: i64 = 30;
+
+impl World {
+    /// Lets the clients behind a cut write to each primary there that accepts it.
+    pub(crate) fn write_behind_cuts(&mut self) {
+        if !self.clients.writing || self.valkey.cut.is_empty() {
+            return;
+        }
+        let is_cut_off = |n: &&Node| n.cluster == 0 && self.valkey.cut.contains(&n.worker);
+        let open = self.valkey.nodes.values().filter(is_cut_off).filter(|n| n.accepts_writes(self.now));
+        let open =
+            open.filter_map(|n| Some((n.id.clone(), written_slots().find(|slot| n.slots.contains(*slot))?)));
+        for (id, slot) in open.collect::<Vec<_>>() {
+            let node = self.valkey.get_mut(&id);
+            node.record_write();
+            let write =
+                CutOffWrite { slot, position: node.write_history.end.clone(), at: self.now, lost_at: None };
+            self.watch.cuts.writes.insert(id, write);
+            self.clients.acknowledged_writes += 1;
+        }
+    }
+
+    /// Notes from when a primary that the operator has replaced must refuse writes.
+    pub(crate) fn replaces(&mut self, primary: &NodeId, by: FailoverBasis) {
+        let FailoverBasis::WithoutMajority(evidence) = by else { return };
+        self.tally.one(tally::TAKEOVERS);
+        let overlap_ms = match evidence {
+            StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_OVERLAP_MS,
+            StopEvidence::Fence | StopEvidence::Minority => 0,
+            StopEvidence::WorkerNotReady => return self.leaves_unfenced(primary),
+        };
+        self.watch.cuts.must_refuse_from.insert(primary.clone(), self.now + ticks(overlap_ms));
+    }
+
+    /// Whether the spec allows to give up this node: neither it nor another copy can be reached.
+    pub(crate) fn may_give_up(&self, node: &Node) -> bool {
+        let is_copy = |other: &&Node| {
+            other.lineage == node.lineage && !other.data.is_empty() && other.stale_since.is_none()
+        };
+        let mut copies = self.valkey.nodes.values().filter(is_copy).chain([node]);
+        self.resource.desired.failover.give_up_after_ms.is_some()
+            && copies.all(|copy| self.valkey.is_absent(copy))
+    }
+
+    /// Accepts the loss of what a node has that is given up.
+    pub(crate) fn gives_up(&mut self, id: &NodeId) {
+        let Some(lineage) = self.valkey.nodes.get(id).map(|node| node.lineage) else { return };
+        self.leaves_unfenced(id);
+        let copies = self.valkey.nodes.values().filter(|node| node.lineage == lineage);
+        self.watch.cuts.given_up.extend(copies.map(|node| node.id.clone()));
+        self.clients.excuse(&self.valkey, &self.watch.cuts.given_up);
+    }
+
+    /// Notes that a primary is replaced although it may go on accepting writes, as the spec allows.
+    fn leaves_unfenced(&mut self, primary: &NodeId) {
+        let slots = self.valkey.nodes.get(primary).map(|node| node.slots.clone()).unwrap_or_default();
+        self.watch.cuts.unfenced = self.watch.cuts.unfenced.or(&slots);
+    }
+
+    /// Returns the first violation of the promises about cuts.
+    pub(crate) fn cut_violation(&mut self) -> Option<String> {
+        self.unfenced_primary()
+            .or_else(|| self.lasting_overlap())
+            .or_else(|| self.unreported_cut_off_writes())
+            .or_else(|| self.needless_fence())
+    }
+
+    fn unfenced_primary(&mut self) -> Option<String> {
+        let (valkey, now) = (&self.valkey, self.now);
+        let replaced = &mut self.watch.cuts.must_refuse_from;
+        replaced
+            .retain(|id, _| valkey.nodes.get(id).is_some_and(|node| node.leads() && valkey.is_absent(node)));
+        let (id, _) =
+            replaced.iter().find(|(id, from)| now >= **from && valkey.nodes[*id].accepts_writes(now))?;
+        Some(format!("{id} was replaced without a majority, and still accepts writes"))
+    }
+
+    fn lasting_overlap(&mut self) -> Option<String> {
+        let (mut accepted, mut twice) = (Slots::none(), Slots::none());
+        if !self.valkey.cut.is_empty() {
+            for node in self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.accepts_writes(self.now)) {
+                twice = twice.or(&accepted.and(&node.slots));
+                accepted = accepted.or(&node.slots);
+            }
+        }
+        let cuts = &mut self.watch.cuts;
+        if twice.is_empty() {
+            cuts.overlap_since = None;
+        }
+        if twice.is_empty() || !cuts.unfenced.is_empty() {
+            return None;
+        }
+        let lasted_ms = (self.now - *cuts.overlap_since.get_or_insert(self.now)) * TICK_MS;
+        (lasted_ms > i64::from(self.resource.desired.node_timeout_ms()) + LONGEST_OVERLAP_MS)
+            .then(|| format!("two nodes have accepted writes for slots {twice} for {lasted_ms} ms"))
+    }
+
+    /// Returns an error if a primary has returned with writes that are lost, an operator has had the
+    /// time to see it, and the status does not say so.
+    fn unreported_cut_off_writes(&mut self) -> Option<String> {
+        for (id, mut write) in std::mem::take(&mut self.watch.cuts.writes) {
+            if write.lost_at.is_none() {
+                let Some(node) = self.valkey.nodes.get(&id) else { continue };
+                let owners =
+                    self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(write.slot));
+                let owner = owners.max_by_key(|n| n.epoch).filter(|n| !self.valkey.is_absent(n));
+                match owner {
+                    _ if self.valkey.is_absent(node) => {}
+                    Some(owner) if owner.has_written_up_to(&write.position) => continue,
+                    Some(_) => {
+                        self.tally.one(tally::CUT_OFF_LOSSES);
+                        write.lost_at = Some(self.now);
+                    }
+                    None => {}
+                }
+            }
+            if let Some(lost_at) = write.lost_at {
+                if self.reports_loss_of(&write) || self.could_not_see(&id, lost_at) {
+                    continue;
+                }
+                if self.now - lost_at.max(self.watch.cuts.hindered_at) > NOTICED {
+                    return Some(format!(
+                        "{id} has returned with lost writes to slot {}, and no loss is reported",
+                        write.slot
+                    ));
+                }
+            }
+            self.watch.cuts.writes.insert(id, write);
+        }
+        None
+    }
+
+    fn reports_loss_of(&self, write: &CutOffWrite) -> bool {
+        let last = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref());
+        last.is_some_and(|loss| {
+            let is_later = loss.time.0.as_second() >= write.at * TICK_MS / 1000;
+            is_later && loss.slots.parse().is_ok_and(|slots: Slots| slots.contains(write.slot))
+        })
+    }
+
+    /// Whether no operator could compare the node with its successor: it has ended right after its
+    /// return, or the operator that knew of its absence has.
+    fn could_not_see(&self, id: &NodeId, lost_at: i64) -> bool {
+        let cuts = &self.watch.cuts;
+        let has_ended =
+            !self.valkey.nodes.contains_key(id) && self.now - lost_at.max(cuts.hindered_at) <= ticks(1000);
+        let is_known = |operator: &crate::sim::state::operator::Operator| {
+            let losses = &operator.history.observations.losses;
+            losses.absent.contains_key(id) || !losses.found.is_empty()
+        };
+        let is_forgotten = cuts.restarted_at > 0 && !self.operators.iter().any(is_known);
+        has_ended || is_forgotten || !cuts.unfenced.is_empty()
+    }
+
+    /// Returns an error if a fence stops a primary although the operator and the network are well.
+    fn needless_fence(&mut self) -> Option<String> {
+        let (valkey, faults) = (&self.valkey, &self.operator_faults);
+        let is_whole = valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.dark.is_empty();
+        let has_faults = faults.refuse + faults.lose + faults.slow > 0
+            || faults.stale.is_some()
+            || faults.stale_pods.is_some();
+        let is_backing_off =
+            self.operators.iter().any(|o| o.failures_until.is_some_and(|until| self.now < until));
+        if !self.has_acting_leader() || has_faults || !valkey.hidden.is_empty() {
+            self.watch.cuts.hindered_at = self.now;
+        }
+        if !is_whole
+            || is_backing_off
+            || !valkey.one_way_cuts.is_empty()
+            || valkey.nodes.values().any(Node::is_blocked)
+        {
+            self.watch.cuts.disturbed_at = self.now;
+        }
+        let cuts = &self.watch.cuts;
+        if self.now - cuts.hindered_at.max(cuts.disturbed_at) <= 2 * NOTICED {
+            return None;
+        }
+        let stopped =
+            valkey.nodes.values().find(|n| n.cluster == 0 && n.leads() && n.lacks_replicas(self.now))?;
+        Some(format!("the fence of {} stops its writes without a reason", stopped.id))
+    }
+}

@@ -1,0 +1,225 @@
+//! Simulates what operator processes do beside their passes: they renew the Lease or wait for it,
+//! renew fences, and monitor the nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use valkey_cluster_operator::model::fence::{CLOSES_AFTER_MS, FenceOrder, HOLD_MS, LastContact, RENEWAL_MS};
+use valkey_cluster_operator::model::{LeadershipState, NodeId, PodUid, WorkerName};
+
+use crate::sim::state::operator::Operator;
+use crate::sim::state::process::{ArmedFence, Process};
+use crate::sim::valkey::Node;
+use crate::sim::world::World;
+use crate::sim::{TICK_MS, ticks};
+
+/// Validity of the Lease after its last renewal, in milliseconds (`renew_deadline`).
+const VALID_MS: i64 = 10_000;
+
+/// Milliseconds after its last renewal from which another process may take the Lease.
+const LEASE_MS: i64 = 15_000;
+
+/// Milliseconds between two readings of a monitor.
+const MONITOR_MS: i64 = 1_000;
+
+impl World {
+    /// Runs the leader on the first of these workers, and a standby on the second.
+    pub(crate) fn place_operators(&mut self, leader: WorkerName, standby: WorkerName) {
+        self.set_operators(1);
+        self.processes[0].worker = Some(leader);
+        self.operators.push(Operator::default());
+        self.processes.push(Process { worker: Some(standby), is_standby: true, ..Process::default() });
+    }
+
+    /// Runs this many operators beside the API server. Each of them acts as the leader.
+    pub(crate) fn set_operators(&mut self, count: usize) {
+        // Of a leader and a standby, the leader stays.
+        if self.processes.len() > 1 && self.processes[0].is_standby {
+            self.operators.swap(0, 1);
+            self.processes.swap(0, 1);
+            self.guards =
+                std::mem::take(&mut self.guards).into_iter().map(|((n, pod), g)| ((1 - n, pod), g)).collect();
+        }
+        for number in count..self.processes.len() {
+            self.close_fence_connections(number);
+        }
+        self.operators.resize(count, Operator::default());
+        self.processes.resize(count, Process { api_at: self.now, ..Process::default() });
+        self.guards.retain(|(operator, _), _| *operator < count);
+        for process in &mut self.processes {
+            (process.worker, process.is_standby, process.cut_off) = (None, false, None);
+        }
+    }
+
+    /// Returns the role of a process in the leader election.
+    pub(crate) fn leadership_of(&self, process: &Process) -> LeadershipState {
+        if process.is_standby {
+            LeadershipState::Standby
+        } else if self.now - process.api_at >= ticks(VALID_MS) {
+            LeadershipState::LeaseExpired
+        } else {
+            LeadershipState::Leader
+        }
+    }
+
+    /// Whether a process is neither frozen nor without power.
+    pub(crate) fn runs(&self, process: &Process) -> bool {
+        self.now >= process.frozen_until && process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].off)
+    }
+
+    /// Whether a process has the Lease and reaches the API server.
+    pub(crate) fn has_acting_leader(&self) -> bool {
+        self.processes.iter().any(|process| !process.is_standby && process.api_at == self.now)
+    }
+
+    /// Advances all processes by one tick.
+    pub(crate) fn run_processes(&mut self) {
+        for number in 0..self.processes.len() {
+            self.ask_for_lease(number);
+            if self.runs(&self.processes[number]) {
+                self.renew_fences(number);
+                self.monitor(number);
+            }
+            self.run_fences(number);
+        }
+    }
+
+    fn ask_for_lease(&mut self, number: usize) {
+        let is_cut = self.processes[number].worker.as_ref().is_some_and(|w| self.valkey.cut.contains(w));
+        if !is_cut {
+            self.processes[number].cut_off = None;
+        } else if self.processes[number].cut_off.is_none() {
+            self.processes[number].cut_off = Some(self.away.clone().unwrap_or_else(|| self.last_watched()));
+        }
+        let process = &self.processes[number];
+        if is_cut || self.kube.unreachable || !self.runs(process) {
+            return;
+        }
+        let others = self.processes.iter().enumerate().filter(|(n, other)| *n != number && !other.is_standby);
+        let last_renewal = others.map(|(_, other)| other.api_at).max();
+        if process.is_standby && last_renewal.is_none_or(|at| self.now - at >= ticks(LEASE_MS)) {
+            self.note(&format!("operator {number} becomes the leader"));
+            self.processes[number].is_standby = false;
+            self.wake();
+        } else if !process.is_standby
+            && process.worker.is_some()
+            && last_renewal.is_some_and(|at| at - process.api_at >= ticks(LEASE_MS))
+        {
+            // It has lost the Lease, ends, and is started again.
+            let ended = std::mem::take(&mut self.operators[number]);
+            self.operators[number] = self.successor(number, ended);
+            self.processes[number].is_standby = true;
+        }
+        self.processes[number].api_at = self.now;
+    }
+
+    /// Whether a process can talk to a node.
+    pub(crate) fn talks_to(&self, process: &Process, node: &Node) -> bool {
+        !node.is_blocked() && self.reaches_worker(process, &node.worker)
+    }
+
+    /// Whether the packets of a process arrive at a worker.
+    pub(crate) fn reaches_worker(&self, process: &Process, worker: &WorkerName) -> bool {
+        let from = process.worker.as_ref().filter(|own| self.valkey.cut.contains(own));
+        let is_hidden = self.valkey.hidden.contains(worker) && from.is_none();
+        let is_off = self.kube.workers.get(worker).is_some_and(|object| object.off);
+        self.valkey.reach(worker, from) && !is_hidden && !is_off
+    }
+
+    /// Ends the fences of a process that ends. A node that does not learn of that keeps its fence.
+    pub(crate) fn close_fence_connections(&mut self, number: usize) {
+        self.processes[number].orders.clear();
+        self.processes[number].contacts.clear();
+        self.disarm_without_order(number);
+    }
+
+    /// Disarms the fences that the last plan of a process has no order for.
+    pub(crate) fn disarm_without_order(&mut self, number: usize) {
+        let process = &self.processes[number];
+        let is_over = |id: &&NodeId| {
+            let node = self.valkey.nodes.get(*id);
+            node.is_none_or(|n| {
+                !process.orders.contains_key(&n.uid) && self.reaches_worker(process, &n.worker)
+            })
+        };
+        for id in process.fences.keys().filter(is_over).cloned().collect::<Vec<_>>() {
+            self.processes[number].fences.remove(&id);
+        }
+    }
+
+    fn renew_fences(&mut self, number: usize) {
+        let process = &self.processes[number];
+        let holds_lease = !process.is_standby && (self.now - process.api_at) * TICK_MS <= HOLD_MS;
+        if process.orders.is_empty()
+            || !holds_lease
+            || !self.lost_hosts(process).is_subset(&process.known_lost)
+        {
+            return;
+        }
+        let mut renewed = Vec::new();
+        for node in self.valkey.nodes.values() {
+            let Some(FenceOrder::Arm(fence)) = process.orders.get(&node.uid) else { continue };
+            let is_due = process.fences.get(&node.id).is_none_or(|armed| {
+                armed.fence != *fence || self.now - armed.renewed_at >= ticks(RENEWAL_MS.cast_signed())
+            });
+            if is_due && self.talks_to(process, node) {
+                renewed.push((node.id.clone(), ArmedFence { fence: *fence, renewed_at: self.now }));
+            }
+        }
+        for (id, armed) in renewed {
+            let old = self.processes[number].fences.insert(id.clone(), armed);
+            if old.is_some_and(|old| self.now - old.renewed_at >= ticks(CLOSES_AFTER_MS.cast_signed())) {
+                self.valkey.get_mut(&id).config.extend(armed.fence.open.settings());
+            }
+        }
+    }
+
+    /// Executes the commands of fences that were not renewed in time.
+    fn run_fences(&mut self, number: usize) {
+        for (id, armed) in &mut self.processes[number].fences {
+            let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
+            let closes_at = armed.renewed_at + ticks(CLOSES_AFTER_MS.cast_signed());
+            if node.is_blocked() && self.now <= closes_at {
+                // A busy node does not get to its last wait.
+                armed.renewed_at = armed.renewed_at.max(self.now - ticks(2500));
+            } else if self.now == closes_at {
+                node.config.extend(armed.fence.closed.settings());
+            } else if armed
+                .fence
+                .expires_after_ms
+                .is_some_and(|ms| self.now == closes_at + ticks(ms.cast_signed()))
+            {
+                node.config.extend(armed.fence.open.settings());
+            }
+        }
+    }
+
+    fn monitor(&mut self, number: usize) {
+        if self.now % ticks(MONITOR_MS) != 0 {
+            return;
+        }
+        let is_waiting =
+            |armed: &ArmedFence| self.now - armed.renewed_at < ticks(CLOSES_AFTER_MS.cast_signed());
+        let reached = self.valkey.nodes.values().filter(|node| self.talks_to(&self.processes[number], node));
+        let read = reached.map(|node| {
+            let was_armed = self.processes.iter().any(|any| any.fences.get(&node.id).is_some_and(is_waiting));
+            (node.uid.clone(), LastContact { was_armed, changes: node.write_history.changes })
+        });
+        let read: Vec<_> = read.collect();
+        self.processes[number].contacts.extend(read);
+    }
+
+    /// Returns what the monitors of the acting process last read of the nodes that they have lost.
+    pub(crate) fn last_contacts(&self) -> BTreeMap<PodUid, LastContact> {
+        let process = self.acting_process();
+        let is_lost = |name| self.process(name).is_none_or(|node| !self.talks_to(process, node));
+        let lost = self.kube.pods.iter().filter(|(name, _)| is_lost(name)).map(|(_, object)| &object.pod.uid);
+        lost.filter_map(|uid| Some((uid.clone(), *process.contacts.get(uid)?))).collect()
+    }
+
+    /// Returns the Pods that a process has had a connection to, and whose hosts acknowledge nothing.
+    pub(crate) fn lost_hosts(&self, process: &Process) -> BTreeSet<PodUid> {
+        let pods = self.kube.pods.values().map(|object| &object.pod);
+        let lost = pods.filter(|pod| pod.worker.as_ref().is_some_and(|w| !self.reaches_worker(process, w)));
+        lost.map(|pod| pod.uid.clone()).filter(|uid| process.contacts.contains_key(uid)).collect()
+    }
+}

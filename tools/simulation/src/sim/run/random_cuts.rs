@@ -1,0 +1,49 @@
+//! Generates the events of random runs in which a worker or a zone is lost for longer: with operators
+//! on the workers, in both modes of `spec.failoverPolicy`, and whatever the majority is.
+
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{Rng, SeedableRng};
+use valkey_cluster_operator::model::failover_settings::FailoverSettings;
+
+use crate::sim::run::script::{Action, When};
+use crate::sim::state::start::Start;
+
+/// The tick by which a cluster without faults has formed and has its fences.
+const FORMED_AT: i64 = 150;
+
+/// Returns the events of such a loss, in every third run.
+pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
+    let rng = &mut StdRng::seed_from_u64(start.seed ^ 0xFE2CE);
+    if !rng.random_bool(1.0 / 3.0) {
+        return Vec::new();
+    }
+    let mut workers: Vec<u16> = (1..=u16::try_from(start.workers).expect("few workers")).collect();
+    let mut events = Vec::new();
+    if rng.random_bool(0.6) {
+        workers.shuffle(rng);
+        events.push((FORMED_AT - 50, Action::PlaceOperators(workers[0], workers[1])));
+    }
+    let give_up_after_ms = rng.random_bool(0.15).then(|| rng.random_range(5..=30) * 1000);
+    events.push((0, Action::Failover(FailoverSettings { is_safe: rng.random_bool(0.3), give_up_after_ms })));
+
+    workers.shuffle(rng);
+    let (first, second) = (workers[0], workers[1]);
+    let at = FORMED_AT + rng.random_range(0..span);
+    let longest = if rng.random_bool(0.5) { 80 } else { 900 };
+    let end = at + rng.random_range(5..=longest);
+    match rng.random_range(0..8) {
+        0..=2 => events.extend([(at, Action::CutTogether(first, first)), (end, Action::Heal(first))]),
+        3 | 4 => {
+            let cut = (at, Action::CutTogether(first, second));
+            events.extend([cut, (end, Action::Heal(first)), (end, Action::Heal(second))]);
+        }
+        5 => events.extend([(at, Action::Power(first)), (end, Action::Boot(first))]),
+        6 => events.extend([
+            (at, Action::OneWayCut(first, second, true)),
+            (end, Action::OneWayCut(first, second, false)),
+        ]),
+        _ => events.push((at, Action::FreezeOperator((end - at).min(90) / 10 + 1))),
+    }
+    events.into_iter().map(|(tick, action)| (When::At(tick), action)).collect()
+}

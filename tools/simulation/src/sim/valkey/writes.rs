@@ -1,0 +1,95 @@
+//! Simulates what decides whether a primary accepts a write, and the history of its writes.
+
+use valkey_cluster_operator::model::NodeId;
+use valkey_cluster_operator::model::fence::WriteCondition;
+use valkey_cluster_operator::model::lost_writes::StreamPosition;
+
+use crate::sim::ticks;
+use crate::sim::valkey::{Node, Valkey};
+
+/// Bytes of one write in the replication stream.
+const WRITE_BYTES: u64 = 50;
+
+/// Milliseconds by which Valkey notices at the latest that the lag of a replica is too high, counted
+/// from its last acknowledgement before the tick in which it is lost.
+const LAG_NOTICED_MS: i64 = 1_900;
+
+impl Valkey {
+    /// Notes which replicas acknowledge. A primary learns at once of a link that is closed, and only
+    /// by the lag of one that is cut.
+    pub(crate) fn acknowledge(&mut self, now: i64) {
+        let linked = self.nodes.values().filter(|n| n.repl.up);
+        let linked: Vec<_> =
+            linked.filter_map(|n| Some((n.repl.partner.clone()?, n.id.clone(), n.ip))).collect();
+        for (primary, replica, ip) in linked {
+            if let Some(primary) = self.nodes.get_mut(&primary) {
+                primary.acknowledged.insert(replica, (ip, now));
+            }
+        }
+        let is_closed = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
+            Some(replica) => self.reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
+            None => !self.dark.contains(ip) && !self.cut.contains(&primary.worker),
+        };
+        let all =
+            self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, last)| (n, id, last)));
+        let closed = all.filter(|(primary, id, (ip, at))| *at < now && is_closed(primary, id, ip));
+        for (primary, replica) in closed.map(|(n, id, _)| (n.id.clone(), id.clone())).collect::<Vec<_>>() {
+            self.get_mut(&primary).acknowledged.remove(&replica);
+        }
+    }
+}
+
+impl Node {
+    /// Whether it answers writes with `NOREPLICAS`.
+    pub(crate) fn lacks_replicas(&self, now: i64) -> bool {
+        let Some(condition) = WriteCondition::in_settings(&self.config).filter(|c| c.lag_s > 0) else {
+            return false;
+        };
+        let longest = ticks(condition.lag_s.cast_signed() * 1000 + LAG_NOTICED_MS);
+        let good = self.acknowledged.values().filter(|(_, at)| now - at < longest).count();
+        (good as u64) < condition.replicas
+    }
+
+    /// Whether it accepts writes to its slots from a client that reaches it.
+    pub(crate) fn accepts_writes(&self, now: i64) -> bool {
+        self.leads() && self.state_ok && !self.is_blocked() && !self.is_closed() && !self.lacks_replicas(now)
+    }
+
+    /// Appends a write to its replication stream.
+    pub(crate) fn record_write(&mut self) {
+        self.write_history.end.offset += WRITE_BYTES;
+        self.write_history.changes += 1;
+    }
+
+    /// Begins a replication stream of its own.
+    pub(crate) fn branch_history(&mut self, epoch: u64) {
+        let history = &mut self.write_history;
+        history.branch = Some(history.end.clone());
+        history.end.id = format!("{}@{epoch}", self.id);
+    }
+
+    /// Whether its replication stream contains this position.
+    pub(crate) fn has_written_up_to(&self, position: &StreamPosition) -> bool {
+        let history = &self.write_history;
+        let mut known = [&history.end].into_iter().chain(&history.branch);
+        known.any(|end| end.id == position.id && end.offset >= position.offset)
+    }
+
+    /// Takes over the replication stream of its primary. That is a partial sync if the primary has all
+    /// writes of this node.
+    pub(crate) fn follow_history(&mut self, primary: &Node) {
+        let end = &primary.write_history.end;
+        if self.write_history.end == *end {
+            return;
+        }
+        let is_partial = primary.has_written_up_to(&self.write_history.end);
+        let history = &mut self.write_history;
+        if is_partial {
+            history.changes += (end.offset - history.end.offset) / WRITE_BYTES;
+        }
+        if history.end.id != end.id || !is_partial {
+            history.branch = is_partial.then(|| history.end.clone());
+        }
+        history.end.clone_from(end);
+    }
+}
