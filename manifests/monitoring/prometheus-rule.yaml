@@ -33,7 +33,8 @@ spec:
       annotations:
         description: >-
           All copies of the shard were lost, and it has started again without keys; or
-          only a stale copy was left. Load the missing data again.
+          its last writes were lost in a failover. status.lastLoss says which. Load the
+          missing data again.
         runbook_url: docs/runbooks/ValkeyShardDataLost.md
         summary: >-
           A shard of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} has lost

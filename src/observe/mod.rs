@@ -43,7 +43,7 @@ pub async fn observe(
     spec: Desired,
     memory: &mut ClusterMemory,
 ) -> Result<Snapshot> {
-    let (mut snapshot, is_urgent) = observe_members(ctx, cluster, spec, memory).await?;
+    let (mut snapshot, is_urgent) = Box::pin(observe_members(ctx, cluster, spec, memory)).await?;
     // What is read from here on depends on the reports of the members.
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {

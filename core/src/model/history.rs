@@ -16,7 +16,7 @@ use super::lost_writes::LossHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
 use super::stalls::Stalls;
-use super::step::{NodeStep, Step, StepKind};
+use super::step::{FailoverBasis, NodeStep, Step, StepKind};
 
 /// How long a forced failover may run without being visible, in milliseconds. A second attempt
 /// restarts the election. On 8.0 the replica replies OK and continues the first one.
@@ -221,6 +221,15 @@ impl ObservationHistory {
 
     /// Records a step whose success becomes visible only later.
     pub fn record_success(&mut self, step: &Step, now: Moment) {
+        if let Step::Node(
+            NodeStep::ReassignLostSlots { on, .. }
+            | NodeStep::ForceFailover { on, by: FailoverBasis::WithoutData(_), .. },
+        ) = step
+        {
+            // The whole shard is reported as lost, which a report of its last writes would hide.
+            let members = self.losses.absent.values_mut().filter(|absence| absence.shard == on.shard);
+            members.for_each(|absence| absence.is_compared = true);
+        }
         let (on, dead) = match step {
             Step::Node(NodeStep::ForceFailover { on, dead, .. }) => (on, Some(dead.clone())),
             Step::Node(NodeStep::HandOver { on, .. }) => (on, None),

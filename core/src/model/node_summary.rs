@@ -74,6 +74,10 @@ impl NodeSummary {
         }
         let listed = lines.get(&self.id).filter(|l| !l.handshake && l.epoch == self.epoch)?;
         let role = self.role(listed, lines)?;
+        // Only a full report shows where the replication stream of a new primary has branched.
+        if std::mem::discriminant(&role) != std::mem::discriminant(&last.role) {
+            return None;
+        }
         let older =
             |job: &SlotMigration| SlotMigration { age_ms: job.age_ms.saturating_add(ago_ms), ..job.clone() };
         let report = NodeReport {

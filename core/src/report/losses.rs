@@ -33,11 +33,11 @@ pub(super) fn new_losses(v: &ClusterView<'_>, done: &[StepResult], last: Option<
     found.map(loss_of_former_primary).chain(accepted.filter_map(|result| loss_of_step(v, result))).collect()
 }
 
-fn is_reported(lost: &LostWrites, last: Option<&DataLoss>) -> bool {
+fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     let Some(last) = last else { return false };
-    let later_s = last.time.0.as_second() - api_time(lost.at).0.as_second();
+    let later_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
     let is_same = last.reason == StatusReason::WritesLost.as_str()
-        && last.slots.parse().is_ok_and(|slots: Slots| lost.slots.minus(&slots).is_empty());
+        && last.slots.parse().is_ok_and(|slots: Slots| writes.slots.minus(&slots).is_empty());
     later_s > 0 || (is_same && later_s >= -SAME_FINDING_S)
 }
 
@@ -107,4 +107,26 @@ pub(super) fn last_loss(before: Option<&DataLoss>, losses: &[Loss], now: Moment)
         Some(DataLoss { time, reason: loss.reason.to_string(), slots, message: loss.message.clone() })
     };
     losses.iter().fold(before.cloned(), add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Shard;
+
+    fn lost(at_ms: i64, slots: &str) -> LostWrites {
+        let (pod, slots) = (PodName::new("p"), slots.parse().unwrap());
+        LostWrites { at: Moment(at_ms), pod, shard: Shard(0), slots, extent: Extent::Unknown }
+    }
+
+    #[test]
+    fn each_finding_is_reported_once() {
+        let first = lost(100_100, "0-9");
+        assert!(!is_reported(&first, None));
+        let status = last_loss(None, &[loss_of_former_primary(&first)], Moment(100_200));
+        assert!(is_reported(&first, status.as_ref()));
+        assert!(is_reported(&lost(102_000, "0-9"), status.as_ref()), "a standby has found it later");
+        assert!(!is_reported(&lost(100_900, "10-19"), status.as_ref()), "another shard in the same second");
+        assert!(!is_reported(&lost(130_000, "0-9"), status.as_ref()), "another cut");
+    }
 }

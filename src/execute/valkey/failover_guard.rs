@@ -74,11 +74,11 @@ pub fn check_forced_failover(s: &FailoverFacts, claim: FailoverRequest<'_>) -> R
     match claim.by {
         FailoverBasis::MajoritySuspects => check_suspected(s, dead),
         FailoverBasis::HostUnreachable => check_unanswered(s, dead),
-        FailoverBasis::WithoutMajority(_) => is_unreachable_for_all(s, dead),
         FailoverBasis::ConnectionRefused
         | FailoverBasis::WithoutVotes(DeathEvidence::Refused)
         | FailoverBasis::WithoutData(DeathEvidence::Refused) => lost_by_all(s, link, dead),
-        FailoverBasis::WithoutVotes(DeathEvidence::DeclaredByUser)
+        FailoverBasis::WithoutMajority(_)
+        | FailoverBasis::WithoutVotes(DeathEvidence::DeclaredByUser)
         | FailoverBasis::WithoutData(DeathEvidence::DeclaredByUser) => is_unreachable_for_all(s, dead),
         FailoverBasis::WithoutVotes(_) | FailoverBasis::WithoutData(_) => Ok(()),
     }?;

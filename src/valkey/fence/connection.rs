@@ -16,12 +16,27 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::Renewal;
 use crate::model::fence::{CLOSES_AFTER_MS, Fence};
 use crate::valkey::Tls;
 use crate::valkey::connection::ConnectOptions;
 use crate::valkey::protocol::fence_commands;
 use crate::valkey::protocol::guard_commands::Burst;
+
+/// Whether a fence may be renewed now. It is asked right before each renewal.
+pub type Permit = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// A fence that is to be renewed.
+#[derive(Clone)]
+pub struct Renewal {
+    /// The address of the node.
+    pub addr: SocketAddr,
+    /// The credentials and the encryption.
+    pub access: ConnectOptions,
+    /// The fence.
+    pub fence: Fence,
+    /// See [`Permit`].
+    pub permit: Permit,
+}
 
 /// Time limit for connecting and logging in.
 const LOGIN: Duration = Duration::from_secs(2);

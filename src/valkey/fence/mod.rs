@@ -6,37 +6,19 @@
 mod connection;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::connection::ConnectOptions;
 use crate::model::PodUid;
-use crate::model::fence::{Fence, RENEWAL_MS};
+use crate::model::fence::RENEWAL_MS;
 use connection::FenceConnection;
+pub use connection::{Permit, Renewal};
 
 /// Pause after a renewal that has failed or was not allowed.
 const RETRY: Duration = Duration::from_millis(250);
-
-/// Whether a fence may be renewed now. It is asked right before each renewal.
-pub type Permit = Arc<dyn Fn() -> bool + Send + Sync>;
-
-/// A fence that is to be renewed.
-#[derive(Clone)]
-pub struct Renewal {
-    /// The address of the node.
-    pub addr: SocketAddr,
-    /// The credentials and the encryption.
-    pub access: ConnectOptions,
-    /// The fence.
-    pub fence: Fence,
-    /// See [`Permit`].
-    pub permit: Permit,
-}
 
 /// The fences of one cluster. Dropping this disarms them, as the end of the process does.
 #[derive(Default)]

@@ -1,6 +1,8 @@
 //! Arms fences on real servers of each version.
 
+use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::join_all;
@@ -9,8 +11,9 @@ use tokio::time::sleep;
 use valkey_cluster_transfer::{Access, Connection as Client};
 
 use super::*;
-use crate::model::fence::{CLOSES_AFTER_MS, WriteCondition};
+use crate::model::fence::{CLOSES_AFTER_MS, Fence, WriteCondition};
 use crate::resources::system_users::{OPERATOR_USER, user_rights};
+use crate::valkey::connection::ConnectOptions;
 use crate::valkey::protocol::Info;
 use crate::valkey::{Connection, Connector, FredConnector, commands};
 
@@ -109,6 +112,7 @@ async fn on_each_version(test: impl AsyncFn(Node, Node)) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn a_renewed_fence_stays_open_when_the_primary_is_busy_and_when_the_operator_ends() {
     on_each_version(async |mut primary, mut replica| {
         let fences = primary.arm(fence(), always()).await;
@@ -126,6 +130,7 @@ async fn a_renewed_fence_stays_open_when_the_primary_is_busy_and_when_the_operat
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn a_closed_fence_stops_the_writes_only_while_the_replica_is_silent_too() {
     on_each_version(async |mut primary, replica| {
         let holds_lease = Arc::new(AtomicBool::new(true));
@@ -149,6 +154,7 @@ async fn a_closed_fence_stops_the_writes_only_while_the_replica_is_silent_too() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn a_fence_that_only_bridges_the_node_timeout_opens_by_itself() {
     on_each_version(async |primary, _replica| {
         let mut fences = primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always()).await;
@@ -163,6 +169,7 @@ async fn a_fence_that_only_bridges_the_node_timeout_opens_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn a_replica_that_is_promoted_behind_its_fence_refuses_writes() {
     on_each_version(async |primary, mut replica| {
         let is_ok =

@@ -43,7 +43,11 @@ fn last(n: u8) -> NodeReport {
         id: id(n),
         version: Version::new(9, 1, 2),
         uptime_ms: 1000,
-        role: Role::Primary { slots: Slots::none() },
+        role: if n == 2 {
+            Role::Replica { of: id(1), link: UP }
+        } else {
+            Role::Primary { slots: Slots::none() }
+        },
         open_slots: OpenSlots::default(),
         slot_migrations: Vec::new(),
         memory: None,
@@ -114,6 +118,8 @@ fn a_summary_that_contradicts_the_lists_is_not_enough() {
     assert!(odd(NodeSummary { id: id(3), ..brief(1, "100-16383", None) }), "another process");
     let stranger = NodeSummary { id: id(9), ..brief(1, "0-99", None) };
     assert!(stranger.infer_report(&last(9), 0, &lines).is_none(), "no node lists it");
+    let promoted = NodeReport { role: last(2).role, ..last(1) };
+    assert!(brief(1, "0-99", None).infer_report(&promoted, 0, &lines).is_none(), "it was a replica");
     let moving = NodeReport {
         open_slots: OpenSlots { outgoing: BTreeMap::from([(id(3), Slots::all())]), ..OpenSlots::default() },
         ..last(1)

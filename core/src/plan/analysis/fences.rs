@@ -3,7 +3,8 @@
 
 use super::failure_domains::FailureDomains;
 use super::missing_primaries::{MissingPrimary, evidence_about, may_hold_copy, possibly_alive_replicas};
-use crate::model::fence::{HOLD_MS, WriteCondition};
+use crate::model::fence::{HOLD_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
+use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{LeadershipState, NodeId, NodeReport, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
 
@@ -104,4 +105,9 @@ pub(crate) fn will_be_fenced<'a>(
     }
     let mut others = v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid);
     others.all(|other| !may_hold_copy(v, other) || allowed_for.contains(&other.pod.ip))
+}
+
+/// Whether the node timeout of the node is suspended, so that it serves without a majority.
+pub(crate) fn has_suspended_timeout(node: &NodeReport) -> bool {
+    node.config.get(NODE_TIMEOUT).is_some_and(|ms| ms.parse() == Ok(SUSPENDED_TIMEOUT_MS))
 }

@@ -4,7 +4,6 @@
 //! The operator may be cut off itself, so it needs a second witness: the other primaries, or
 //! Kubernetes if none of them replies.
 
-use super::missing_primaries::answering_owners;
 use crate::model::{LeadershipState, Observed, ProbeFailure, Snapshot, Worker};
 use crate::view::{ClusterView, Member};
 
@@ -48,6 +47,6 @@ fn is_lost_for(v: &ClusterView<'_>, member: &Member<'_>, patience_ms: i64) -> bo
     let is_reached = v.peer_lists().lines().any(|(_, peer)| peer.ip == member.pod.ip && peer.is_reached());
     let is_lost_for_kubernetes =
         member.pod.unready || s.worker_of(member.pod).is_none_or(Worker::is_given_up);
-    let has_witness = answering_owners(v).next().is_some() || is_lost_for_kubernetes;
+    let has_witness = v.responding().any(|(_, node)| !node.slots().is_empty()) || is_lost_for_kubernetes;
     s.now.since(*since) >= patience_ms && s.has_reached_api_since(*since) && has_witness && !is_reached
 }

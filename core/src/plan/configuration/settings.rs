@@ -22,12 +22,12 @@ use crate::model::{
     ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Version,
 };
 use crate::plan::analysis::closed_shards::closed_shards;
+use crate::plan::analysis::fences::has_suspended_timeout;
 use crate::plan::analysis::modules::must_end_on_write_error;
 use crate::plan::analysis::settings::{self, SettingChange};
 use crate::plan::analysis::statistics::wants_statistics;
 use crate::plan::analysis::tls::certificate_settings_to_set;
 use crate::plan::analysis::{formation, shards};
-use crate::plan::failover::minority::has_suspended_timeout;
 use crate::resources::tls::secret;
 use crate::view::{ClusterView, Member};
 

@@ -41,8 +41,8 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
         }
         if has_to_change(v, node) {
             let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
-            let note = "its fence has closed, or the spec has other values";
-            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Settings, note));
+            let why = "its fence has closed, or the spec has other values";
+            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Settings, why));
         }
     }
     plan

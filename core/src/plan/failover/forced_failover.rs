@@ -11,7 +11,7 @@
 //! The replica must have been observed in sync with this very primary. Without this record, or
 //! without a second witness, Valkey's own election decides. If no node is left to elect a replica,
 //! or the others refuse their votes, a replica takes over without votes when its primary is proven
-//! dead, or [cannot go on accepting writes](super::takeover).
+//! dead, or [cannot go on accepting writes](crate::plan::analysis::takeover).
 //!
 //! A stale replica is the last resort: it takes over only when the primary and all other copies are
 //! proven dead.
@@ -22,8 +22,6 @@
 
 use std::cmp::Reverse;
 
-use super::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
-use super::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
 use crate::model::{
@@ -35,6 +33,8 @@ use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, answering_owners, count_votes, election_quorum, has_no_data,
     has_stale_epoch, missing_primaries, possibly_alive_replicas, silent_member_with_copy,
 };
+use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
+use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
 use crate::view::{ClusterView, Member};
 
 /// The number of nodes, apart from the other replicas, that are queried again before a failover is

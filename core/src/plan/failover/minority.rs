@@ -9,7 +9,7 @@ use crate::model::fence::SUSPENDED_TIMEOUT_MS;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::{Rivals, is_closed, may_hold_fences};
+use crate::plan::analysis::fences::{Rivals, has_suspended_timeout, is_closed, may_hold_fences};
 use crate::plan::analysis::missing_primaries::{answering_owners, election_quorum};
 use crate::view::{ClusterView, Member};
 
@@ -34,11 +34,6 @@ pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
         plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Repair, note));
     }
     plan
-}
-
-/// Whether this rule has suspended the node timeout of the node. It also restores it.
-pub(crate) fn has_suspended_timeout(node: &NodeReport) -> bool {
-    node.config.get(NODE_TIMEOUT).is_some_and(|ms| ms.parse() == Ok(SUSPENDED_TIMEOUT_MS))
 }
 
 /// Whether the node does not have to stop by itself.

@@ -7,5 +7,3 @@ pub(crate) mod lost_shard;
 pub(crate) mod minority;
 pub(crate) mod podless_primary;
 pub mod requested_hand_over;
-mod takeover;
-mod unproven;

@@ -128,10 +128,10 @@ impl World {
             Action::KillAll => self.kill_all(|_, _| true),
             Action::Operators(n) => self.set_operators(*n),
             Action::PlaceOperators(leader, standby) => {
-                self.place_operators(worker(*leader), worker(*standby))
+                self.place_operators(worker(*leader), worker(*standby));
             }
             Action::FreezeOperator(seconds) => {
-                self.processes[0].frozen_until = self.now + ticks(seconds * 1000)
+                self.processes[0].frozen_until = self.now + ticks(seconds * 1000);
             }
             Action::CutTogether(first, second) => {
                 self.valkey.cut.extend([worker(*first), worker(*second)]);

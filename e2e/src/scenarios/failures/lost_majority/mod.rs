@@ -58,9 +58,8 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     silent_operator_and_dead_replica(context).await?;
     let shapes = [&SHAPES[..], &[Shape::safe(1, 2), Shape::safe(2, 1)]].concat();
-    for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
-        for (with_leader, with_most_primaries) in [(false, true), (true, true), (false, false), (true, false)]
-        {
+    for (with_leader, with_most_primaries) in [(false, false), (true, false), (false, true), (true, true)] {
+        for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
             check_round(context, Round { loss, with_leader, with_most_primaries, ..cut }, &shapes).await?;
         }
     }

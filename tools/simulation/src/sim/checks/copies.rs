@@ -36,10 +36,13 @@ impl World {
     /// Notes the faults that last, and the stale copies that the operator has had the time to find.
     pub(crate) fn watch_copies(&mut self) {
         let valkey = &self.valkey;
+        let is_network_whole = valkey.cut.is_empty()
+            && valkey.hidden.is_empty()
+            && valkey.dark.is_empty()
+            && valkey.one_way_cuts.is_empty();
         let is_hindered = !self.has_acting_leader()
             || self.operator_faults.refuse > 0
-            || !(valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.dark.is_empty())
-            || !valkey.one_way_cuts.is_empty()
+            || !is_network_whole
             || valkey.nodes.values().any(Node::is_blocked);
         if is_hindered {
             self.watch.harmed_at = self.now;

@@ -282,7 +282,7 @@ impl World {
         let may_be_alive = votes || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
         self.replaces(dead, *by);
         if let Some(alive) = self.valkey.nodes.get(dead)
-            && !(may_be_alive && !self.valkey.replies(alive, Some(&self.valkey.nodes[&on.node].worker)))
+            && (!may_be_alive || self.valkey.replies(alive, Some(&self.valkey.nodes[&on.node].worker)))
         {
             self.watch
                 .broken(self.now, format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod));

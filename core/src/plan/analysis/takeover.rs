@@ -2,13 +2,13 @@
 //! the witness. Only one side of a cut can renew the Lease, and the primaries on the other side
 //! stop accepting writes.
 
+use super::failure_domains::FailureDomains;
+use super::fences::will_be_fenced;
+use super::missing_primaries::{MissingPrimary, answering_owners, possibly_alive_replicas};
 use crate::model::fence::FENCED_AFTER_MS;
 use crate::model::step::StopEvidence;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{MigrationState, NodeId, NodeReport, Worker};
-use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::will_be_fenced;
-use crate::plan::analysis::missing_primaries::{MissingPrimary, answering_owners, possibly_alive_replicas};
 use crate::view::{ClusterView, Member};
 
 /// Milliseconds that a primary gets while one of its replicas is lost with it. That one may confirm
@@ -22,7 +22,7 @@ const MINORITY_MARGIN_MS: i64 = 1_000;
 const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
 
 /// Whether a replica may take over from a primary that is not proven dead.
-pub(super) enum Takeover {
+pub(crate) enum Takeover {
     Now(StopEvidence),
     /// Later, without a person; the text says what it waits for.
     Later(&'static str),
@@ -31,7 +31,7 @@ pub(super) enum Takeover {
 }
 
 /// Decides about a missing primary whose replica cannot get the votes. `successor` is that replica.
-pub(super) fn decide_takeover<'a>(
+pub(crate) fn decide_takeover<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &MissingPrimary<'_, 'a>,
@@ -98,7 +98,7 @@ fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
 }
 
 /// Whether the primary may have received keys that its replicas lack, and their source has deleted.
-pub(super) fn may_have_migrated_keys_alone(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+pub(crate) fn may_have_migrated_keys_alone(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let has_open_slots = |m: &&Member<'_>| m.node().is_some_and(NodeReport::is_moving_slots);
     let migrates_with_it = |n: &NodeReport| {
         let mut jobs = n.slot_migrations.iter().filter(|job| job.other.as_ref() == Some(primary.id));

@@ -3,23 +3,21 @@
 
 use std::collections::BTreeSet;
 
+use super::declared_dead;
+use super::missing_primaries::{MissingPrimary, evidence_about, has_no_data, possibly_alive_replicas};
 use crate::model::Slots;
 use crate::model::ids::short_id;
-use crate::plan::analysis::declared_dead;
-use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, evidence_about, has_no_data, possibly_alive_replicas,
-};
 use crate::view::ClusterView;
 
 /// Whether replicas with keys reply, and all of them are stale. Valkey elects none of them.
-pub(super) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
+pub(crate) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
     let mut copies = primary.replicas.iter().filter(|m| m.node().is_some_and(|n| n.keys > 0)).peekable();
     copies.peek().is_some() && copies.all(|m| m.is_stale())
 }
 
 /// Returns which of these nodes are not proven dead, and what a user may do about it. The result is
 /// `None` if all are, or if one of them evidently runs.
-pub(super) fn explain_unconfirmed_failures(
+pub(crate) fn explain_unconfirmed_failures(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
     why: &str,
