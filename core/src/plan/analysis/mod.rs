@@ -24,6 +24,7 @@ pub(crate) mod prestarted;
 pub mod purge;
 pub(crate) mod reach;
 pub mod requested_hand_over;
+pub(crate) mod rival_epochs;
 pub mod services;
 pub(crate) mod settings;
 pub(crate) mod shards;

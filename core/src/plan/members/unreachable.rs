@@ -14,12 +14,16 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Worker};
 use crate::plan::analysis::members::{is_missing, is_silent};
 use crate::plan::analysis::missing_primaries::{answering_owners, election_quorum, missing_primaries};
+use crate::plan::analysis::rival_epochs::epoch_to_exceed;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     // An operator that reaches only a minority of the slot owners may itself be cut off.
-    if v.snapshot.recorded.formation_complete && answering_owners(v).count() >= election_quorum(v) {
+    let has_majority = answering_owners(v).count() >= election_quorum(v);
+    // A replica that was elected behind a cut would take the slots on its return, and then be ended.
+    let may_be_outranked = epoch_to_exceed(v).is_some();
+    if v.snapshot.recorded.formation_complete && has_majority && !may_be_outranked {
         let owners: Vec<_> = missing_primaries(v).into_iter().filter_map(|primary| primary.address).collect();
         let others = v.all_members().filter(|m| m.pod.ip.is_none_or(|ip| !owners.contains(&ip)));
         plan.steps.extend(others.filter_map(|m| delete_if_unreachable(v, m)));

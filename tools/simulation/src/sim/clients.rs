@@ -31,8 +31,8 @@ pub struct Clients {
     pub dropped: BTreeSet<u16>,
     /// Number of acknowledged writes.
     pub acknowledged_writes: u64,
-    /// Released nodes that were promoted because no other copy was left. Writes to them are lost
-    /// when they end.
+    /// Released nodes that were promoted because no other copy was left, and nodes that were given
+    /// up. Writes to them are lost when they end.
     pub(crate) last: BTreeSet<NodeId>,
     /// Whether the clients write.
     pub(crate) writing: bool,
@@ -110,6 +110,13 @@ impl Clients {
                 valkey.nodes.values().filter(|n| n.id != owner && n.lineage == lineage).collect();
             let linked = |n: &&Node| n.repl.up && n.repl.partner.as_ref() == Some(&owner);
             if !others.is_empty() && !others.iter().any(linked) {
+                return;
+            }
+            // Behind a one-way cut, Valkey may elect the replica that the write has not reached.
+            let worker = &valkey.nodes[&owner].worker;
+            let is_cut_off =
+                |n: &Node| !valkey.reach(worker, Some(&n.worker)) || !valkey.reach(&n.worker, Some(worker));
+            if others.iter().any(|n| !valkey.is_absent(n) && !linked(n) && is_cut_off(n)) {
                 return;
             }
             let known = self.acknowledged.entry(slot).or_insert(0);

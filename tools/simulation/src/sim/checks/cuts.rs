@@ -71,6 +71,7 @@ impl World {
         let copies = self.valkey.nodes.values().filter(|node| node.lineage == lineage);
         self.watch.cuts.given_up.extend(copies.map(|node| node.id.clone()));
         self.clients.excuse(&self.valkey, &self.watch.cuts.given_up);
+        self.clients.last.extend(self.watch.cuts.given_up.iter().cloned());
     }
 
     /// Notes that a primary is replaced although it may go on accepting writes, as the spec allows.

@@ -367,7 +367,7 @@ impl World {
     }
 
     /// Whether other nodes own all its slots with newer epochs.
-    fn superseded(&self, node: &crate::sim::valkey::Node) -> bool {
+    pub(crate) fn superseded(&self, node: &crate::sim::valkey::Node) -> bool {
         // A node without data loses nothing, whatever the epochs are.
         let newer = |n: &&crate::sim::valkey::Node| n.epoch > node.epoch || node.data.is_empty();
         let newer = self.valkey.nodes.values().filter(|n| n.leads() && n.id != node.id).filter(newer);
