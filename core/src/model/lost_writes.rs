@@ -93,10 +93,36 @@ pub struct Absence {
     pub shard: Shard,
     /// Whether it was the primary then.
     pub was_primary: bool,
+    /// The slots that it owned then. They may have moved to other shards since.
+    pub slots: Slots,
     /// Its number of changes to keys then, if that is known.
     pub changes: Option<u64>,
+    /// Its writes, if it has returned while no primary of its shard replied. It may end before one does.
+    pub uncompared: Option<WriteHistory>,
     /// Whether it has returned, and its writes were compared with those of the primary.
     pub is_compared: bool,
+}
+
+impl Absence {
+    /// Compares the writes that a former primary has returned with, until a loss is found. `slots`
+    /// are those that the two nodes own now.
+    pub fn compare(
+        &mut self,
+        own: &WriteHistory,
+        successor: &WriteHistory,
+        slots: &Slots,
+        at: Moment,
+    ) -> Option<LostWrites> {
+        let extent = own.lost_for(successor, self.changes).filter(|_| !self.is_compared)?;
+        self.is_compared = true;
+        Some(LostWrites {
+            at,
+            pod: self.pod.clone(),
+            shard: self.shard,
+            slots: slots.or(&self.slots),
+            extent,
+        })
+    }
 }
 
 /// The writes that a former primary has returned with.

@@ -5,7 +5,7 @@ use crate::model::history::ObservationHistory;
 use crate::model::lost_writes::{Absence, LossHistory, LostWrites};
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
-use crate::model::{NodeReport, Observed, Pod, Role, Shard, Snapshot};
+use crate::model::{NodeReport, Observed, Pod, Role, Shard, Slots, Snapshot};
 
 /// How long a loss is remembered, in milliseconds. The status cannot be written while the API
 /// server is away, and a standby reports what it has seen only when it is the leader.
@@ -23,11 +23,12 @@ pub(super) fn record_losses(past: &mut ObservationHistory, s: &Snapshot, reports
     for node in reports {
         compare_returned(&mut past.losses, s, node);
     }
+    compare_remembered(&mut past.losses, s);
     past.losses.found.retain(|loss| s.now.since(loss.at) < REMEMBERED_MS);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
-    past.losses.absent.retain(|id, _| {
+    past.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
-        is_listed || past.departed.contains_key(id)
+        is_listed || past.departed.contains_key(id) || absence.uncompared.is_some()
     });
 }
 
@@ -36,6 +37,8 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
         pod: pod.name.clone(),
         shard: pod.shard,
         was_primary,
+        slots: Slots::none(),
+        uncompared: None,
         changes: s.history.last_contacts.get(&pod.uid).map(|contact| contact.changes),
         is_compared: false,
     };
@@ -47,6 +50,7 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
                     let known = past.losses.absent.entry(id.clone()).or_insert_with(|| absence(pod, false));
                     if !known.is_compared {
                         known.was_primary |= !peer.slots.is_empty() || pod.role_label.is_some();
+                        known.slots = known.slots.or(&peer.slots);
                     }
                 }
             }
@@ -68,7 +72,11 @@ fn has_unseen_failover(past: &ObservationHistory, pod: &Pod, node: &NodeReport) 
 /// may go on accepting writes, and is compared again.
 fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     let Some(absence) = losses.absent.get_mut(&node.id) else { return };
-    let Some((primary, is_complete)) = primary_of(s, absence.shard) else { return };
+    let Some((primary, is_complete)) = primary_of(s, absence.shard) else {
+        absence.uncompared = absence.was_primary.then(|| node.write_history.clone());
+        return;
+    };
+    absence.uncompared = None;
     if primary.id == node.id {
         if !absence.was_primary && !absence.is_compared {
             absence.is_compared = true;
@@ -82,25 +90,25 @@ fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     }
     let (own, theirs) = (&node.write_history, &primary.write_history);
     let has_led = absence.was_primary || own.has_branched_from(theirs);
-    if has_led
-        && !absence.is_compared
-        && let Some(extent) = own.lost_for(theirs, absence.changes)
-    {
-        let slots = primary.slots().or(node.slots());
-        losses.found.push(LostWrites {
-            at: s.now,
-            pod: absence.pod.clone(),
-            shard: absence.shard,
-            slots,
-            extent,
-        });
-        absence.is_compared = true;
+    if has_led {
+        losses.found.extend(absence.compare(own, theirs, &primary.slots().or(node.slots()), s.now));
     }
     if let Role::Replica { link, .. } = node.role {
         absence.is_compared |= has_led;
         let is_labelled = s.kubernetes.pods.get(&absence.pod).is_some_and(|pod| pod.role_label.is_some());
         if link.in_sync() && !is_labelled && !s.history.copies.silent_owners.contains(&node.id) {
             losses.absent.remove(&node.id);
+        }
+    }
+}
+
+/// Compares the former primaries that have come and gone while their successors did not reply.
+fn compare_remembered(losses: &mut LossHistory, s: &Snapshot) {
+    for absence in losses.absent.values_mut() {
+        if let Some((primary, _)) = primary_of(s, absence.shard)
+            && let Some(own) = absence.uncompared.take()
+        {
+            losses.found.extend(absence.compare(&own, &primary.write_history, primary.slots(), s.now));
         }
     }
 }

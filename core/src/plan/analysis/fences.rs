@@ -16,6 +16,9 @@ pub(crate) struct Rivals {
     pub silent: u64,
     /// The number of linked ones in the failure domain of the member.
     beside: u64,
+    /// For a replica, the number of members in its failure domain that are not in sync yet. They
+    /// would sync with it after its election behind a cut.
+    pub joining: u64,
     /// Whether one is on another worker, so that a cut can come between them.
     is_apart: bool,
 }
@@ -23,8 +26,9 @@ pub(crate) struct Rivals {
 impl Rivals {
     /// Finds the rivals of a member whose shard has a primary that replies.
     pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
-        let mut rivals = Self { linked: 0, silent: 0, beside: 0, is_apart: false };
-        let Some((_, primary)) = v.primary(member.pod.shard) else { return rivals };
+        let mut rivals = Self { linked: 0, silent: 0, beside: 0, joining: 0, is_apart: false };
+        let Some((leader, primary)) = v.primary(member.pod.shard) else { return rivals };
+        let is_replica = leader.pod.uid != member.pod.uid;
         for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
             if is_linked(other, primary) {
                 rivals.linked += 1;
@@ -32,6 +36,8 @@ impl Rivals {
             } else if may_hold_copy(v, other) {
                 rivals.silent += 1;
             } else {
+                let is_beside = other.node().is_some() && domains.of(other) == domains.of(member);
+                rivals.joining += u64::from(is_replica && is_beside);
                 continue;
             }
             rivals.is_apart |= other.pod.worker != member.pod.worker;

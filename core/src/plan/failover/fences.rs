@@ -109,7 +109,7 @@ fn decide<'a>(
     let expires_after_ms = (spread == Spread::Wide).then(|| u64::from(s.desired.node_timeout_ms()));
     Decision::Hold(Fence {
         open,
-        closed: open.closed(needed),
+        closed: open.closed(needed + rivals.joining),
         expires_after_ms,
         replicated_slot: primary.slots().iter().next().filter(|_| !leads),
     })

@@ -184,14 +184,11 @@ impl World {
             || faults.stale_pods.is_some();
         let is_backing_off =
             self.operators.iter().any(|o| o.failures_until.is_some_and(|until| self.now < until));
-        if !self.has_acting_leader() || has_faults || !valkey.hidden.is_empty() {
+        let has_busy_node = valkey.nodes.values().any(Node::is_blocked);
+        if !self.has_acting_leader() || has_faults || !valkey.hidden.is_empty() || has_busy_node {
             self.watch.cuts.hindered_at = self.now;
         }
-        if !is_whole
-            || is_backing_off
-            || !valkey.one_way_cuts.is_empty()
-            || valkey.nodes.values().any(Node::is_blocked)
-        {
+        if !is_whole || is_backing_off || !valkey.one_way_cuts.is_empty() {
             self.watch.cuts.disturbed_at = self.now;
         }
         let cuts = &self.watch.cuts;
