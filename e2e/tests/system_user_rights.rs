@@ -78,6 +78,8 @@ async fn work(node: &dyn Node, other: SocketAddr) {
     let _ = commands::acl_list(node).await;
     let _ = commands::acl_deluser(node, "app").await;
     let _ = node.call(&["CLIENT", "KILL", "TYPE", "pubsub"]).await;
+    let _ = node.call(&["READONLY"]).await;
+    let _ = node.call(&["XREAD", "BLOCK", "1", "STREAMS", "fence", "$"]).await;
     let _ = pause::send(node, &guard_commands::admit(1, 1)).await;
     let _ = commands::disconnect_replicas(node, |_| true).await;
     let _ = commands::memory_usage(node, 0, &[&b"key".to_vec()]).await;

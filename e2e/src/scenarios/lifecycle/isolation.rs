@@ -137,7 +137,8 @@ async fn used_addresses(
         ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
         let gap = report.longest_gap();
         ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
-        own_keys(cluster, &report.run).await?;
+        // A replica that moves to improve the spread is a third copy for a while.
+        eventually("two copies of each key", LIMIT, async || own_keys(cluster, &report.run).await).await?;
     }
     context.say(format_args!(
         "{reused} addresses of a namesake used again: never an id, a link, a key or a write of the other"
