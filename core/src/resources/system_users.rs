@@ -44,8 +44,8 @@ const KEY_MIGRATION_RIGHTS: &str = "+migrate +select +restore-asking +memory|usa
 const PACING_RIGHTS: &str = "+client|pause +client|unpause +client|list +wait";
 /// Permissions for the fence of a replica, which waits for a key that does not exist.
 const FENCE_RIGHTS: &str = "+readonly +xread";
-/// The last of these. A node that has it has all permissions of a fence.
-pub const FENCE_RIGHT: &str = "+xread";
+/// The permissions that a fence needs and that the operator of an earlier release may lack.
+pub const NEEDED_FOR_FENCE: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
 
 /// Permissions for function libraries. Each node has its own, and the operator copies them to every
 /// other primary. Without `fcall`: the operator runs none of them.

@@ -9,7 +9,7 @@ use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::fences::{Rivals, is_closed, is_linked, may_hold_fences};
-use crate::resources::system_users::{FENCE_RIGHT, OPERATOR_USER};
+use crate::resources::system_users::{NEEDED_FOR_FENCE, OPERATOR_USER};
 use crate::view::{ClusterView, Member};
 
 /// What to do about the fence of a node.
@@ -116,8 +116,8 @@ fn decide<'a>(
 }
 
 /// Whether the operator may run the commands of a fence. On a node of an earlier release it first
-/// has to give itself the permission.
+/// has to give itself the permissions.
 fn allows_fence(node: &NodeReport) -> bool {
     let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
-    rules.is_some_and(|rules| rules.contains(FENCE_RIGHT))
+    rules.is_some_and(|rules| NEEDED_FOR_FENCE.iter().all(|right| rules.contains(*right)))
 }
