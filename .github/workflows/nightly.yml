@@ -1,5 +1,5 @@
-# Tests that take too long for every change: every scenario as often as its measurements need, and
-# three scenarios on the oldest supported Kubernetes.
+# Tests that take too long for every change: every scenario as often as its measurements need,
+# three scenarios on the oldest supported Kubernetes, and 10,000 simulated runs.
 name: nightly
 on:
   schedule:
@@ -28,3 +28,17 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/sandbox
       - run: sudo env "PATH=$PATH" "HOME=$HOME" cargo sandbox test --suite full
+  simulation:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: >-
+          cargo test --workspace --locked --test simulation random_runs
+          --config profile.dev.package.valkey-cluster-core.opt-level=3
+          --config profile.dev.package.simulation.opt-level=3
+        env:
+          RUNS: "10000"

@@ -18,8 +18,10 @@ pub fn root() -> PathBuf {
 /// Variable that makes [`cargo`] compile the packages of this repository with optimisation. Set for
 /// `cargo ci` and the full suite, which compute for longer than that takes.
 pub const OPTIMISED: &str = "VALKEY_SANDBOX_OPTIMISED";
-/// The packages that compute. `Cargo.toml` says why they are not optimised otherwise.
-const COMPUTING: [&str; 4] = ["valkey-cluster-core", "valkey-cluster-operator", "simulation", "testkit"];
+/// The packages that compute, with their `opt-level`. `Cargo.toml` says why they are not optimised
+/// otherwise. Simulated runs take 1.7 times as long at level 1 as at level 3.
+const COMPUTING: [(&str, u8); 4] =
+    [("valkey-cluster-core", 3), ("simulation", 3), ("valkey-cluster-operator", 1), ("testkit", 1)];
 
 /// Returns a command for the cargo that runs this program, in the root of the repository. Removes
 /// the package variables that `cargo run` sets: build scripts read them, and their dependents would
@@ -47,8 +49,8 @@ pub fn cargo_for(optimised: bool) -> Command {
 /// Sets the profile of a build that is used once and for long: the libraries that compute are
 /// optimised, and nothing is prepared for a debugger or for a later build.
 fn optimise(cargo: &mut Command) {
-    for package in COMPUTING {
-        for setting in ["opt-level=1", "codegen-units=2"] {
+    for (package, level) in COMPUTING {
+        for setting in [&format!("opt-level={level}"), "codegen-units=2"] {
             cargo.arg("--config").arg(format!("profile.dev.package.{package}.{setting}"));
         }
     }
