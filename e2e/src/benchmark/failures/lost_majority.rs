@@ -1,5 +1,5 @@
-//! Measures the loss of a worker with half of the primaries or more, in clusters on two workers with
-//! full and busy nodes. Valkey alone never recovers from that, so there is no baseline.
+//! Measures the loss of either worker in clusters on two workers, with full and busy nodes. Valkey
+//! alone never recovers from the loss of half of its primaries, so there is no baseline.
 
 use std::time::Duration;
 
@@ -26,15 +26,24 @@ pub(in crate::benchmark) const WITH_LEADER: Measurement = Measurement {
 /// The number of clusters in one round. Each has a client that writes at full speed.
 const AT_ONCE: usize = 3;
 
+/// The shapes with more primaries on one worker than on the other, so that it matters which is lost.
+const UNEVEN: [Shape; AT_ONCE] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
+
 async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {
     let shapes = [&SHAPES[..], &[Shape::safe(1, 1)]].concat();
     for loss in [WorkerLoss::Power, WorkerLoss::Cable] {
         let round = Round { loss, with_leader, with_most_primaries: true, is_loaded: true };
         for some in shapes.chunks(AT_ONCE) {
-            for outcome in round.run(context, some).await? {
-                add_rows(table, round, &outcome)?;
-            }
+            measure_round(context, table, round, some).await?;
         }
+        measure_round(context, table, Round { with_most_primaries: false, ..round }, &UNEVEN).await?;
+    }
+    Ok(())
+}
+
+async fn measure_round(context: &TestContext, table: &Table, round: Round, shapes: &[Shape]) -> Result<()> {
+    for outcome in round.run(context, shapes).await? {
+        add_rows(table, round, &outcome)?;
     }
     Ok(())
 }
