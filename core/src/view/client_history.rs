@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::model::client_history::{Announced, ClientHistory, PrimaryRecord};
 use crate::model::external::ServiceTarget;
 use crate::model::ids::{Moment, NodeId, Shard};
+use crate::model::leadership::LeadershipState;
 use crate::model::node::{NodeReport, one_per_peer_list};
 use crate::model::pod::Pod;
 use crate::model::snapshot::Snapshot;
@@ -33,6 +34,24 @@ pub(super) fn record_clients(past: &mut ClientHistory, s: &Snapshot) {
     record_services(past, s);
     record_visits(past, s);
     record_unsettled_nodes(past, s);
+    record_work_of_leader(past, s);
+}
+
+/// Milliseconds after which a standby assumes that the leader has closed the connections that were
+/// due. That is twice the time after which it would have taken the Lease from a dead one.
+const LEFT_TO_LEADER_MS: i64 = 30_000;
+
+/// Keeps a standby from waiting for what the leader has long done, and from repeating it when it
+/// takes over. No node reports when it has closed its connections.
+fn record_work_of_leader(past: &mut ClientHistory, s: &Snapshot) {
+    if s.leadership != LeadershipState::Standby {
+        return;
+    }
+    let done_by = s.now.plus_ms(-LEFT_TO_LEADER_MS);
+    for (_, node) in members(s) {
+        let closed_at = past.closed_at.entry(node.id.clone()).or_insert(done_by);
+        *closed_at = done_by.max(*closed_at);
+    }
 }
 
 impl ClientHistory {
