@@ -271,6 +271,7 @@ fn assemble_report(
         modules: info.modules(),
         keys: info.keys()?,
         redirects: info.errors("MOVED"),
+        hand_overs: cluster.hand_overs,
         loading: info.is_loading(),
         replication_enabled: admitted,
         users: None,

@@ -17,6 +17,10 @@ pub const RENEWAL_MS: u64 = 1_500;
 /// Milliseconds after its last renewal at which a fence closes.
 pub const CLOSES_AFTER_MS: u64 = 3_000;
 
+/// The part of [`CLOSES_AFTER_MS`] that is a second wait. A node that was busy during the first one
+/// uses it to read the renewal and the acknowledgements of its replicas.
+pub const LAST_WAIT_MS: u64 = 500;
+
 /// Seconds without an acknowledgement after which a closed fence no longer counts a replica.
 /// Replicas acknowledge once a second, so that 1 would also exclude healthy ones.
 pub const LAG_S: u64 = 2;

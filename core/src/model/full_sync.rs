@@ -53,6 +53,8 @@ pub struct CopyHistory {
     pub attempts: BTreeMap<NodeId, SyncAttempts>,
     /// Slot owners that did not reply. One that comes back as a replica was deposed while it ran.
     pub silent_owners: BTreeSet<NodeId>,
+    /// The slot owners that did reply, as they were last seen.
+    pub leading: BTreeMap<NodeId, LeadingNode>,
     /// Replicas that were last seen outside of `silent_owners`. A role label that still calls one
     /// of them deposed is outdated.
     pub sound_replicas: BTreeSet<NodeId>,
@@ -64,6 +66,17 @@ pub struct CopyHistory {
     pub copying_since: BTreeMap<NodeId, Moment>,
     /// The last full sync that completed, or a running one that is slower already.
     pub measured: Option<MeasuredSync>,
+}
+
+/// What tells a failover from a hand-over, when a slot owner is next seen as a replica.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LeadingNode {
+    /// The id of its replication stream.
+    pub stream: String,
+    /// How often it has been asked to hand over.
+    pub hand_overs: u64,
+    /// When that number last changed, as long as that hand-over may still be running.
+    pub asked_at: Option<Moment>,
 }
 
 /// The full syncs that were requested from one primary.

@@ -67,6 +67,10 @@ pub struct ObservationHistory {
     /// The highest config epoch when a primary was last lost, until all former primaries reply or are
     /// gone.
     pub epoch_before_loss: Option<u64>,
+    /// Whether an atomic slot migration may have been running at that loss.
+    pub was_migrating_at_loss: bool,
+    /// When an atomic slot migration was last started, or seen running.
+    pub migrating_at: Option<Moment>,
     /// Nodes that may have accepted writes unseen, and the writes that they returned with.
     pub losses: LossHistory,
     /// Pods whose nodes refuse writes because their memory is full.
@@ -235,6 +239,10 @@ impl ObservationHistory {
             Step::Node(NodeStep::HandOver { on, .. }) => (on, None),
             Step::Node(NodeStep::AcceptStale { on }) => {
                 self.copies.behind.remove(&on.node);
+                return;
+            }
+            Step::Node(NodeStep::MigrateSlots { .. }) => {
+                self.migrating_at = Some(now);
                 return;
             }
             Step::Node(NodeStep::CloseClients { on, .. }) => {

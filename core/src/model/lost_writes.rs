@@ -87,8 +87,8 @@ pub struct LossHistory {
 /// A member that fell silent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Absence {
-    /// Its Pod.
-    pub pod: PodName,
+    /// Its Pod, unless that was deleted before this process started.
+    pub pod: Option<PodName>,
     /// Its shard.
     pub shard: Shard,
     /// Whether it was the primary then.
@@ -113,7 +113,14 @@ impl Absence {
         slots: &Slots,
         at: Moment,
     ) -> Option<LostWrites> {
-        let extent = own.lost_for(successor, self.changes).filter(|_| !self.is_compared)?;
+        self.conclude(own.lost_for(successor, self.changes)?, slots, at)
+    }
+
+    /// Returns the loss of a former primary, unless one was found before.
+    pub fn conclude(&mut self, extent: Extent, slots: &Slots, at: Moment) -> Option<LostWrites> {
+        if self.is_compared {
+            return None;
+        }
         self.is_compared = true;
         Some(LostWrites {
             at,
@@ -130,8 +137,8 @@ impl Absence {
 pub struct LostWrites {
     /// When they were found.
     pub at: Moment,
-    /// The Pod of the former primary.
-    pub pod: PodName,
+    /// The Pod of the former primary, if it is known.
+    pub pod: Option<PodName>,
     /// Its shard.
     pub shard: Shard,
     /// The slots of the shard.

@@ -116,6 +116,8 @@ pub struct NodeReport {
     pub keys: u64,
     /// Number of `MOVED` replies since its start.
     pub redirects: u64,
+    /// How often a replica has asked it to hand over (`CLUSTER FAILOVER` without options).
+    pub hand_overs: u64,
     /// Whether the node loads its data and cannot serve.
     pub loading: bool,
     /// Whether the replication user is enabled, which the operator does when it adopts the process.

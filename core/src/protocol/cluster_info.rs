@@ -21,6 +21,8 @@ pub struct ClusterInfo {
     pub current_epoch: u64,
     /// Its own configuration epoch; for a replica that of its primary.
     pub my_epoch: u64,
+    /// The requests to hand over that it has received from replicas.
+    pub hand_overs: u64,
 }
 
 impl ClusterInfo {
@@ -35,6 +37,8 @@ impl ClusterInfo {
             size: info.number("cluster_size")?,
             current_epoch: info.number("cluster_current_epoch")?,
             my_epoch: info.number("cluster_my_epoch")?,
+            // Valkey leaves out the counters of messages that it has never received.
+            hand_overs: info.number("cluster_stats_messages_mfstart_received").unwrap_or(0),
         })
     }
 

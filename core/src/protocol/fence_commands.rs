@@ -3,12 +3,8 @@
 
 use super::guard_commands::{Burst, burst, switch_key_in, wait};
 use crate::model::Slots;
-use crate::model::fence::{CLOSES_AFTER_MS, Fence, WriteCondition};
+use crate::model::fence::{CLOSES_AFTER_MS, Fence, LAST_WAIT_MS, WriteCondition};
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
-
-/// Milliseconds of a second wait. A node that was busy during the first one uses them to read the
-/// renewal and the acknowledgements of its replicas.
-const LAST_WAIT_MS: u64 = 500;
 
 /// Returns the command that disarms the fence on the connection with this id. It also stands before
 /// the first fence, because its statistics show that fences are renewed.

@@ -42,7 +42,8 @@ fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
 }
 
 fn loss_of_former_primary(lost: &LostWrites) -> Loss {
-    let (shard, pod) = (lost.shard, &lost.pod);
+    let shard = lost.shard;
+    let pod = lost.pod.as_ref().map_or("a node whose Pod no longer exists", PodName::as_str);
     let message = match lost.extent {
         Extent::Bytes(bytes) => format!(
             "Writes to shard {shard} were lost: {pod} was replaced as the primary during a network cut or a \
@@ -115,7 +116,7 @@ mod tests {
     use crate::model::Shard;
 
     fn lost(at_ms: i64, slots: &str) -> LostWrites {
-        let (pod, slots) = (PodName::new("p"), slots.parse().unwrap());
+        let (pod, slots) = (Some(PodName::new("p")), slots.parse().unwrap());
         LostWrites { at: Moment(at_ms), pod, shard: Shard(0), slots, extent: Extent::Unknown }
     }
 

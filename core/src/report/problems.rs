@@ -12,8 +12,8 @@ use super::scheduler_messages::with_related_fields;
 use super::standstill::{failing_step, no_progress};
 use crate::api::{Severity, StatusReason};
 use crate::model::{
-    BlockReason, Blocked, Moment, Observed, Phase, Pod, ProbeFailure, Proposal, Scheduling, Stage,
-    StepFailure, StepKind,
+    BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Stage,
+    StepFailure, StepKind, StepResult,
 };
 use crate::report::types::{Problem, short_list};
 use crate::view::ClusterView;
@@ -56,7 +56,13 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     health.ready.len() == usize::from(health.view.snapshot.desired.shards)
         && health.view.snapshot.recorded.restore.is_none()
         && health.problems.iter().all(|t| t.is_mild(health.view))
+        && !health.done.iter().any(leaves_fence_closed)
         && (is_settled || only_a_round_is_left(health))
+}
+
+/// Whether a fence could not be opened. Opening one is routine, and counts only if it fails.
+fn leaves_fence_closed(result: &StepResult) -> bool {
+    result.proposal.step.keeps_serving() && result.outcome != Outcome::Done
 }
 
 /// Whether all that is unsettled belongs to a round. While slots change their owner, the reports of

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::full_sync::{CopyHistory, MeasuredSync, SyncAttempts};
-use crate::model::history::{ObservationHistory, SyncRecord};
+use crate::model::full_sync::{CopyHistory, LeadingNode, MeasuredSync, SyncAttempts};
+use crate::model::history::{HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::node::{NodeReport, Role, one_per_peer_list};
 use crate::model::pod::{Pod, RoleLabel};
@@ -25,6 +25,8 @@ pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
         s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)));
     let nodes: Nodes<'_> = replies.map(|(pod, node)| (&node.id, (pod, node))).collect();
     record_attempts(&mut past.copies, &nodes, s);
+    record_unseen_failovers(&mut past.copies, &nodes);
+    record_leading(&mut past.copies, &nodes, s.now);
     record_silent_owners(&mut past.copies, &nodes, s);
     record_behind(&mut past.copies, &past.synced, &nodes, s.now);
     record_durations(&mut past.copies, &nodes, s.now);
@@ -44,6 +46,7 @@ impl CopyHistory {
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.attempts.retain(|id, _| is_known(id));
         self.silent_owners.retain(&is_known);
+        self.leading.retain(|id, _| is_known(id));
         self.sound_replicas.retain(&is_known);
         self.unlinked_since.retain(|id, _| is_known(id));
         self.behind.retain(&is_known);
@@ -98,6 +101,36 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
                 (attempts.failures, attempts.overflows) = (0, syncs.overflows);
             }
         }
+    }
+}
+
+/// Records the primaries that were deposed between two observations, as when this process was frozen.
+fn record_unseen_failovers(past: &mut CopyHistory, nodes: &Nodes<'_>) {
+    for (id, (pod, node)) in nodes {
+        let Some((before, successor)) = past.leading.get(id).zip(primary_of(node, nodes)) else { continue };
+        let has_handed_over = before.hand_overs != node.hand_overs || before.asked_at.is_some();
+        let branch = successor.write_history.branch.as_ref();
+        let was_replaced = branch.is_some_and(|branch| branch.id == before.stream);
+        if was_replaced && !has_handed_over && !pod.terminating {
+            past.silent_owners.insert((*id).clone());
+        }
+    }
+}
+
+fn record_leading(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
+    for (id, (_, node)) in nodes {
+        let before = past.leading.remove(id);
+        if node.slots().is_empty() {
+            continue;
+        }
+        let asked_at = match before {
+            Some(before) if before.hand_overs == node.hand_overs => {
+                before.asked_at.filter(|at| now.since(*at) <= HAND_OVER_MS)
+            }
+            Some(_) | None => (node.hand_overs > 0).then_some(now),
+        };
+        let stream = node.write_history.end.id.clone();
+        past.leading.insert((*id).clone(), LeadingNode { stream, hand_overs: node.hand_overs, asked_at });
     }
 }
 

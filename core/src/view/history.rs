@@ -152,15 +152,22 @@ fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &
     past.lost_primaries = lost;
 }
 
+/// Milliseconds within which a pass follows a cut, even if the one before has waited for lost nodes.
+const LOSS_NOTICED_MS: i64 = 10_000;
+
 /// Records the highest epoch when a primary is lost. An operator that has not seen that takes the
 /// epoch at which it first sees the silent Pod, which can only be higher.
 fn record_epoch_before_loss(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_silent_primary =
         |pod: &Pod| pod.role_label.is_some() && past.unreachable_since.contains_key(&pod.uid);
+    if reports.iter().any(|node| node.runs_slot_migration()) {
+        past.migrating_at = Some(s.now);
+    }
     let has_new_loss = past.lost_primaries.values().any(|since| *since == s.now);
     if past.primary_missing_since.is_none() && !s.kubernetes.pods.values().any(is_silent_primary) {
-        past.epoch_before_loss = None;
+        (past.epoch_before_loss, past.was_migrating_at_loss) = (None, false);
     } else if has_new_loss || past.epoch_before_loss.is_none() {
+        past.was_migrating_at_loss |= past.migrating_at.is_some_and(|at| s.now.since(at) < LOSS_NOTICED_MS);
         let lines = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.values());
         past.epoch_before_loss =
             lines.map(|peer| peer.epoch).chain(reports.iter().map(|node| node.epoch)).max();

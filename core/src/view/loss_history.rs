@@ -2,10 +2,10 @@
 //! writes of their shard's primary.
 
 use crate::model::history::ObservationHistory;
-use crate::model::lost_writes::{Absence, LossHistory, LostWrites};
+use crate::model::lost_writes::{Absence, Extent, LossHistory, LostWrites};
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
-use crate::model::{NodeReport, Observed, Pod, Role, Shard, Slots, Snapshot};
+use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, Slots, Snapshot};
 
 /// How long a loss is remembered, in milliseconds. The status cannot be written while the API
 /// server is away, and a standby reports what it has seen only when it is the leader.
@@ -17,6 +17,7 @@ pub(super) fn record_losses(past: &mut ObservationHistory, s: &Snapshot, reports
         return;
     }
     record_absences(past, s, reports);
+    record_unknown_podless(&mut past.losses, s);
     if past.losses.absent.is_empty() && past.losses.found.is_empty() {
         return;
     }
@@ -24,17 +25,20 @@ pub(super) fn record_losses(past: &mut ObservationHistory, s: &Snapshot, reports
         compare_returned(&mut past.losses, s, node);
     }
     compare_remembered(&mut past.losses, s);
-    past.losses.found.retain(|loss| s.now.since(loss.at) < REMEMBERED_MS);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
+    record_locked_out(&mut past.losses, s, &lists);
+    past.losses.found.retain(|loss| s.now.since(loss.at) < REMEMBERED_MS);
     past.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
-        is_listed || past.departed.contains_key(id) || absence.uncompared.is_some()
+        let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
+        let awaits_comparison = absence.uncompared.is_some() && has_shard();
+        is_listed || past.departed.contains_key(id) || awaits_comparison
     });
 }
 
 fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let absence = |pod: &Pod, was_primary: bool| Absence {
-        pod: pod.name.clone(),
+        pod: Some(pod.name.clone()),
         shard: pod.shard,
         was_primary,
         slots: Slots::none(),
@@ -63,6 +67,40 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
     }
 }
 
+/// Records the former primaries that return without a Pod, and were replaced before this process
+/// started. Only the replication stream shows their shard and their loss.
+fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
+    for node in s.valkey.podless_nodes.values().filter_map(Observed::reported) {
+        let own = &node.write_history;
+        for shard in s.desired.shards() {
+            let Some((primary, _)) = primary_of(s, shard) else { continue };
+            if let Some(Extent::Bytes(_)) = own.lost_for(&primary.write_history, None) {
+                losses.absent.entry(node.id.clone()).or_insert(Absence {
+                    pod: None,
+                    shard,
+                    was_primary: true,
+                    slots: Slots::none(),
+                    changes: None,
+                    uncompared: None,
+                    is_compared: false,
+                });
+            }
+        }
+    }
+}
+
+/// Records a possible loss for each former primary that other nodes reach again, and that refuses
+/// the operator because it has missed a password rotation.
+fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
+    for (id, absence) in losses.absent.iter_mut().filter(|(_, absence)| absence.was_primary) {
+        let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
+        let is_back = lists.iter().any(|node| node.peers.get(id).is_some_and(Peer::is_reached));
+        if refuses && is_back {
+            losses.found.extend(absence.conclude(Extent::Unknown, &Slots::none(), s.now));
+        }
+    }
+}
+
 fn has_unseen_failover(past: &ObservationHistory, pod: &Pod, node: &NodeReport) -> bool {
     let is_labelled = pod.role_label == Some(RoleLabel::Deposed) && !node.is_marked_stale();
     is_labelled || past.copies.silent_owners.contains(&node.id)
@@ -78,9 +116,10 @@ fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     };
     absence.uncompared = None;
     if primary.id == node.id {
-        if !absence.was_primary && !absence.is_compared {
-            absence.is_compared = true;
-            losses.found.extend(lost_to_returned(s, absence.shard, node));
+        if !absence.is_compared {
+            let lost = lost_to_returned(s, absence.shard, node);
+            absence.is_compared = lost.is_some() || !absence.was_primary;
+            losses.found.extend(lost);
         }
         // A member that does not reply may have replaced it.
         if is_complete {
@@ -95,7 +134,8 @@ fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     }
     if let Role::Replica { link, .. } = node.role {
         absence.is_compared |= has_led;
-        let is_labelled = s.kubernetes.pods.get(&absence.pod).is_some_and(|pod| pod.role_label.is_some());
+        let pod = absence.pod.as_ref().and_then(|name| s.kubernetes.pods.get(name));
+        let is_labelled = pod.is_some_and(|pod| pod.role_label.is_some());
         if link.in_sync() && !is_labelled && !s.history.copies.silent_owners.contains(&node.id) {
             losses.absent.remove(&node.id);
         }
@@ -119,7 +159,7 @@ fn lost_to_returned(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<L
     let pod = s.kubernetes.pods.values().find(|pod| pod.shard == shard && pod.is_labelled_primary())?;
     let loser = s.valkey.nodes.get(&pod.uid)?.reported().filter(|node| node.id != winner.id)?;
     let extent = loser.write_history.lost_for(&winner.write_history, None)?;
-    Some(LostWrites { at: s.now, pod: pod.name.clone(), shard, slots: winner.slots().clone(), extent })
+    Some(LostWrites { at: s.now, pod: Some(pod.name.clone()), shard, slots: winner.slots().clone(), extent })
 }
 
 /// Returns the slot owner of the shard with the highest epoch, and whether all members reply.

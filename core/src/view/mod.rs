@@ -161,6 +161,11 @@ impl<'a> ClusterView<'a> {
         self.all_members().filter_map(|m| m.node().map(|n| (m, n)))
     }
 
+    /// Returns the slot owners that reply.
+    pub fn responding_owners(&self) -> impl Iterator<Item = &'a NodeReport> {
+        self.responding().map(|(_, node)| node).filter(|node| !node.slots().is_empty())
+    }
+
     /// Returns the member whose node has this id.
     pub fn by_id(&self, id: &NodeId) -> Option<&Member<'a>> {
         self.ids.get(id)

@@ -117,6 +117,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     let link = ReplicationLink { up: true, syncing: false, offset: 100, idle_seconds: 0 };
     NodeReport {
         redirects: 0,
+        hand_overs: 0,
         id: id(shard, index),
         version: Version::new(9, 1, 4),
         uptime_ms: 60_000,

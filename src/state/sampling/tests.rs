@@ -81,6 +81,7 @@ impl Cluster {
         };
         NodeReport {
             redirects: 0,
+            hand_overs: 0,
             id: id(n),
             version: Version::new(9, 1, 2),
             uptime_ms: 0,

@@ -247,6 +247,7 @@ pub fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
         write_history: WriteHistory::default(),
         keys: 10,
         redirects: 0,
+        hand_overs: 0,
         loading: false,
         replication_enabled: true,
         users: Some(users_of_acl_file(&SystemUserHashes::default())),

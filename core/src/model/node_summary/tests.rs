@@ -40,6 +40,7 @@ const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 
 fn last(n: u8) -> NodeReport {
     NodeReport {
         redirects: 0,
+        hand_overs: 0,
         id: id(n),
         version: Version::new(9, 1, 2),
         uptime_ms: 1000,

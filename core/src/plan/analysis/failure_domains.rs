@@ -89,7 +89,18 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         reached.len() >= election_quorum(self.view) && domains.len() >= 2
     }
 
-    /// Whether the missing primaries are a majority, so that they can elect replicas on their side.
+    /// Returns the primaries that are missing and may still run.
+    pub(crate) fn missing(&self) -> &[MissingPrimary<'v, 'a>] {
+        &self.missing
+    }
+
+    /// Whether the missing primaries can elect replicas on their side. With fewer than three primaries, a
+    /// missing majority includes all of them.
+    pub(crate) fn can_elect_behind_cut(&self) -> bool {
+        self.is_majority_missing() && self.view.peer_lists().voters() >= 3
+    }
+
+    /// Whether the missing primaries are a majority, so that they go on by themselves.
     pub(crate) fn is_majority_missing(&self) -> bool {
         self.missing.len() >= election_quorum(self.view)
     }
@@ -105,9 +116,8 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
             }
         }
         // A replica that they elect in another domain would make their majority a wide one.
-        let can_elect = self.is_majority_missing() && self.view.peer_lists().voters() >= 3;
         let is_lost_elsewhere = |m: &Member<'a>| may_hold_copy(self.view, m) && self.of(m) != Some(domain);
-        if can_elect && self.view.all_members().any(is_lost_elsewhere) {
+        if self.can_elect_behind_cut() && self.view.all_members().any(is_lost_elsewhere) {
             return None;
         }
         Some(domain)

@@ -2,7 +2,9 @@
 //! closes.
 
 use super::failure_domains::FailureDomains;
-use super::missing_primaries::{MissingPrimary, evidence_about, may_hold_copy, possibly_alive_replicas};
+use super::missing_primaries::{
+    MissingPrimary, evidence_about, is_listed, may_hold_copy, may_run_unseen, possibly_alive_replicas,
+};
 use crate::model::fence::{HOLD_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{LeadershipState, NodeId, NodeReport, Slots, Snapshot};
@@ -42,12 +44,8 @@ impl Rivals {
             }
             rivals.is_apart |= other.pod.worker != member.pod.worker;
         }
-        // A process that is cut off from the API server does not know the newest Pods.
-        if !may_hold_fences(v.snapshot) && rivals.silent == 0 {
-            let may_run = |id: &&NodeId| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none();
-            if v.silent_copies(&primary.id).any(|id| may_run(&id)) {
-                (rivals.silent, rivals.is_apart) = (1, true);
-            }
+        if rivals.silent == 0 && v.silent_copies(&primary.id).any(|id| may_be_promoted(v, id, primary)) {
+            (rivals.silent, rivals.is_apart) = (1, true);
         }
         rivals
     }
@@ -57,6 +55,14 @@ impl Rivals {
     pub(crate) fn needed_replicas(&self) -> Option<u64> {
         self.is_apart.then(|| (self.beside + 1).min(self.linked + self.silent))
     }
+}
+
+/// Whether a silent replica may be promoted although its Pod does not show that: it was in sync and
+/// is leaving, or this process is cut off from the API server and does not know the newest Pods.
+fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
+    let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
+    (was_in_sync || !may_hold_fences(v.snapshot))
+        && evidence_about(v, replica, Slots::none()).proof_of_death(v).is_none()
 }
 
 /// Whether the member is this primary, or acknowledges its writes. One that is about to leave counts,
@@ -92,12 +98,11 @@ pub(crate) fn will_be_fenced<'a>(
 ) -> bool {
     let history = &v.snapshot.history;
     let Some(member) = primary.pod else { return false };
-    let was_armed = history.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed);
     let was_linked = |replica: &NodeId| {
         history.synced_with(replica, primary.id).is_some()
             && !history.copies.unlinked_since.contains_key(replica)
     };
-    if !was_armed || !was_linked(successor) {
+    if !was_armed(v, member) || !was_linked(successor) {
         return false;
     }
     // The fence has allowed for the replicas in the domain of the primary, and for no others.
@@ -109,8 +114,39 @@ pub(crate) fn will_be_fenced<'a>(
         }
         allowed_for.push(silent.address);
     }
-    let mut others = v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid);
-    others.all(|other| !may_hold_copy(v, other) || allowed_for.contains(&other.pod.ip))
+    // A member that has joined the cluster may have begun to sync, before anyone here heard of that.
+    let may_follow = |m: &&Member<'_>| may_hold_copy(v, m) || (may_run_unseen(v, m) && is_listed(v, m));
+    let others = v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid);
+    others.filter(may_follow).all(|other| allowed_for.contains(&other.pod.ip))
+}
+
+/// Whether every node of a lost majority that could serve beside a primary on this side has a fence.
+///
+/// One takeover may restore the majority here, after which Valkey replaces the other lost primaries by
+/// itself. Fences are missing for a moment after a change of roles.
+pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
+    for primary in domains.missing() {
+        let has_successor = primary.replicas.iter().any(|replica| may_succeed(v, replica, primary));
+        if has_successor && !primary.pod.is_some_and(|member| was_armed(v, member)) {
+            return false;
+        }
+    }
+    if !domains.can_elect_behind_cut() {
+        return true;
+    }
+    let has_primary_here = |m: &&Member<'_>| v.primary(m.pod.shard).is_some();
+    v.all_members().filter(has_primary_here).filter(|m| may_hold_copy(v, m)).all(|m| was_armed(v, m))
+}
+
+/// Whether Valkey or the operator could promote this replica of a lost primary.
+fn may_succeed(v: &ClusterView<'_>, replica: &Member<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+    let was_in_sync = |node: &NodeReport| v.snapshot.history.synced_with(&node.id, primary.id).is_some();
+    (replica.is_in_service() || replica.node().is_some_and(was_in_sync)) && !replica.is_stale()
+}
+
+/// Whether the fence of a lost member was being renewed when it last replied.
+fn was_armed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    v.snapshot.history.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed)
 }
 
 /// Whether the node timeout of the node is suspended, so that it serves without a majority.

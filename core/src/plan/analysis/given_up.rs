@@ -10,12 +10,12 @@ use crate::view::{ClusterView, Member};
 /// Whether the member does not reply, and its shard is given up.
 pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(patience_ms) = patience_ms(v.snapshot) else { return false };
-    if !is_silent(member) || v.primary(member.pod.shard).is_some() {
+    if !times_out(member) || v.primary(member.pod.shard).is_some() {
         return false;
     }
     for other in v.members(member.pod.shard) {
         let has_copy = other.node().is_some_and(|node| node.keys > 0 || node.loading) && !other.is_stale();
-        let may_return = is_silent(other) && !is_lost_for(v, other, patience_ms);
+        let may_return = times_out(other) && !is_lost_for(v, other, patience_ms);
         if has_copy || may_return || other.replies_with_error() {
             return false;
         }
@@ -36,7 +36,7 @@ fn patience_ms(s: &Snapshot) -> Option<i64> {
     Some(asked.max(i64::from(s.desired.node_timeout_ms())))
 }
 
-fn is_silent(member: &Member<'_>) -> bool {
+fn times_out(member: &Member<'_>) -> bool {
     *member.observed == Observed::Unreachable(ProbeFailure::Timeout)
 }
 
@@ -47,6 +47,6 @@ fn is_lost_for(v: &ClusterView<'_>, member: &Member<'_>, patience_ms: i64) -> bo
     let is_reached = v.peer_lists().lines().any(|(_, peer)| peer.ip == member.pod.ip && peer.is_reached());
     let is_lost_for_kubernetes =
         member.pod.unready || s.worker_of(member.pod).is_none_or(Worker::is_given_up);
-    let has_witness = v.responding().any(|(_, node)| !node.slots().is_empty()) || is_lost_for_kubernetes;
+    let has_witness = v.responding_owners().next().is_some() || is_lost_for_kubernetes;
     s.now.since(*since) >= patience_ms && s.has_reached_api_since(*since) && has_witness && !is_reached
 }

@@ -94,6 +94,7 @@ fn reachability_of(
         _ => return Reachability::Unknown,
     };
     match failure {
+        ProbeFailure::Refused if pod.is_none() && has_unidentified_member(v) => Reachability::TimedOut,
         ProbeFailure::Refused => Reachability::Refused,
         // At the address of a deleted Pod there may be another server, which refuses the passwords
         // of this cluster.
@@ -102,6 +103,17 @@ fn reachability_of(
             Reachability::Unknown
         }
     }
+}
+
+/// Whether a silent member may be a node that others list only by its stable address. That happens if
+/// its Service was deleted before this process started, and that address then refuses connections.
+fn has_unidentified_member(v: &ClusterView<'_>) -> bool {
+    v.all_members().any(|member| may_hold_copy(v, member) && !is_listed(v, member))
+}
+
+/// Whether a node that replies lists one at the address of this member.
+pub(crate) fn is_listed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    member.pod.ip.is_some() && v.peer_lists().lines().any(|(_, peer)| peer.ip == member.pod.ip)
 }
 
 impl<'a> MissingPrimary<'_, 'a> {
@@ -197,11 +209,6 @@ fn proof_for_worker(v: &ClusterView<'_>, worker: &WorkerName) -> Option<DeathEvi
     }
 }
 
-/// Returns the slot owners that reply.
-pub(crate) fn answering_owners<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = &'a NodeReport> {
-    v.responding().map(|(_, n)| n).filter(|n| !n.slots().is_empty())
-}
-
 /// Returns the number of votes that an election needs: more than half of all nodes that own slots
 /// in any list.
 pub(crate) fn election_quorum(v: &ClusterView<'_>) -> usize {
@@ -266,7 +273,11 @@ pub(crate) fn silent_member_with_copy<'v, 'a>(
 /// copy whatever the lists say: nodes that have joined after it fell silent never learn its role or
 /// its slots.
 pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    (m.is_in_service() || m.pod.is_labelled_primary())
-        && matches!(m.observed, Observed::Unreachable(failure) if *failure != ProbeFailure::Refused)
+    (m.is_in_service() || m.pod.is_labelled_primary()) && may_run_unseen(v, m)
+}
+
+/// Whether the member neither replies nor is proven dead.
+pub(crate) fn may_run_unseen(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    matches!(m.observed, Observed::Unreachable(failure) if *failure != ProbeFailure::Refused)
         && proof_for_member(v, m).is_none()
 }

@@ -16,6 +16,12 @@ pub(crate) fn duplicate_owners<'v, 'a>(
     owners.filter(move |(_, n)| !n.slots().is_empty() && Some(&n.id) != leader)
 }
 
+/// Whether another node claims some slots of this one, or is listed with them.
+pub(crate) fn has_disputed_slots(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    v.responding_owners().any(|other| other.id != node.id && other.slots().overlaps(node.slots()))
+        || v.peer_lists().lines().any(|(id, peer)| *id != node.id && peer.slots.overlaps(node.slots()))
+}
+
 /// Whether this shard of the formed cluster has slots. If every slot has an owner that replies, a
 /// shard without an owner has none.
 pub(crate) fn has_slots(v: &ClusterView<'_>, shard: Shard) -> bool {

@@ -3,8 +3,8 @@
 //! stop accepting writes.
 
 use super::failure_domains::FailureDomains;
-use super::fences::will_be_fenced;
-use super::missing_primaries::{MissingPrimary, answering_owners, possibly_alive_replicas};
+use super::fences::{is_lost_majority_fenced, will_be_fenced};
+use super::missing_primaries::{MissingPrimary, possibly_alive_replicas};
 use crate::model::fence::FENCED_AFTER_MS;
 use crate::model::step::StopEvidence;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
@@ -46,7 +46,9 @@ pub(crate) fn decide_takeover<'a>(
         if s.desired.failover.is_safe {
             return Takeover::Never;
         }
-        return Takeover::Later("it had no fence; waiting until Kubernetes reports its worker as NotReady");
+        return Takeover::Later(
+            "a lost node had no fence; waiting until Kubernetes reports its worker as NotReady",
+        );
     };
     if s.now.since(since) < stops_after_ms {
         return Takeover::Later("waiting until it has stopped accepting writes");
@@ -72,7 +74,8 @@ fn how_it_stops<'a>(
 ) -> Option<(StopEvidence, i64)> {
     let s = v.snapshot;
     let is_safe = s.desired.failover.is_safe;
-    let is_fenced = will_be_fenced(v, domains, primary, successor);
+    let is_fenced = will_be_fenced(v, domains, primary, successor)
+        && (!domains.is_majority_missing() || is_lost_majority_fenced(v, domains));
     if is_fenced && !is_safe {
         return Some((StopEvidence::Fence, 0));
     }
@@ -105,5 +108,5 @@ pub(crate) fn may_have_migrated_keys_alone(v: &ClusterView<'_>, primary: &Missin
         n.open_slots.outgoing.contains_key(primary.id)
             || jobs.any(|job| job.state == MigrationState::Running || job.age_ms < REPLICATED_MS)
     };
-    primary.replicas.iter().any(has_open_slots) || answering_owners(v).any(migrates_with_it)
+    primary.replicas.iter().any(has_open_slots) || v.responding_owners().any(migrates_with_it)
 }

@@ -9,6 +9,7 @@ use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::fences::{Rivals, is_closed, is_linked, may_hold_fences};
+use crate::plan::analysis::shards::has_disputed_slots;
 use crate::resources::system_users::{NEEDED_FOR_FENCE, OPERATOR_USER};
 use crate::view::{ClusterView, Member};
 
@@ -75,8 +76,8 @@ fn decide<'a>(
     };
     let leads = primary.id == node.id;
     if !leads && !node.slots().is_empty() {
-        // It was replaced, and has not heard of that yet.
-        return Decision::LetClose;
+        // It was replaced and has not heard of that yet, or is a second owner with slots of its own.
+        return if has_disputed_slots(v, node) { Decision::LetClose } else { Decision::Remove };
     }
     // Where one domain has most primaries, they can elect a replica after the operator has replaced
     // them.

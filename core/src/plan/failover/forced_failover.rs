@@ -30,8 +30,8 @@ use crate::model::{
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, Reachability, answering_owners, count_votes, election_quorum, has_no_data,
-    has_stale_epoch, missing_primaries, possibly_alive_replicas, silent_member_with_copy,
+    MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
+    missing_primaries, possibly_alive_replicas, silent_member_with_copy,
 };
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
@@ -146,7 +146,7 @@ fn decide_failover<'a>(
             None => Decision::Nothing,
         };
     }
-    if timed_out && proof.is_none() && answering_owners(v).count() < election_quorum(v) {
+    if timed_out && proof.is_none() && v.responding_owners().count() < election_quorum(v) {
         return decide_without_majority(v, domains, primary);
     }
     let majority = timed_out.then(|| lost_by_majority(v, domains, primary)).flatten();
@@ -207,7 +207,7 @@ fn lost_by_majority(
         return None;
     }
     // A majority in one domain may be the side that is cut off, and is being replaced itself.
-    let is_wide = answering_owners(v).next().is_some_and(|voter| domains.is_with_wide_majority(voter));
+    let is_wide = v.responding_owners().next().is_some_and(|voter| domains.is_with_wide_majority(voter));
     let is_with_api =
         s.history.lost_primaries.get(primary.id).is_some_and(|since| s.has_reached_api_since(*since));
     (is_wide || is_with_api).then_some(FailoverBasis::HostUnreachable)
@@ -426,7 +426,7 @@ fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
         "no copy of them is responding"
     } else if has_only_stale_copies(primary) {
         ONLY_STALE
-    } else if answering_owners(v).count() < election_quorum(v) {
+    } else if v.responding_owners().count() < election_quorum(v) {
         "too few primaries are responding to elect a replica"
     } else {
         return Decision::Wait("no response; waiting until a majority reports it as failing");

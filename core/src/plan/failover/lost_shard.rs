@@ -18,8 +18,8 @@ use crate::model::{
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, Reachability, answering_owners, may_hold_copy, missing_primaries,
-    possibly_alive_replicas, proof_for_member, silent_member_with_copy,
+    MissingPrimary, Reachability, may_hold_copy, missing_primaries, possibly_alive_replicas,
+    proof_for_member, silent_member_with_copy,
 };
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
 use crate::view::{ClusterView, Member};
@@ -96,7 +96,7 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
         ownerless.filter(|s| has_slots(v, *s) && v.primary(*s).is_none() && !taken.contains(s)).collect();
     // New nodes list others before they have learned of their slots. Only the list of a slot owner
     // counts, and even that may not know the slots of a member that fell silent long ago.
-    let has_no_owner = answering_owners(v).next().is_none();
+    let has_no_owner = v.responding_owners().next().is_none();
     let is_unproven = |m: &&Member<'_>| {
         (has_no_owner && may_own_slots(v, m)) || (ownerless.contains(&m.pod.shard) && may_hold_copy(v, m))
     };

@@ -10,13 +10,13 @@ use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::{Rivals, has_suspended_timeout, is_closed, may_hold_fences};
-use crate::plan::analysis::missing_primaries::{answering_owners, election_quorum};
+use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let domains = FailureDomains::new(v);
-    let is_outnumbered = answering_owners(v).count() < election_quorum(v);
+    let is_outnumbered = v.responding_owners().count() < election_quorum(v);
     let is_needed = is_outnumbered && domains.lost_domain().is_some() && !v.snapshot.desired.paused;
     for (member, node) in v.responding() {
         let (timeout, note) = if has_suspended_timeout(node) {
@@ -60,5 +60,5 @@ fn may_go_on<'a>(
 fn has_majority_again(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let reaches = |from: &NodeReport, to: &NodeReport| from.peers.get(&to.id).is_some_and(Peer::is_reached);
     let is_heard = |owner: &&NodeReport| owner.id == node.id || reaches(node, owner) || reaches(owner, node);
-    answering_owners(v).filter(is_heard).count() >= election_quorum(v) || v.peer_lists().voters() == 0
+    v.responding_owners().filter(is_heard).count() >= election_quorum(v) || v.peer_lists().voters() == 0
 }

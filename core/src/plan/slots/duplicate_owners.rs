@@ -6,7 +6,7 @@
 use super::next_migration::{self, Move};
 use super::open_slots;
 use crate::model::{Plan, Reason, Slots, Stage, Waiting};
-use crate::plan::analysis::shards::duplicate_owners;
+use crate::plan::analysis::shards::{duplicate_owners, has_disputed_slots};
 use crate::view::ClusterView;
 
 pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
@@ -33,8 +33,8 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
             let idle = !node.is_moving_slots() && !there.is_moving_slots();
             // During a change of roles both nodes report that they lead, because one has not
             // learned of the other yet. A node that claims the slots of others may be wrong: it
-            // gets no more slots.
-            let settled = [node, there].iter().all(|n| !n.slots().overlaps(&twice));
+            // gets no more slots, and its keys must not replace theirs.
+            let settled = !has_disputed_slots(v, node) && !there.slots().overlaps(&twice);
             if idle && settled && there.state_ok && ClusterView::know_each_other(node, there) {
                 let note = &format!("shard {shard} has two slot owners");
                 let all = Move {

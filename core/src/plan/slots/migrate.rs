@@ -11,8 +11,10 @@ use super::next_migration::{self, Move};
 use super::open_slots::stale_slots;
 use crate::model::{MigrationState, NodeReport, Plan, Reason, Role, Shard, Stage, Waiting, valkey_config};
 use crate::plan::algorithms::slot_moves::SlotMove;
+use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::members;
 use crate::plan::analysis::reach;
+use crate::plan::analysis::rival_epochs::epoch_to_exceed;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::shards::primary_or_designated;
 use crate::plan::analysis::slot_ownership::slots_left;
@@ -28,6 +30,13 @@ const QUEUED_MIGRATIONS: usize = 3;
 /// Proposes those of these moves that can begin now, and reports what the others wait for and why a
 /// failed one is not repeated at once.
 pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str, plan: &mut Plan) {
+    if wanted.is_empty() {
+        return;
+    }
+    if let Some(why) = why_no_slots_move(v) {
+        plan.wait(None, Stage::MovingSlots, format!("No slots are migrated {why}"));
+        return;
+    }
     let mut sources: BTreeMap<Shard, Vec<&SlotMove>> = BTreeMap::new();
     for m in wanted {
         sources.entry(m.from).or_default().push(m);
@@ -49,6 +58,17 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str
             capacity -= next_migration::propose_migrations(v, &m, capacity, plan);
         }
     }
+}
+
+/// Returns why no migration may begin because of a network cut.
+fn why_no_slots_move(v: &ClusterView<'_>) -> Option<&'static str> {
+    // They may have replaced a source on their side. A new shard would serve its slots a second
+    // time, because it never hears of them.
+    if FailureDomains::new(v).is_majority_missing() {
+        return Some("while most primaries are unreachable");
+    }
+    // Epochs are not raised during a migration.
+    epoch_to_exceed(v).map(|_| "until all primaries have higher epochs than the unreachable nodes")
 }
 
 /// Returns how many migrations the owner can take now. While slots arrive, or are partly migrated,
@@ -128,7 +148,7 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
 /// Whether the node and every slot owner list each other, and the owners list its present role.
 /// Otherwise it has no vote, or its claim of the slots does not arrive.
 pub(crate) fn is_known_by_owners(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let mut owners = v.responding().filter(|(_, n)| !n.slots().is_empty() && n.id != node.id);
+    let mut owners = v.responding_owners().filter(|n| n.id != node.id);
     let role_is_known = |n: &NodeReport| {
         let listed = n.peers.get(&node.id).map(|p| p.replica_of.as_ref());
         match &node.role {
@@ -136,5 +156,5 @@ pub(crate) fn is_known_by_owners(v: &ClusterView<'_>, node: &NodeReport) -> bool
             Role::Replica { of, .. } => listed == Some(Some(of)),
         }
     };
-    owners.all(|(_, n)| ClusterView::know_each_other(n, node) && role_is_known(n))
+    owners.all(|n| ClusterView::know_each_other(n, node) && role_is_known(n))
 }

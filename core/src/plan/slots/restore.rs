@@ -6,7 +6,6 @@
 //! 9.1.2).
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
-use crate::plan::analysis::missing_primaries::answering_owners;
 use crate::view::ClusterView;
 
 /// How long slots must have had no owner although all nodes reply, in milliseconds. The reports of
@@ -42,5 +41,5 @@ fn is_only_possible_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let s = v.snapshot;
     s.history.slots_unowned_since.is_some_and(|since| s.now.since(since) >= PATIENCE_MS)
         && !v.responding().any(|(_, other)| other.is_moving_slots())
-        && answering_owners(v).all(|owner| owner.id == node.id || ClusterView::know_each_other(owner, node))
+        && v.responding_owners().all(|owner| owner.id == node.id || ClusterView::know_each_other(owner, node))
 }

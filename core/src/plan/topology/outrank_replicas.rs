@@ -1,5 +1,5 @@
 //! Raises the epochs of all primaries above [those of their rivals](crate::plan::analysis::rival_epochs)
-//! after a majority of the primaries was replaced.
+//! behind a cut.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;
@@ -11,7 +11,7 @@ pub(crate) fn outrank_cut_off_replicas(v: &ClusterView<'_>) -> Plan {
     let primaries = || v.shards().filter_map(|(shard, _)| v.primary(shard));
     if primaries().all(|(_, node)| is_undisputed(v, node)) {
         let on = primaries().filter_map(|(member, _)| member.target()).collect();
-        let note = "a replica may be elected behind a cut";
+        let note = "a node behind a cut may take a new epoch";
         plan.steps.push(Proposal::new(NodeStep::RaiseEpochs { on, above }, Reason::Repair, note));
     }
     plan

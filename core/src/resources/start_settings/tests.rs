@@ -34,6 +34,7 @@ impl Cluster {
         };
         let node = |name: &str| NodeReport {
             redirects: 0,
+            hand_overs: 0,
             id: NodeId::new(name),
             version: version.parse().unwrap(),
             uptime_ms: 0,

@@ -295,6 +295,7 @@ async fn loses_a_replica(w: &mut World) {
     let node = w.executor.node(w.servers[2].ip).await.unwrap();
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
     w.until("handed over", |n| !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })).await;
+    w.until("the former primary has counted it", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0).await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let without_pings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };

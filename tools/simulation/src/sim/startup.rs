@@ -85,6 +85,7 @@ impl World {
             lineage: self.lineages,
             repl: Replication { down_since: self.now, ..Replication::default() },
             stream: Stream::default(),
+            hand_overs: 0,
             write_history: WriteHistory {
                 end: StreamPosition { id: id.to_string(), offset: 0 },
                 ..WriteHistory::default()

@@ -66,14 +66,19 @@ impl World {
     }
 
     /// No fault of a run asks for more memory than a node can refuse, so that each kill is a
-    /// violation.
+    /// violation. The exception is a former primary that returns without a Pod and syncs with its
+    /// successor before anything can stop it. It is about to be killed anyway.
     fn kill_if_above_limit(&mut self, id: &NodeId, load: Load) {
         let footprint = self.valkey.nodes[id].footprint();
         let of_pod = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;
         // A run only ever raises the limit. A process without a Pod may have the latest one.
         let limit = || of_pod().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
         if footprint.total() > load.limit() && footprint.total() > limit() {
-            self.watch.broken(self.now, format!("{id} is OOMKilled: {footprint}"));
+            let node = &self.valkey.nodes[id];
+            let has_primary = node.of.as_ref().is_some_and(|of| self.valkey.nodes.contains_key(of));
+            if !has_primary || self.kube.by_uid(&node.uid).is_some() {
+                self.watch.broken(self.now, format!("{id} is OOMKilled: {footprint}"));
+            }
             self.die(id, Cause::Operator);
         }
     }

@@ -218,6 +218,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
         },
         keys: if healthy { 10 } else { 0 },
         redirects: 0,
+        hand_overs: 0,
         loading: false,
         replication_enabled: state >= State::Latched,
         users: Some(shown(&["old"], version, state >= State::Latched)),

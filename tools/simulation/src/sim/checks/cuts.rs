@@ -2,12 +2,14 @@
 //! accept writes for one slot only briefly, each loss is reported, and no fence stops a cluster that
 //! nothing is wrong with.
 
+use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
 use valkey_cluster_operator::model::{NodeId, Slots};
 
 use crate::sim::clients::written_slots;
 use crate::sim::run::tally;
 use crate::sim::state::checks::CutOffWrite;
+use crate::sim::state::operator::Operator;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
@@ -93,6 +95,10 @@ impl World {
         let replaced = &mut self.watch.cuts.must_refuse_from;
         replaced
             .retain(|id, _| valkey.nodes.get(id).is_some_and(|node| node.leads() && valkey.is_absent(node)));
+        // The fence of a node that a script blocks closes only when that has ended.
+        for (_, from) in replaced.iter_mut().filter(|(id, _)| valkey.nodes[*id].is_blocked()) {
+            *from = (*from).max(now + 1 + ticks(LAST_WAIT_MS.cast_signed()));
+        }
         let (id, _) =
             replaced.iter().find(|(id, from)| now >= **from && valkey.nodes[*id].accepts_writes(now))?;
         Some(format!("{id} was replaced without a majority, and still accepts writes"))
@@ -137,6 +143,10 @@ impl World {
                     None => {}
                 }
             }
+            // It may be cut off again before an operator has reached it.
+            if self.valkey.nodes.get(&id).is_some_and(|node| self.valkey.is_absent(node)) {
+                write.lost_at = write.lost_at.map(|_| self.now);
+            }
             if let Some(lost_at) = write.lost_at {
                 if self.reports_loss_of(&write) || self.could_not_see(&id, lost_at) {
                     continue;
@@ -162,16 +172,17 @@ impl World {
     }
 
     /// Whether no operator could compare the node with its successor: it has ended right after its
-    /// return, or the operator that knew of its absence has.
+    /// return, or the leader that knew of its absence has. A standby does not write the status.
     fn could_not_see(&self, id: &NodeId, lost_at: i64) -> bool {
         let cuts = &self.watch.cuts;
         let has_ended =
             !self.valkey.nodes.contains_key(id) && self.now - lost_at.max(cuts.hindered_at) <= ticks(1000);
-        let is_known = |operator: &crate::sim::state::operator::Operator| {
+        let is_known = |operator: &Operator| {
             let losses = &operator.history.observations.losses;
             losses.absent.contains_key(id) || !losses.found.is_empty()
         };
-        let is_forgotten = cuts.restarted_at > 0 && !self.operators.iter().any(is_known);
+        let mut leaders = self.operators.iter().zip(&self.processes).filter(|(_, p)| !p.is_standby);
+        let is_forgotten = cuts.restarted_at > 0 && !leaders.any(|(operator, _)| is_known(operator));
         has_ended || is_forgotten || !cuts.unfenced.is_empty()
     }
 
@@ -191,12 +202,17 @@ impl World {
         if !is_whole || is_backing_off || !valkey.one_way_cuts.is_empty() {
             self.watch.cuts.disturbed_at = self.now;
         }
+        let is_orphan = |n: &&Node| n.of.as_ref().is_some_and(|of| !valkey.nodes.contains_key(of));
+        let orphans = valkey.nodes.values().filter(is_orphan);
+        self.watch.cuts.orphaned_at.extend(orphans.map(|n| (n.id.clone(), self.now)));
         let cuts = &self.watch.cuts;
         if self.now - cuts.hindered_at.max(cuts.disturbed_at) <= 2 * NOTICED {
             return None;
         }
-        let stopped =
-            valkey.nodes.values().find(|n| n.cluster == 0 && n.leads() && n.lacks_replicas(self.now))?;
+        // The fence of a replica closes while its primary is missing, and is opened after the failover.
+        let is_new = |n: &Node| cuts.orphaned_at.get(&n.id).is_some_and(|at| self.now - at <= NOTICED);
+        let mut primaries = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads());
+        let stopped = primaries.find(|n| n.lacks_replicas(self.now) && !is_new(n))?;
         Some(format!("the fence of {} stops its writes without a reason", stopped.id))
     }
 }

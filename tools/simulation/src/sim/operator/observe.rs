@@ -239,6 +239,7 @@ impl World {
             write_history: node.write_history.clone(),
             keys: node.key_count(self.valkey.load),
             redirects: 0,
+            hand_overs: node.hand_overs,
             loading: node.repl.loading,
             replication_enabled: node.admitted,
             users: Some(node.users.clone()),

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use valkey_cluster_operator::model::fence::{CLOSES_AFTER_MS, FenceOrder, HOLD_MS, LastContact, RENEWAL_MS};
+use valkey_cluster_operator::model::fence::{
+    CLOSES_AFTER_MS, FenceOrder, HOLD_MS, LAST_WAIT_MS, LastContact, RENEWAL_MS,
+};
 use valkey_cluster_operator::model::{LeadershipState, NodeId, PodUid, WorkerName};
 
 use crate::sim::state::operator::Operator;
@@ -180,7 +182,8 @@ impl World {
             let closes_at = armed.renewed_at + ticks(CLOSES_AFTER_MS.cast_signed());
             if node.is_blocked() && self.now <= closes_at {
                 // A busy node does not get to its last wait.
-                armed.renewed_at = armed.renewed_at.max(self.now - ticks(2500));
+                armed.renewed_at =
+                    armed.renewed_at.max(self.now - ticks((CLOSES_AFTER_MS - LAST_WAIT_MS).cast_signed()));
             } else if self.now == closes_at {
                 node.config.extend(armed.fence.closed.settings());
             } else if armed

@@ -219,7 +219,7 @@ impl Valkey {
             entry.slots = Slots::none();
             return Vec::new();
         }
-        if entry.slots != p.slots {
+        if entry.slots != p.slots || !entry.unclaimed.is_empty() {
             node.claim(&p.from, p.epoch, &p.slots, now);
         }
         if node.of.is_none() && node.epoch == p.epoch && node.id < p.from && !p.slots.is_empty() {
@@ -333,8 +333,9 @@ impl Node {
         let mut lost_by_primary = Slots::none();
         let owned = self.view.iter().fold(self.slots.clone(), |all, (_, e)| all.or(&e.slots));
         gained = gained.or(&slots.minus(&owned));
-        for (id, entry) in self.view.iter_mut().filter(|(id, e)| *id != by && e.epoch < epoch) {
-            let taken = entry.slots.and(slots);
+        for (id, entry) in self.view.iter_mut().filter(|(id, _)| *id != by) {
+            let open = if entry.epoch < epoch { slots } else { &entry.unclaimed.and(slots) };
+            let taken = entry.slots.and(open);
             if !taken.is_empty() {
                 entry.slots = entry.slots.minus(&taken);
                 gained = gained.or(&taken);
@@ -351,6 +352,7 @@ impl Node {
         }
         if let Some(entry) = self.view.get_mut(by) {
             entry.slots = entry.slots.or(&gained);
+            entry.unclaimed = entry.slots.minus(slots);
         }
         if (lose && self.slots.is_empty() && mine == *slots)
             || (!lost_by_primary.is_empty() && lost_by_primary == *slots)
@@ -367,8 +369,8 @@ impl Node {
         let mut out: Vec<Update> = self
             .view
             .iter()
-            .filter(|(id, e)| **id != p.from && e.epoch > p.epoch && e.slots.overlaps(&p.slots))
-            .map(|(id, e)| (id.clone(), e.epoch, e.slots.clone()))
+            .filter(|(id, e)| **id != p.from && e.outranks(&p.slots, p.epoch))
+            .map(|(id, e)| (id.clone(), e.epoch, e.slots.minus(&e.unclaimed)))
             .collect();
         if self.epoch > p.epoch && self.slots.overlaps(&p.slots) {
             out.push((self.id.clone(), self.epoch, self.slots.clone()));

@@ -193,6 +193,7 @@ impl Valkey {
             return Ok(false);
         }
         let old = old.clone();
+        self.get_mut(&primary).hand_overs += 1;
         let epoch = self.nodes.values().map(|n| n.current_epoch).max().unwrap_or(0) + 1;
         let replica = self.get_mut(id);
         replica.follow_history(&old);
@@ -214,7 +215,7 @@ impl Valkey {
         let v = self.get_mut(voter);
         let sees_replica = v.view.get(candidate).is_some_and(|e| e.replica_of.as_ref() == Some(primary));
         let sees_failure = forced || v.view.get(primary).is_some_and(|e| e.failed);
-        let newer_owner = v.view.values().any(|e| e.epoch > claim.1 && e.slots.overlaps(claim.0));
+        let newer_owner = v.view.values().any(|e| e.outranks(claim.0, claim.1));
         let fresh = v.last_vote < epoch && v.current_epoch <= epoch;
         v.current_epoch = v.current_epoch.max(epoch);
         let yes = v.leads() && sees_replica && sees_failure && !newer_owner && fresh;

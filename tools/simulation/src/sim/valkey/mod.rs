@@ -45,6 +45,9 @@ pub struct Entry {
     pub(crate) announced: Option<IpAddr>,
     pub(crate) replica_of: Option<NodeId>,
     pub(crate) slots: Slots,
+    /// The slots that it is still listed with, although its last packet did not claim them
+    /// (`owner_not_claiming_slot`). Any other claim wins them, whatever its epoch.
+    pub(crate) unclaimed: Slots,
     pub(crate) epoch: u64,
     /// The id is a placeholder until the handshake is complete.
     pub(crate) handshake: bool,
@@ -64,12 +67,18 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Whether it claims any of these slots with a higher epoch.
+    pub(crate) fn outranks(&self, slots: &Slots, epoch: u64) -> bool {
+        self.epoch > epoch && self.slots.overlaps(slots) && self.slots.minus(&self.unclaimed).overlaps(slots)
+    }
+
     pub(crate) fn new(ip: IpAddr, now: i64) -> Self {
         Self {
             ip: Some(ip),
             announced: None,
             replica_of: None,
             slots: Slots::none(),
+            unclaimed: Slots::none(),
             epoch: 0,
             handshake: false,
             meets: false,
@@ -158,6 +167,8 @@ pub struct Node {
     pub(crate) stream: Stream,
     /// The writes of the clients' counters, as its replication stream has them.
     pub(crate) write_history: WriteHistory,
+    /// How often a replica has asked it to hand over.
+    pub(crate) hand_overs: u64,
     /// Its replicas, each with its address and the tick of its last acknowledgement.
     pub(crate) acknowledged: BTreeMap<NodeId, (IpAddr, i64)>,
     /// Since when it has keys that only a full sync can bring up to date.
