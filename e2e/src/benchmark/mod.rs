@@ -30,6 +30,7 @@ const MEASUREMENTS: &[Measurement] = &[
     failures::lost_worker::WITH_OPERATOR,
     failures::lost_majority::WITHOUT_LEADER,
     failures::lost_majority::WITH_LEADER,
+    failures::lost_majority::OTHER_WORKER,
     failures::short_absence::MEASUREMENT,
     failures::busy_primary::MEASUREMENT,
     failures::lost_worker::NODE_TIMEOUT,

@@ -23,6 +23,11 @@ pub(in crate::benchmark) const WITH_LEADER: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| measure(context, table, true).boxed_local()),
 };
 
+pub(in crate::benchmark) const OTHER_WORKER: Measurement = Measurement {
+    name: "lost_minority",
+    run: Run::OnSandbox(|context, table| measure_other_worker(context, table).boxed_local()),
+};
+
 /// The number of clusters in one round. Each has a client that writes at full speed.
 const AT_ONCE: usize = 3;
 
@@ -36,7 +41,16 @@ async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Res
         for some in shapes.chunks(AT_ONCE) {
             measure_round(context, table, round, some).await?;
         }
-        measure_round(context, table, Round { with_most_primaries: false, ..round }, &UNEVEN).await?;
+    }
+    Ok(())
+}
+
+async fn measure_other_worker(context: &TestContext, table: &Table) -> Result<()> {
+    for with_leader in [false, true] {
+        for loss in [WorkerLoss::Power, WorkerLoss::Cable] {
+            let round = Round { loss, with_leader, with_most_primaries: false, is_loaded: true };
+            measure_round(context, table, round, &UNEVEN).await?;
+        }
     }
     Ok(())
 }

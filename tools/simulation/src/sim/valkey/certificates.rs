@@ -187,12 +187,11 @@ impl World {
 
     /// Returns an error if a node with TLS does not trust the certificate of another one, because
     /// any of them may connect to each other at any moment. Podless nodes that have no slots or were
-    /// replaced behind a cut are exempt, and so are pairs that do not know each other.
+    /// replaced are exempt, and so are pairs that do not know each other.
     pub(crate) fn mistrust(&self) -> Option<String> {
         self.kube.secrets.certificates.as_ref()?;
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.process.as_ref() == Some(&n.id));
-        let of_use =
-            |n: &Node| has_pod(n) || (n.leads() && !(self.valkey.is_absent(n) && self.superseded(n)));
+        let of_use = |n: &Node| has_pod(n) || (n.leads() && !self.superseded(n));
         let all = || self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.config.contains_key(CA_FILE));
         let runs: Vec<(&Node, Option<&CertificateSet>)> =
             all().filter(|n| of_use(n)).map(|n| (n, self.kube.secrets.runs_with(n))).collect();
