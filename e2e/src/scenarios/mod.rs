@@ -143,12 +143,12 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// what `scale_shards` does at once, and two builds of an image take minutes. Simulated runs and
 /// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
 /// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
-/// Simulated scripts have the shapes of `required_spread`.
+/// Simulated scripts have the shapes of `required_spread`, and `module_keys` takes four minutes.
 /// Tests of the plans and on real processes cover the failures of backups, restores and refills, a
 /// frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
 /// `balance_traffic` stands for the other two measures, and `external_gateway` for the other ways
 /// from outside.
-const FULL_ONLY: [&str; 24] = [
+const FULL_ONLY: [&str; 25] = [
     "autoscaler",
     "backup_failures",
     "backup_when_full",
@@ -164,6 +164,7 @@ const FULL_ONLY: [&str; 24] = [
     "frozen_guard",
     "killed_during_scaling",
     "many_at_once",
+    "module_keys",
     "module_matrix",
     "refill",
     "reproducible_image",

@@ -41,14 +41,14 @@ const INPUTS: [Input; 19] = [
     input("slow-monitor", Ci, |t| buffers::slow_monitor(t).boxed_local()),
     input("save-by-hand", Ci, |t| files::save_by_hand(t).boxed_local()),
     input("append-only-by-hand", Ci, |t| files::append_only_by_hand(t).boxed_local()),
-    input("two-evictions", Ci, |t| members::two_evictions(t).boxed_local()),
-    input("unwitnessed-death", Ci, |t| members::unwitnessed_death(t).boxed_local()),
-    input("long-script", Ci, |t| members::long_script(t).boxed_local()),
+    input("two-evictions", Full, |t| members::two_evictions(t).boxed_local()),
+    input("unwitnessed-death", Full, |t| members::unwitnessed_death(t).boxed_local()),
+    input("long-script", Full, |t| members::long_script(t).boxed_local()),
     input("long-cut", Full, |t| members::long_cut(t).boxed_local()),
     input("scale-in-volatile-9.1", Ci, |t| scale_in::without_ttl(t, "9.1.2").boxed_local()),
     input("scale-in-volatile-8.1", Full, |t| scale_in::without_ttl(t, "8.1.1").boxed_local()),
     input("scale-in-uneven", Full, |t| scale_in::uneven_targets(t).boxed_local()),
-    input("scale-in-cache-to-1", Ci, |t| scale_in::full_cache(t, 1).boxed_local()),
+    input("scale-in-cache-to-1", Full, |t| scale_in::full_cache(t, 1).boxed_local()),
     input("scale-in-cache-to-2", Full, |t| scale_in::full_cache(t, 2).boxed_local()),
 ];
 
