@@ -56,12 +56,13 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     health.ready.len() == usize::from(health.view.snapshot.desired.shards)
         && health.view.snapshot.recorded.restore.is_none()
         && health.problems.iter().all(|t| t.is_mild(health.view))
-        && !health.done.iter().any(leaves_fence_closed)
+        && !health.done.iter().any(failed_to_keep_serving)
         && (is_settled || only_a_round_is_left(health))
 }
 
-/// Whether a fence could not be opened. Opening one is routine, and counts only if it fails.
-fn leaves_fence_closed(result: &StepResult) -> bool {
+/// Whether a fence could not be opened, or the node timeout not be changed. Both are routine, and
+/// count only if they fail.
+fn failed_to_keep_serving(result: &StepResult) -> bool {
     result.proposal.step.keeps_serving() && result.outcome != Outcome::Done
 }
 

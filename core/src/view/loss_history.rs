@@ -70,11 +70,14 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
 /// Records the former primaries that return without a Pod, and were replaced before this process
 /// started. Only the replication stream shows their shard and their loss.
 fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
-    for node in s.valkey.podless_nodes.values().filter_map(Observed::reported) {
-        let own = &node.write_history;
-        for shard in s.desired.shards() {
-            let Some((primary, _)) = primary_of(s, shard) else { continue };
-            if let Some(Extent::Bytes(_)) = own.lost_for(&primary.write_history, None) {
+    let podless: Vec<_> = s.valkey.podless_nodes.values().filter_map(Observed::reported).collect();
+    if podless.is_empty() {
+        return;
+    }
+    for shard in s.desired.shards() {
+        let Some((primary, _)) = primary_of(s, shard) else { continue };
+        for node in &podless {
+            if let Some(Extent::Bytes(_)) = node.write_history.lost_for(&primary.write_history, None) {
                 losses.absent.entry(node.id.clone()).or_insert(Absence {
                     pod: None,
                     shard,

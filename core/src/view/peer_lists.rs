@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 use super::member::Member;
 use crate::model::ids::NodeId;
@@ -79,6 +80,8 @@ pub struct PeerLists<'a> {
     owners: BTreeMap<&'a NodeId, usize>,
     /// Number of nodes that own slots, according to themselves or to others.
     voters: usize,
+    /// The addresses in all lines. They are collected on first use, which a healthy cluster never has.
+    addresses: OnceLock<BTreeSet<IpAddr>>,
 }
 
 impl<'a> PeerLists<'a> {
@@ -118,7 +121,7 @@ impl<'a> PeerLists<'a> {
             all.iter().flat_map(PeerList::lines).filter(|(_, p)| !p.handshake && !p.slots.is_empty());
         let voters: BTreeSet<&NodeId> = owners.keys().copied().chain(listed.map(|(id, _)| id)).collect();
         let voters = voters.len();
-        Self { all, owners, voters }
+        Self { all, owners, voters, addresses: OnceLock::new() }
     }
 
     /// Returns each distinct list once.
@@ -139,6 +142,11 @@ impl<'a> PeerLists<'a> {
     /// Returns the listed address of a node.
     pub fn address(&self, id: &NodeId) -> Option<IpAddr> {
         self.lines_about(id).find_map(|p| p.ip)
+    }
+
+    /// Whether any node is listed at this address.
+    pub fn has_address(&self, ip: IpAddr) -> bool {
+        self.addresses.get_or_init(|| self.lines().filter_map(|(_, peer)| peer.ip).collect()).contains(&ip)
     }
 
     /// Returns the slots that other nodes list for this node.

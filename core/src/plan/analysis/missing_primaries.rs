@@ -113,7 +113,7 @@ fn has_unidentified_member(v: &ClusterView<'_>) -> bool {
 
 /// Whether a node that replies lists one at the address of this member.
 pub(crate) fn is_listed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    member.pod.ip.is_some() && v.peer_lists().lines().any(|(_, peer)| peer.ip == member.pod.ip)
+    member.pod.ip.is_some_and(|ip| v.peer_lists().has_address(ip))
 }
 
 impl<'a> MissingPrimary<'_, 'a> {
