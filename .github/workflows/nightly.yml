@@ -36,9 +36,5 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - run: >-
-          cargo test --workspace --locked --test simulation random_runs
-          --config profile.dev.package.valkey-cluster-core.opt-level=3
-          --config profile.dev.package.simulation.opt-level=3
-        env:
-          RUNS: "10000"
+      - run: sudo apt-get update && sudo apt-get install --yes just
+      - run: just simulate 10000
