@@ -14,6 +14,12 @@ use crate::instance::{CGROUP, Instance};
 const ROOT: &str = "/sys/fs/cgroup";
 /// Limit for the end of processes after SIGKILL.
 pub(crate) const END: Duration = Duration::from_secs(20);
+/// The CPU shares of all Pods together with cgroup v1: those of the six workers of two sandboxes.
+///
+/// Each machine is a session, and the kernel's autogroups give every session 1024 shares. With
+/// only 1024 for all Pods, a server on two saturated cores waits 4 to 9 ms for each time slice, and
+/// seconds to accept a connection. With these shares it waits 0.6 ms.
+const POD_SHARES: u32 = 6 * 1024;
 
 /// Creates the cgroup of a worker: in every hierarchy with cgroup v1, or once with all controllers
 /// enabled with v2.
@@ -32,6 +38,11 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
                 inherit_cpuset(&dir)?;
             }
             hand_down(&dir)?;
+        }
+        let shares = hierarchy.join(CGROUP).join("cpu.shares");
+        if shares.exists() {
+            fs::write(&shares, POD_SHARES.to_string())
+                .with_context(|| format!("cannot write {}", shares.display()))?;
         }
     }
     Ok(())
