@@ -50,8 +50,12 @@ impl Count {
 
 impl fmt::Display for Count {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for failure in &self.failures {
-            writeln!(f, "FAILED {failure}")?;
+        // The details come afterwards, so that an excerpt of the output names all failures.
+        for headline in self.failures.iter().filter_map(|failure| failure.lines().next()) {
+            writeln!(f, "FAILED {headline}")?;
+        }
+        for failure in self.failures.iter().filter(|failure| failure.contains('\n')) {
+            writeln!(f, "\n{failure}")?;
         }
         write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped)?;
         if !self.why.is_empty() {
@@ -74,5 +78,15 @@ mod tests {
     fn the_last_line_says_why_something_was_skipped() {
         let skipped = Count::skipped("heal: needs the sandbox".to_owned());
         assert_eq!(skipped.to_string(), "0 passed, 0 failed, 1 skipped (heal: needs the sandbox)");
+    }
+
+    #[test]
+    fn all_failures_are_named_before_the_details_of_any() {
+        let mut count = Count::failed("drain: a gap\n  of 3 s".to_owned());
+        count.add(Count::failed("lints".to_owned()));
+        assert_eq!(
+            count.to_string(),
+            "FAILED drain: a gap\nFAILED lints\n\ndrain: a gap\n  of 3 s\n0 passed, 2 failed, 0 skipped"
+        );
     }
 }
