@@ -49,7 +49,12 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
     let _alone = run_alone().await;
     let mut processes = formed_cluster(THREE).await;
     let access = Access::default();
-    let sampler = Sampler::start(access.clone(), vec![processes.addr(0)], Some(Sampler::as_announced()));
+    let sampler = Sampler::start(
+        access.clone(),
+        vec![processes.addr(0)],
+        Some(Sampler::as_announced()),
+        Sampler::INTERVAL,
+    );
     wait_until("all nodes are followed", async || {
         sampler.latest().seen.len() == 6 && sampler.latest().formed()
     })

@@ -1,4 +1,4 @@
-//! Records the redundancy over time: checks all nodes every 100 ms in the background and keeps a
+//! Records the redundancy over time: checks all nodes at an interval in the background and keeps a
 //! summary of each check. An unreachable node does not delay the next check, which runs in
 //! parallel. Only reads.
 
@@ -20,8 +20,6 @@ use super::verdict::{ClusterCheck, short_id};
 use crate::AddressMap;
 use crate::resp::{Access, SLOTS};
 
-/// The time between the starts of two checks.
-const INTERVAL: Duration = Duration::from_millis(100);
 /// The time-out for one node.
 const ANSWER: Duration = Duration::from_millis(250);
 /// How many checks may run at the same time, so that one that waits for an unreachable node does
@@ -80,10 +78,18 @@ pub struct SamplerHandle {
 }
 
 impl Sampler {
+    /// The usual time between the starts of two checks.
+    pub const INTERVAL: Duration = Duration::from_millis(100);
+
     /// Starts to sample `nodes`. With `follow`, every node that one of them knows is sampled too,
     /// because Pods come and go during a scenario. The map translates announced endpoints; those
     /// without a translation are ignored.
-    pub fn start(access: Access, nodes: Vec<SocketAddr>, follow: Option<AddressMap>) -> SamplerHandle {
+    pub fn start(
+        access: Access,
+        nodes: Vec<SocketAddr>,
+        follow: Option<AddressMap>,
+        every: Duration,
+    ) -> SamplerHandle {
         let limit = ANSWER + access.slack;
         let (nodes, given) = watch::channel(nodes);
         let (shown, latest) = watch::channel(ClusterCheck::default());
@@ -98,7 +104,7 @@ impl Sampler {
             samples: Arc::clone(&samples),
             zero,
         });
-        let task = tokio::spawn(work.run(stop.clone()));
+        let task = tokio::spawn(work.run(every, stop.clone()));
         SamplerHandle { nodes, latest, samples, zero, task, stop }
     }
 
@@ -121,8 +127,8 @@ struct Work {
 }
 
 impl Work {
-    async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut due = interval(INTERVAL);
+    async fn run(self: Arc<Self>, every: Duration, stop: CancellationToken) {
+        let mut due = interval(every);
         due.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut looks = JoinSet::new();
         loop {

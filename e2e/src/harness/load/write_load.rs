@@ -29,9 +29,11 @@ const BLINK: Duration = Duration::from_millis(250);
 /// and a round of gossip.
 const BUSY_BLINK: Duration = Duration::from_secs(2);
 
-/// Writes a second of each connection beside another scenario. Two loads at the usual 250 take most
-/// of a core.
-pub(crate) const SHARED_RATE: f64 = 100.0;
+/// Writes a second of each connection beside another scenario. A load takes its CPU time whatever
+/// else waits for it: on two slow cores, two loads at 100 take half of the machine.
+pub(crate) const SHARED_RATE: f64 = 25.0;
+/// The interval of the sampler beside another scenario: an eighth of [`BUSY_BLINK`].
+const SHARED_INTERVAL: Duration = Duration::from_millis(250);
 /// Writes a second of each connection of a light load, which measures gaps to 20 ms.
 const LIGHT_RATE: f64 = 50.0;
 /// Further time for a reply to the sampler beside another scenario. After a time-out it connects
@@ -72,14 +74,20 @@ impl Load {
     async fn with(context: &TestContext, cluster: &Cluster, mut access: Access, copies: u16) -> Result<Self> {
         let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         let mut application = cluster.application();
+        let mut interval = Sampler::INTERVAL;
         if context.shares_machine {
             application.rate = Some(SHARED_RATE);
+            interval = SHARED_INTERVAL;
             access.slack += SHARED_SLACK;
         }
         let checker = context.kubernetes().start_write_checker(application, &nodes, copies).await?;
         let routes = cluster.routes().await?;
-        let sampler =
-            Sampler::start(access, nodes, Some(Arc::new(move |node| address_of_pod(&routes, node))));
+        let sampler = Sampler::start(
+            access,
+            nodes,
+            Some(Arc::new(move |node| address_of_pod(&routes, node))),
+            interval,
+        );
         checker.flowing().await?;
         Ok(Self { checker, sampler })
     }

@@ -16,7 +16,7 @@ use crate::harness::context::TestContext;
 use crate::harness::load::test_data::application_access;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{TICK, eventually};
+use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
 use ledger::cluster_check::ClusterCheck;
 use ledger::resp::{Connection, Credentials};
@@ -32,6 +32,9 @@ const LIMIT: Duration = Duration::from_mins(2);
 const ASK: Duration = Duration::from_secs(5);
 /// The longest wait of a write while every replica of two clusters is replaced eight times.
 const GAP: Duration = Duration::from_millis(500);
+/// The pause between two checks of the separation, each of which lists the Pods and connects to
+/// twelve nodes. A node that has met another lists it for much longer.
+const BETWEEN_CHECKS: Duration = Duration::from_millis(250);
 /// The user of the write checker, and the Secret with its password.
 const USER: &str = "app";
 const LOGIN: &str = "login";
@@ -117,7 +120,7 @@ async fn used_addresses(
     let apart = async {
         loop {
             check_separation(one, other).await?;
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(BETWEEN_CHECKS).await;
         }
     };
     let changes = async {

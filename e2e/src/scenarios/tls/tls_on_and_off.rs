@@ -104,7 +104,7 @@ async fn sampler(plain: &Cluster, secured: &Cluster) -> Result<SamplerHandle> {
     // For a while, the port that a node announces is that of the other transport.
     let follow: AddressMap =
         Arc::new(move |place| Some(SocketAddr::new(routes.pod_behind(&place.host)?, CLIENT_PORT)));
-    Ok(Sampler::start(Access { connector, ..access }, nodes, Some(follow)))
+    Ok(Sampler::start(Access { connector, ..access }, nodes, Some(follow), Sampler::INTERVAL))
 }
 
 /// Checks that a missing certificate leaves the cluster as it is, and that the status asks for it.
