@@ -146,9 +146,10 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// Simulated scripts have the shapes of `required_spread`, and `module_keys` takes four minutes.
 /// Tests of the plans and on real processes cover the failures of backups, restores and refills, a
 /// frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
-/// `balance_traffic` stands for the other two measures, and `external_gateway` for the other ways
-/// from outside.
-const FULL_ONLY: [&str; 25] = [
+/// `balance_traffic` stands for the other two measures, `external_gateway` for the other ways
+/// from outside, `drain` for `worker_replacement`, and `changes_when_full` for `scale_large_data`.
+/// `many_clusters` compares two times, which says little on a busy machine.
+const FULL_ONLY: [&str; 28] = [
     "autoscaler",
     "backup_failures",
     "backup_when_full",
@@ -164,6 +165,7 @@ const FULL_ONLY: [&str; 25] = [
     "frozen_guard",
     "killed_during_scaling",
     "many_at_once",
+    "many_clusters",
     "module_keys",
     "module_matrix",
     "refill",
@@ -171,9 +173,11 @@ const FULL_ONLY: [&str; 25] = [
     "required_spread",
     "restore_failures",
     "restore_layouts",
+    "scale_large_data",
     "scale_under_load",
     "stuck_slot",
     "switched_addresses",
+    "worker_replacement",
 ];
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all

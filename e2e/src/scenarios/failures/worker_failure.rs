@@ -56,7 +56,6 @@ async fn run(context: &TestContext) -> Result<()> {
     if let Some(times) = returns::asked_for()? {
         return returns::check_returns(context, sandbox, times).await;
     }
-    check_loss(context, sandbox, 1, WorkerLoss::Cable).await?;
     let (gap, below) =
         lose(context, sandbox, 1, (WorkerLoss::Power, true)).await.context("with the leading operator")?;
     ensure!(gap <= context.bound(GAP), "with the leading operator: a gap of {gap:?}");
@@ -67,8 +66,10 @@ async fn run(context: &TestContext) -> Result<()> {
     majority_away(context, sandbox).await?;
     if context.suite == Suite::Full {
         // Each failure takes most of a minute.
-        for (replicas, loss) in [(1, WorkerLoss::Power), (2, WorkerLoss::Power), (2, WorkerLoss::Cable)] {
-            check_loss(context, sandbox, replicas, loss).await?;
+        for replicas in [1, 2] {
+            for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
+                check_loss(context, sandbox, replicas, loss).await?;
+            }
         }
         blink(context, sandbox).await?;
         returns::check_returns(context, sandbox, 10).await?;

@@ -28,8 +28,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Shards and replicas.
-const SHAPES: [(usize, usize); 5] = [(3, 0), (3, 1), (3, 2), (6, 1), (1, 0)];
+/// Shards and replicas. CI takes the first three.
+const SHAPES: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (3, 2), (6, 1)];
 /// Limit for the median time from the start of the last server to a formed cluster.
 const FORMED: Duration = Duration::from_secs(3);
 /// Limit until the Service lists a ready member, and until labels are corrected.
@@ -42,7 +42,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 async fn run(context: &TestContext) -> Result<()> {
     let mut formations = Vec::new();
     for _ in 0..context.times(1, 20) {
-        for (shards, replicas) in SHAPES {
+        for (shards, replicas) in SHAPES.into_iter().take(context.times(3, SHAPES.len())) {
             formations.push(
                 create_and_check(context, shards, replicas)
                     .await

@@ -9,7 +9,7 @@ use kube::api::{DeleteParams, PropagationPolicy};
 use kube::{Api, ResourceExt};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use serde_json::json;
+use serde_json::{Value, json};
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::TestContext;
@@ -59,8 +59,17 @@ async fn run(context: &TestContext) -> Result<()> {
     alone
 }
 
+/// Returns the number of shards. The scenario creates ten clusters, so CI keeps them small.
+fn shards(context: &TestContext) -> usize {
+    context.times(1, 3)
+}
+
+fn spec(context: &TestContext) -> Value {
+    json!({ "shards": shards(context), "replicas": 1 })
+}
+
 async fn made(context: &TestContext) -> Result<Cluster> {
-    let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
+    let cluster = context.cluster(spec(context)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     Ok(cluster)
 }
@@ -121,10 +130,9 @@ async fn check_same_name_again(context: &TestContext) -> Result<()> {
     let cluster = made(context).await?;
     let before = ids(&cluster).await?;
     delete(&cluster, PropagationPolicy::Background).await?;
-    let next =
-        context.apply(&cluster.namespace, &cluster.name, json!({ "shards": 3, "replicas": 1 })).await?;
+    let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     let took = next.ready(next.applied, LIMIT).await?;
-    next.whole(3, 1, LIMIT).await?;
+    next.whole(shards(context), 1, LIMIT).await?;
     let after = ids(&next).await?;
     ensure!(after.iter().all(|id| !before.contains(id)), "a node of the old cluster is in the new one");
     context.say(format_args!("deleted and applied again: Ready after {:.1} s", took.as_secs_f64()));
@@ -137,7 +145,7 @@ async fn check_starting_server(context: &TestContext) -> Result<()> {
     let mut random = StdRng::seed_from_u64(context.seed()?);
     for _ in 0..context.times(YOUNG.0, YOUNG.1) {
         let age = Duration::from_millis(random.random_range(0..2000));
-        let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
+        let cluster = context.cluster(spec(context)).await?;
         eventually("a Pod to have a worker", LIMIT, async || {
             let pods = cluster.pods().await?;
             let bound = |p: &Pod| p.spec.as_ref().is_some_and(|s| s.node_name.is_some());
@@ -174,8 +182,7 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     .await?;
     let left = cluster.uids().await?;
     ensure!(uids.is_subset(&left), "Pods were removed: {} of {} are left", left.len(), uids.len());
-    let next =
-        context.apply(&cluster.namespace, &cluster.name, json!({ "shards": 3, "replicas": 1 })).await?;
+    let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     next.ready(next.applied, LIMIT).await?;
     let mine = controlled_by(&next).await?;
     let check = next.look(&mine).await?;
@@ -260,7 +267,8 @@ async fn check_hung_server(context: &TestContext) -> Result<()> {
 }
 
 async fn without_operator(context: &TestContext) -> Result<()> {
-    let spec = json!({ "shards": 3, "replicas": 1, "terminationGracePeriodSeconds": SHORT_GRACE });
+    let spec =
+        json!({ "shards": shards(context), "replicas": 1, "terminationGracePeriodSeconds": SHORT_GRACE });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let pods = cluster.pods().await?;

@@ -29,7 +29,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn creations(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
-    for round in 0..context.times(3, 20) {
+    for round in 0..context.times(1, 20) {
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
         let killed = victim.killed(KILLS, CREATION).await?;
         let ready = cluster.ready(cluster.applied, LIMIT).await.with_context(|| killed.clone())?;

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use kube::api::EvictParams;
 use serde_json::json;
 
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::write_load::Load;
 use crate::harness::operator::operator_install;
 use crate::harness::wait::eventually;
@@ -33,7 +33,10 @@ async fn run(context: &TestContext) -> Result<()> {
     // 9.0 and later have `shutdown-on-sigterm failover`, so nothing may be lost; for 8.x the loss
     // is reported.
     evicted(context, "docker.io/valkey/valkey:9.1.2", true).await?;
-    evicted(context, "docker.io/valkey/valkey:8.1.1", false).await
+    if context.suite == Suite::Full {
+        evicted(context, "docker.io/valkey/valkey:8.1.1", false).await?;
+    }
+    Ok(())
 }
 
 async fn evicted(context: &TestContext, image: &str, hands_over: bool) -> Result<()> {

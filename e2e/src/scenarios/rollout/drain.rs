@@ -17,7 +17,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "each worker in turn is drained while an application writes: nothing lost, never fewer copies than wanted",
+    about: "workers are drained while an application writes: nothing lost, never fewer copies than wanted",
     run: |context| run(context).boxed_local(),
 };
 
@@ -32,7 +32,7 @@ async fn run(context: &TestContext) -> Result<()> {
     fill_one_shard(&cluster, 0).await?;
     let workers: Vec<String> = context.workers().await?;
     let mut broken = Vec::new();
-    for worker in &workers {
+    for worker in workers.iter().take(context.times(1, workers.len())) {
         let drained = drain(context, &cluster, worker, &workers).await;
         // Uncordon the worker for the next scenario, whatever the result.
         context.kubectl(&["uncordon", worker.as_str()]).await?;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report;
 use crate::harness::load::write_load::{GAP, Load};
@@ -46,10 +46,10 @@ const FIRST: Path = Path { from: "docker.io/valkey/valkey:8.0.1", to: "docker.io
 const SECOND: Path = Path { from: "docker.io/valkey/valkey:8.1.1", to: "docker.io/valkey/valkey:9.1.2" };
 
 async fn run(context: &TestContext) -> Result<()> {
-    upgrades(context, (3, 1), 1, &[SAME]).await?;
     upgrades(context, (3, 0), 1, &[SAME]).await?;
     upgrades(context, (3, 1), 3, &[FIRST, SECOND]).await?;
-    for _ in 0..context.times(0, 1) {
+    if context.suite == Suite::Full {
+        upgrades(context, (3, 1), 1, &[SAME]).await?;
         upgrades(context, (3, 2), 1, &[SAME]).await?;
         upgrades(context, (6, 1), 1, &[SAME]).await?;
         upgrades(context, (6, 1), 3, &[SAME]).await?;

@@ -14,7 +14,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::certificates::Pki;
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
@@ -51,7 +51,12 @@ async fn run(context: &TestContext) -> Result<()> {
     check_unusable_certificate(context, &cluster, &pki).await?;
     load.mark("mutual TLS");
     clients_need_a_certificate(context, &cluster, &pki, &load).await?;
-    for (what, shards, image) in [("scale out", 4, IMAGE), ("upgrade", 4, OTHER), ("scale in", 3, OTHER)] {
+    // In CI, `external_gateway` has the upgrade with TLS.
+    let changes: &[(&str, u16, &str)] = match context.suite {
+        Suite::Ci => &[("scale out", 4, IMAGE), ("scale in", 3, IMAGE)],
+        Suite::Full => &[("scale out", 4, IMAGE), ("upgrade", 4, OTHER), ("scale in", 3, OTHER)],
+    };
+    for &(what, shards, image) in changes {
         load.mark(what);
         let began = Instant::now();
         cluster.change(spec(shards, image, &pki)).await?;
