@@ -63,8 +63,7 @@ mod tests {
                     it is 2\n\n\n\
                     failures:\n    a::b\n\n\
                     test result: FAILED. 0 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.01s\n";
-        let count = count_results(text);
-        assert_eq!(count.failures, ["test a::b: thread 'a::b' panicked at src/a.rs:1:\n  it is 2"]);
-        assert_eq!(count.failed, 1);
+        let failure = "test a::b: thread 'a::b' panicked at src/a.rs:1:\n  it is 2";
+        assert_eq!(count_results(text), Count::failed(failure.to_owned()));
     }
 }
