@@ -1,29 +1,120 @@
-//! The times of a cron expression.
+//! The times of a schedule. Every schedule of a Kubernetes `CronJob` has the same times here.
+//!
+//! The library `croner` finds the times. Its dialect differs from that of Kubernetes
+//! (`robfig/cron` 3.0), so each field that Kubernetes accepts is first rewritten as a plain list.
+//! Other fields stay as they are, since `croner` also knows `L`, `W`, `#` and 7 for Sunday.
+
+use std::collections::BTreeSet;
 
 use chrono::DateTime;
 use croner::parser::{CronParser, Seconds, Year};
+use jiff::SignedDuration;
 
 use crate::model::ids::Moment;
 
-/// Returns the first time of a schedule after this moment, in UTC.
+/// The values of one field, and the names of the first ones.
+struct Field {
+    first: usize,
+    last: usize,
+    names: &'static [&'static str],
+}
+
+/// Minute, hour, day, month and weekday.
+const FIELDS: [Field; 5] = [
+    Field { first: 0, last: 59, names: &[] },
+    Field { first: 0, last: 23, names: &[] },
+    Field { first: 1, last: 31, names: &[] },
+    Field {
+        first: 1,
+        last: 12,
+        names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
+    },
+    Field { first: 0, last: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
+];
+
+/// Returns the first time of a schedule after this moment, in UTC. `@every` counts from the moment.
 ///
 /// # Errors
 /// A sentence for users, if the schedule is no cron expression with five fields, or has no such
 /// time.
 pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, String> {
-    let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-    let after = DateTime::from_timestamp(after.0.div_euclid(1000), 0).unwrap_or_default().naive_utc();
-    match parser.parse(schedule).and_then(|cron| cron.find_next_occurrence(&after, false)) {
-        Ok(next) => Ok(Moment(next.and_utc().timestamp_millis())),
-        Err(error) => Err(format!(
+    let next = match schedule.strip_prefix("@every ") {
+        Some(interval) => interval_ms(interval).map(|ms| after.plus_ms(ms)),
+        None => next_occurrence(&with_plain_lists(schedule), after),
+    };
+    next.map_err(|error| {
+        format!(
             "spec.backup.schedule {schedule:?} cannot be used ({error}); write minute, hour, day, month and weekday, \
              such as \"0 */6 * * *\""
-        )),
+        )
+    })
+}
+
+/// Parses an interval such as `1h30m`. Like Kubernetes, it counts whole seconds, and at least one.
+fn interval_ms(text: &str) -> Result<i64, String> {
+    let interval: SignedDuration = text.parse().map_err(|_| "the interval is not like 1h30m")?;
+    Ok(interval.as_secs().max(1).saturating_mul(1000))
+}
+
+fn next_occurrence(schedule: &str, after: Moment) -> Result<Moment, String> {
+    let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
+    let after = DateTime::from_timestamp(after.0.div_euclid(1000), 0).unwrap_or_default().naive_utc();
+    let next = parser.parse(schedule).and_then(|cron| cron.find_next_occurrence(&after, false));
+    next.map(|next| Moment(next.and_utc().timestamp_millis())).map_err(|error| error.to_string())
+}
+
+fn with_plain_lists(schedule: &str) -> String {
+    let texts: Vec<&str> = schedule.split_whitespace().collect();
+    if texts.len() != FIELDS.len() {
+        return schedule.to_owned();
+    }
+    let plain = |(text, field): (&str, &Field)| field.plain_list(text).unwrap_or_else(|| text.to_owned());
+    texts.into_iter().zip(&FIELDS).map(plain).collect::<Vec<_>>().join(" ")
+}
+
+impl Field {
+    /// Returns `*` or a list of numbers; `None` if Kubernetes would refuse the text.
+    ///
+    /// The two differ even if the list has all values: unless the day or the weekday is `*`, it is
+    /// enough that one of them matches.
+    fn plain_list(&self, text: &str) -> Option<String> {
+        let (mut values, mut has_star) = (BTreeSet::new(), false);
+        for item in text.split(',').filter(|item| !item.is_empty()) {
+            let (range, step) = match item.split_once('/') {
+                Some((range, step)) => (range, Some(step.parse::<usize>().ok().filter(|step| *step > 0)?)),
+                None => (item, None),
+            };
+            let (start, end) = range.split_once('-').map_or((range, None), |(start, end)| (start, Some(end)));
+            let is_star = start == "*" || start == "?";
+            let (first, last) = match (end, step) {
+                _ if is_star => (self.first, self.last),
+                (Some(end), _) => (self.value(start)?, self.value(end)?),
+                (None, Some(_)) => (self.value(start)?, self.last),
+                (None, None) => (self.value(start)?, self.value(start)?),
+            };
+            if first > last {
+                return None;
+            }
+            values.extend((first..=last).step_by(step.unwrap_or(1)));
+            has_star |= is_star && step.is_none_or(|step| step == 1);
+        }
+        if has_star {
+            return Some("*".to_owned());
+        }
+        values.iter().map(usize::to_string).reduce(|list, value| format!("{list},{value}"))
+    }
+
+    fn value(&self, text: &str) -> Option<usize> {
+        let named = self.names.iter().position(|name| name.eq_ignore_ascii_case(text));
+        let value = named.map(|at| self.first + at).or_else(|| text.parse().ok())?;
+        (self.first..=self.last).contains(&value).then_some(value)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use jiff::Timestamp;
+
     use super::*;
 
     const HOUR: i64 = 3_600_000;
@@ -35,9 +126,44 @@ mod tests {
         assert_eq!(next_scheduled("@daily", Moment(1)), Ok(Moment(24 * HOUR)));
     }
 
+    /// 1 January 1970 was a Thursday.
+    #[test]
+    fn the_schedules_of_cron_jobs_have_their_times() {
+        for (schedule, times) in [
+            ("0 0/6 * * *", "01 06:00, 01 12:00, 01 18:00"),
+            ("5/20 ? * * *", "01 00:05, 01 00:25, 01 00:45"),
+            ("*/90 * * * *", "01 01:00, 01 02:00, 01 03:00"),
+            (" 0\t1,,2,  * JAN-feb ? ", "01 01:00, 01 02:00, 02 01:00"),
+            ("0 0 * * mon/2", "02 00:00, 05 00:00, 07 00:00"),
+            ("0 0 */10 * Sat", "03 00:00, 10 00:00, 11 00:00"),
+            ("0 0 2,* * sat", "03 00:00, 10 00:00, 17 00:00"),
+            ("@every 1h30m", "01 01:30, 01 03:00, 01 04:30"),
+            ("@every 0.5h", "01 00:30, 01 01:00, 01 01:30"),
+            ("@midnight", "02 00:00, 03 00:00, 04 00:00"),
+            // Kubernetes refuses these, and earlier releases have accepted them.
+            ("0 0 * * 7", "04 00:00, 11 00:00, 18 00:00"),
+            ("0 0 L * *", "31 00:00, 28 00:00, 31 00:00"),
+        ] {
+            let all =
+                std::iter::successors(Some(Moment(0)), |at| Some(next_scheduled(schedule, *at).unwrap()));
+            let text =
+                |at: Moment| Timestamp::from_millisecond(at.0).unwrap().strftime("%d %H:%M").to_string();
+            assert_eq!(all.skip(1).take(3).map(text).collect::<Vec<_>>().join(", "), times, "{schedule}");
+        }
+    }
+
     #[test]
     fn a_schedule_without_a_time_is_named() {
-        for wrong in ["61 * * * *", "* * * *", "0 0 0 * * *", "0 0 30 2 *", "soon"] {
+        for wrong in [
+            "61 * * * *",
+            "0 24 * * *",
+            "* * * *",
+            "0 0 0 * * *",
+            "0 0 30 2 *",
+            "*/0 * * * *",
+            "@every day",
+            "soon",
+        ] {
             let error = next_scheduled(wrong, Moment(0)).unwrap_err();
             assert!(error.contains(wrong) && error.contains("write minute, hour"), "{error}");
         }
