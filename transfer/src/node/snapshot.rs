@@ -28,7 +28,7 @@ pub(crate) fn introduce_replica(server: &mut Connection, only_snapshot: bool) ->
     if only_snapshot {
         server.call(&["REPLCONF", "rdb-only", "1"])?;
     }
-    server.send(&["REPLCONF", "version", KNOWN_RELEASE])?;
+    server.send(&["REPLCONF", "version", &KNOWN_RELEASE.to_string()])?;
     server.receive().map(drop)
 }
 

@@ -1,5 +1,5 @@
-//! Reads an RDB, the snapshot of a server, as a stream: versions 9 to 11 of Redis and Valkey, 80 of
-//! Valkey 9, and later ones of Redis as far as they have the same types.
+//! Reads an RDB, the snapshot of a server, as a stream: versions 9 to 11 of Redis and Valkey, 80 and 81
+//! of Valkey 9, and later ones of Redis as far as they have the same types.
 //!
 //! Values are never decoded. The reader only finds where each ends, because `RESTORE` takes the
 //! same bytes. It allocates only for bytes that have arrived, whatever a length says.
@@ -15,14 +15,18 @@ pub use error::RdbError;
 use error::Result;
 use input::Input;
 
+use crate::model::Version;
+
 /// The last version that Redis and Valkey have in common.
 const COMMON_VERSION: u16 = 11;
 /// The last type of value of that version.
 const LAST_COMMON_TYPE: u8 = 21;
 /// The version of Valkey 9.0, which adds hashes with expiring fields.
 const VALKEY_VERSION: u16 = 80;
-/// The release of Valkey whose format this reader knows, as a replica announces it.
-pub const KNOWN_RELEASE: &str = "9.0.0";
+/// The version of Valkey 9.2, which adds path hashes.
+const NEWEST_VERSION: u16 = 81;
+/// The newest release of Valkey whose format this reader knows, as a replica announces it.
+pub const KNOWN_RELEASE: Version = Version::new(9, 2, 0);
 /// The byte before a length of 8 bytes.
 const LENGTH_OF_64_BITS: u8 = 0x81;
 /// How many characters of a key a message shows.
@@ -64,12 +68,33 @@ pub fn quoted_key(name: &[u8]) -> String {
 
 /// Refuses a version of the RDB that this reader does not know.
 pub fn check_version(version: u16) -> Result<()> {
-    if (9..=VALKEY_VERSION).contains(&version) {
+    if (9..=NEWEST_VERSION).contains(&version) {
         return Ok(());
     }
     Err(RdbError::Unsupported(format!(
-        "the snapshot has RDB version {version}, and this release of the operator reads 9 to {VALKEY_VERSION}"
+        "the snapshot has RDB version {version}, and this release of the operator reads 9 to {NEWEST_VERSION}"
     )))
+}
+
+/// Returns a warning about a release of Valkey that is newer than [`KNOWN_RELEASE`]. Such a server writes
+/// the known format, but breaks off at the first key that does not fit into it.
+pub fn unknown_release_warning(version: Version) -> Option<String> {
+    let ((major, minor), (known_major, known_minor)) = (version.line(), KNOWN_RELEASE.line());
+    (version.line() > KNOWN_RELEASE.line()).then(|| {
+        format!(
+            "this operator reads the snapshots of Valkey up to {known_major}.{known_minor}, so one key of a type that \
+             is new in Valkey {major}.{minor} makes every snapshot fail; upgrade the operator"
+        )
+    })
+}
+
+/// Returns the oldest version that has a type of Valkey.
+fn first_version_with(kind: u8) -> u16 {
+    match kind {
+        ..=LAST_COMMON_TYPE => COMMON_VERSION,
+        value::EXPIRING_HASH => VALKEY_VERSION,
+        _ => NEWEST_VERSION,
+    }
 }
 
 /// Reads the entries of one RDB, and not a byte beyond its end. Everything that it has read is
@@ -114,8 +139,16 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let (input, mut key) = (&mut self.input, Key::default());
         loop {
             match input.byte()? {
+                // A server sends these only to a replica that has declared that it can apply them.
+                242 if self.version >= NEWEST_VERSION => {
+                    return Err(RdbError::Unsupported(
+                        "the snapshot has the inline commands of a forkless full sync, which cannot be loaded; save it \
+                         again with BGSAVE"
+                            .to_owned(),
+                    ));
+                }
                 // The slots of a migration into the node.
-                243 if self.version == VALKEY_VERSION => {
+                243 if self.version >= VALKEY_VERSION => {
                     input.skip_string()?;
                     (0..input.length()?).try_for_each(|_| input.skip_lengths(2))?;
                 }
@@ -153,7 +186,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
     }
 
     fn check_type(&self, kind: u8, key: &Key) -> Result<()> {
-        if value::is_known(kind) && (kind <= LAST_COMMON_TYPE || self.version == VALKEY_VERSION) {
+        if value::is_known(kind) && (kind <= LAST_COMMON_TYPE || self.version >= first_version_with(kind)) {
             return Ok(());
         }
         Err(RdbError::Unsupported(format!(
@@ -182,7 +215,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
             payload.extend(id.to_be_bytes());
         }
         self.input.capture(payload, |input| value::skip_value(input, kind))?;
-        seal_payload(payload, if kind <= LAST_COMMON_TYPE { COMMON_VERSION } else { self.version });
+        seal_payload(payload, first_version_with(kind));
         Ok(())
     }
 }

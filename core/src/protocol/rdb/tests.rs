@@ -80,7 +80,27 @@ fn a_length_beyond_the_stream_allocates_nothing() {
 fn a_type_of_redis_is_refused_with_its_key() {
     let error = entries(&snapshot("REDIS0012", b"\x16\x07session")).unwrap_err().to_string();
     assert!(error.starts_with("the key \"session\" has type 22 of RDB version 12"), "{error}");
-    assert!(entries(&snapshot("VALKEY081", b"")).unwrap_err().to_string().contains("RDB version 81"));
+    assert!(entries(&snapshot("VALKEY082", b"")).unwrap_err().to_string().contains("RDB version 82"));
+}
+
+/// No Valkey 9.2 has written these bytes. They follow the description of its format.
+#[test]
+fn each_value_of_valkey_9_2_gets_the_oldest_version_that_has_its_type() {
+    let paths = &b"\x02\x02/a\x02\x01f\x01v\x01g\x01w\x02/b\x01\x01f\x01v"[..];
+    let expiring = &b"\x01\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff"[..];
+    let body = [b"\xf3\x01j\x01\0\x05\x17\x01p", paths, b"\x16\x01h", expiring, b"\0\x01s\x01v"].concat();
+    let bytes = snapshot("VALKEY081", &body);
+    let (mut reader, mut payload) = (Reader::new(&bytes[..], io::sink()).unwrap(), Vec::new());
+    for (kind, value, version) in [(23, paths, 81), (22, expiring, 80), (0, b"\x01v", 11)] {
+        reader.next_entry().unwrap().unwrap();
+        reader.read_value(&mut payload).unwrap();
+        assert_eq!(payload[..payload.len() - 8], [&[kind], value, &[version, 0]].concat());
+    }
+    assert_eq!(reader.next_entry().unwrap(), None);
+    for header in ["VALKEY080", "REDIS0012"] {
+        assert!(entries(&snapshot(header, b"\x17\x01p\0")).unwrap_err().to_string().contains("has type 23"));
+    }
+    assert!(entries(&snapshot("VALKEY081", b"\xf2")).unwrap_err().to_string().contains("forkless"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Where each type of value ends (`rdbSaveObject` of Valkey 9.1).
+//! Where each type of value ends (`rdbSaveObject` of Valkey 9.2).
 
 use std::io::{BufRead, Write};
 
@@ -7,10 +7,14 @@ use super::input::Input;
 
 /// The type of all values of modules. The id of the module's own type follows the key.
 pub(super) const MODULE: u8 = 7;
+/// The type of a hash with expiring fields. Redis uses this number and the next for other types.
+pub(super) const EXPIRING_HASH: u8 = 22;
+/// The type of a path hash: paths, each with its own fields and values.
+const PATH_HASH: u8 = 23;
 
 /// Whether [`skip_value`] knows this type. 6 was that of modules before Redis 4.0, and 8 is unused.
 pub(super) fn is_known(kind: u8) -> bool {
-    matches!(kind, 0..=5 | 7 | 9..=22)
+    matches!(kind, 0..=5 | 7 | 9..=PATH_HASH)
 }
 
 /// Passes over a value; for that of a module, over what follows its id.
@@ -34,8 +38,11 @@ pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: u8
         15 | 19 | 21 => skip_stream(input, kind),
         // A list of plain and packed nodes.
         18 => skip_items(input, |input| input.length().and_then(|_| input.skip_string())),
-        // A hash with expiring fields.
-        22 => skip_items(input, |input| input.skip_strings(2).and_then(|()| input.skip(8))),
+        EXPIRING_HASH => skip_items(input, |input| input.skip_strings(2).and_then(|()| input.skip(8))),
+        PATH_HASH => skip_items(input, |input| {
+            input.skip_string()?;
+            skip_items(input, |input| input.skip_strings(2))
+        }),
         _ => Err(RdbError::Damaged("a value has an unknown type")),
     }
 }
