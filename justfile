@@ -64,9 +64,15 @@ bench:
     cargo bench --workspace --profile dev {{ optimised }} --bench planner
     NODES=1500 cargo test --workspace {{ optimised }} --test real_valkey observation_cost -- --nocapture
 
-# Compare a backup with `valkey-cli --rdb` and a restore with `valkey-cli --pipe`; needs VALKEY_SERVERS, VALKEY_CLI and 8 GB
+# Compare backups and restores with `valkey-cli`, and a slow, failing bucket with a perfect one; needs VALKEY_SERVERS, VALKEY_CLI and 8 GB
 bench-transfer:
-    cargo test --workspace {{ optimised_transfer }} --test real_servers benchmark -- --ignored --nocapture
+    cargo test --workspace {{ optimised_transfer }} --test real_servers benchmark -- --ignored --nocapture --test-threads 1
+
+# Back up to Azurite and to fake-gcs-server; needs VALKEY_SERVERS, npm, Go and openssl
+emulators:
+    npm install --prefix target/emulators --no-audit --no-fund azurite@3.35.0 @azure/storage-blob@12.27.0
+    GOBIN="$PWD/target/emulators" go install github.com/fsouza/fake-gcs-server@v1.56.1
+    EMULATORS="$PWD/target/emulators" cargo test --workspace --test real_servers by_hand_emulator -- --ignored
 
 # Import from the redis-server of Debian, standalone and as a cluster; needs VALKEY_SERVERS
 redis:

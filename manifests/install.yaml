@@ -343,9 +343,9 @@ spec:
                       days: 0
                       last: 7
                     description: >-
-                      Which backups stay. After each backup, those beyond both limits are deleted. A
-                      cluster deletes only backups that it has made itself, not those of an earlier
-                      cluster of its name.
+                      Which backups stay. After each backup, those beyond both limits are deleted,
+                      unless they are pinned or held. A cluster deletes only backups that it has made
+                      itself, not those of an earlier cluster of its name.
                     properties:
                       days:
                         default: 0
@@ -361,20 +361,49 @@ spec:
                         maximum: 10000.0
                         minimum: 1.0
                         type: integer
+                      pinned:
+                        description: >-
+                          The names of backups that are never deleted, as `kubectl valkey backup pin`
+                          sets them.
+                        items:
+                          maxLength: 64
+                          type: string
+                        maxItems: 256
+                        type: array
+                        x-kubernetes-list-type: set
+                      released:
+                        description: >-
+                          The names of backups in `status.backup.held` that you no longer need, as
+                          `kubectl valkey backup release` sets them. A new backup records that in the storage.
+                          From then on the limits apply to them, and a restore of `latest` ignores them.
+                        items:
+                          maxLength: 64
+                          type: string
+                        maxItems: 256
+                        type: array
+                        x-kubernetes-list-type: set
                     type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        backup.keep.pinned and released list the names of backups, such as
+                        20261225T060000Z-3f2a9c1e; kubectl valkey backup list shows them
+                      rule: >-
+                        (!has(self.pinned) || self.pinned.all(n,
+                        n.matches('^[0-9]{8}T[0-9]{6}Z-[-0-9A-Za-z]{1,8}$'))) && (!has(self.released) || self.released.all(n,
+                        n.matches('^[0-9]{8}T[0-9]{6}Z-[-0-9A-Za-z]{1,8}$')))
                   onShardLoss:
                     default: StartEmpty
                     description: >-
                       What happens to a shard that has lost all its copies. With `StartEmpty`, the
                       default, it serves again at once, without keys. With `Refill`, it is closed to
-                      users until it is loaded from the newest backup of this cluster. Its later writes are
-                      lost, and keys that were deleted since then return.
+                      users until it is loaded from the newest intact backup of this cluster. Its later
+                      writes are lost, and keys that were deleted since then return.
                     enum:
                     - StartEmpty
                     - Refill
                     type: string
                   resources:
-                    description: "The CPU and memory of that Pod. By default it requests 128Mi of memory, and its limit is 1Gi. It needs 64Mi, and 24Mi for each shard that it reads at a time: at most eight, or all with `consistency: Cluster`."
+                    description: "The CPU and memory of that Pod. By default it requests 50m of CPU and 128Mi of memory, and its memory limit is 1Gi. It needs 64Mi, and 24Mi for each shard that it reads at a time: at most eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once."
                     properties:
                       limits:
                         additionalProperties:
@@ -399,8 +428,21 @@ spec:
                         - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
+                    x-kubernetes-validations:
+                    - message: "backup.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
+                      rule: "!(has(self.limits) && 'memory' in self.limits && isQuantity(string(self.limits['memory']))) || quantity(string(self.limits['memory'])).compareTo(quantity('32Mi')) >= 0"
+                    - message: "backup.resources: a request must not be above its limit; lower the request or raise the limit"
+                      rule: >-
+                        (!has(self.requests) || !has(self.limits) || !('memory' in self.requests) ||
+                        !('memory' in self.limits) || !isQuantity(string(self.requests['memory'])) ||
+                        !isQuantity(string(self.limits['memory'])) ||
+                        quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0) &&
+                        (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in self.limits) ||
+                        !isQuantity(string(self.requests['cpu'])) ||
+                        !isQuantity(string(self.limits['cpu'])) ||
+                        quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
                   schedule:
-                    description: "When backups are made, as a cron expression in UTC, such as `0 */6 * * *` or `@daily`. Without it, they are made only on request: by `kubectl valkey backup now`, or by a new value of the annotation `valkey.io/backup`. Times that were missed give one backup."
+                    description: "When backups are made, in UTC and in the notation of a CronJob, such as `0 */6 * * *` or `@daily`. Without it, they are made only on request: by `kubectl valkey backup now`, or by a new value of the annotation `valkey.io/backup`. Times that were missed give one backup."
                     maxLength: 128
                     minLength: 1
                     nullable: true
@@ -408,12 +450,15 @@ spec:
                     x-kubernetes-validations:
                     - message: >-
                         backup.schedule has five fields in UTC (minute, hour, day, month, weekday),
-                        such as "0 */6 * * *", or is @hourly, @daily or @weekly
-                      rule: self.matches('^(@[a-z]+|[^ ]+( +[^ ]+){4})$')
+                        such as "0 */6 * * *", or is like @hourly, @daily, @weekly or "@every 90m"
+                      rule: >-
+                        self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every
+                        \\S+|\\s*\\S+(\\s+\\S+){4}\\s*)$')
                   serviceAccountName:
                     description: >-
-                      The ServiceAccount of the Pod that makes a backup. Use it instead of
-                      `s3.secretName` for IAM roles for service accounts, or for EKS Pod Identity.
+                      The ServiceAccount of the Pod that makes a backup. Use it instead of the
+                      `secretName` of a bucket for IAM roles for service accounts, EKS Pod Identity, or the
+                      workload identity of GKE or AKS.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -423,6 +468,49 @@ spec:
                       Where the backups are kept. A backup is made at once when this is new or
                       changes, which tests it. Backups in a former storage stay there.
                     properties:
+                      azure:
+                        description: A container of Azure Blob Storage.
+                        nullable: true
+                        properties:
+                          account:
+                            description: The name of the storage account.
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                          caSecretName:
+                            description: >-
+                              A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                              a proxy. It is trusted besides the public CAs.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          container:
+                            description: The name of the container, which must exist.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                          endpoint:
+                            description: >-
+                              The URL of the account, without the container. The default is
+                              `https://ACCOUNT.blob.core.windows.net`.
+                            maxLength: 512
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: >-
+                              A Secret of this namespace with the key `AZURE_STORAGE_KEY` or
+                              `AZURE_STORAGE_SAS_TOKEN`. Without it, set `serviceAccountName` for Microsoft Entra Workload ID.
+                              The identity of the worker is never used.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
                       encryption:
                         description: >-
                           Encrypts the data before it leaves the Pod. Without this field, it is only
@@ -436,6 +524,48 @@ spec:
                             type: string
                         required:
                         - secretName
+                        type: object
+                      gcs:
+                        description: A bucket of Google Cloud Storage.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: The name of the bucket, which must exist.
+                            maxLength: 222
+                            minLength: 1
+                            type: string
+                          caSecretName:
+                            description: >-
+                              A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                              a proxy. It is trusted besides the public CAs.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: >-
+                              The URL of the storage, without the bucket. The default is Google's public
+                              endpoint.
+                            maxLength: 512
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: >-
+                              A Secret of this namespace whose key `key.json` has the key file of a Google
+                              service account.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          workloadIdentity:
+                            description: >-
+                              Uses Workload Identity Federation for GKE instead of a Secret, with the
+                              ServiceAccount in `serviceAccountName`. On a node pool without that feature, the Pod
+                              gets the identity of its worker.
+                            type: boolean
+                        required:
+                        - bucket
                         type: object
                       path:
                         description: >-
@@ -457,10 +587,37 @@ spec:
                         required:
                         - claimName
                         type: object
+                      proxy:
+                        description: An HTTP proxy for all requests to the storage and to its token service.
+                        nullable: true
+                        properties:
+                          secretName:
+                            description: >-
+                              A Secret of this namespace with the keys `username` and `password`, if the
+                              proxy needs a login.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          url:
+                            description: The URL of the proxy, such as `http://proxy.example:3128`.
+                            maxLength: 512
+                            minLength: 1
+                            type: string
+                        required:
+                        - url
+                        type: object
                       s3:
                         description: A bucket of Amazon S3 or of a compatible storage.
                         nullable: true
                         properties:
+                          addressingStyle:
+                            description: Where a request names the bucket.
+                            enum:
+                            - Path
+                            - VirtualHosted
+                            nullable: true
+                            type: string
                           bucket:
                             description: The name of the bucket, which must exist.
                             maxLength: 253
@@ -468,8 +625,8 @@ spec:
                             type: string
                           caSecretName:
                             description: >-
-                              A Secret of this namespace whose key `ca.crt` has the CA of the endpoint. It is
-                              trusted besides the public CAs.
+                              A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                              a proxy. It is trusted besides the public CAs.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -497,27 +654,92 @@ spec:
                             minLength: 1
                             nullable: true
                             type: string
+                          serverSideEncryption:
+                            description: >-
+                              Requests server-side encryption with each upload, as a bucket policy may
+                              require. The default encryption of a bucket works without this field.
+                            nullable: true
+                            properties:
+                              algorithm:
+                                default: aws:kms
+                                description: "`aws:kms`, the default, for SSE-KMS, or `AES256` for SSE-S3."
+                                enum:
+                                - aws:kms
+                                - AES256
+                                type: string
+                              kmsKeyId:
+                                description: >-
+                                  The id, alias or ARN of the KMS key. The default is the key that AWS manages
+                                  for S3.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            type: object
                         required:
                         - bucket
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: storage needs exactly one of s3 and persistentVolumeClaim
-                      rule: has(self.s3) != has(self.persistentVolumeClaim)
+                    - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
+                      rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                     - message: >-
                         storage.path consists of folders with letters, digits, '-', '_' and '.',
                         without a slash at either end, such as prod/demo
                       rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                     - message: >-
-                        storage.s3.endpoint is a URL without a login, such as https://s3.example; put
-                        the access key into a Secret
-                      rule: "!has(self.s3) || !has(self.s3.endpoint) || self.s3.endpoint.matches('^https?://[^@?# ]+$')"
+                        the endpoint of a storage is a URL without a login, such as https://s3.example;
+                        put the access key into a Secret
+                      rule: >-
+                        (!has(self.s3) || !has(self.s3.endpoint) ||
+                        self.s3.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.gcs) || !has(self.gcs.endpoint) ||
+                        self.gcs.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.azure) ||
+                        !has(self.azure.endpoint) || self.azure.endpoint.matches('^https?://[^@?#\\s]+$'))
+                    - message: >-
+                        bucket is only the name of the bucket, such as backups, without s3:// or a
+                        slash; put a folder into storage.path
+                      rule: >-
+                        (!has(self.s3) || !has(self.s3.bucket) ||
+                        self.s3.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
+                        self.gcs.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$'))
+                    - message: >-
+                        storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
+                        put a host name into endpoint
+                      rule: >-
+                        (!has(self.s3) || !has(self.s3.region) ||
+                        self.s3.region.matches('^[A-Za-z0-9][-A-Za-z0-9_]*$'))
+                    - message: >-
+                        storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
+                        without spaces, and needs the algorithm aws:kms
+                      rule: "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))"
+                    - message: "storage.gcs needs either secretName or workloadIdentity: true"
+                      rule: "!has(self.gcs) || has(self.gcs.secretName) != (has(self.gcs.workloadIdentity) && self.gcs.workloadIdentity)"
+                    - message: >-
+                        storage.azure.account is the name of the storage account, with 3 to 24
+                        lower-case letters and digits; put a URL into endpoint
+                      rule: >-
+                        (!has(self.azure) || !has(self.azure.account) ||
+                        self.azure.account.matches('^[a-z0-9]{3,24}$'))
+                    - message: >-
+                        storage.azure.container is only the name of the container, with 3 to 63
+                        lower-case letters, digits and '-'; put a folder into storage.path
+                      rule: >-
+                        (!has(self.azure) || !has(self.azure.container) ||
+                        self.azure.container.matches('^[a-z0-9][-a-z0-9]+[a-z0-9]$'))
+                    - message: >-
+                        storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
+                        put the login into a Secret
+                      rule: >-
+                        (!has(self.proxy) || !has(self.proxy.url) ||
+                        self.proxy.url.matches('^https?://[^@?#\\s]+$'))
                 required:
                 - storage
                 type: object
                 x-kubernetes-validations:
-                - message: "backup needs credentials for the bucket: set storage.s3.secretName or serviceAccountName"
-                  rule: "!has(self.storage.s3) || has(self.storage.s3.secretName) || has(self.serviceAccountName)"
+                - message: "backup needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or serviceAccountName"
+                  rule: >-
+                    has(self.serviceAccountName) || ((!has(self.storage.s3) ||
+                    has(self.storage.s3.secretName)) && (!has(self.storage.azure) || has(self.storage.azure.secretName)))
               balance:
                 description: >-
                   Measures the load of each shard and slot, and moves slots from busy shards to
@@ -1804,7 +2026,8 @@ spec:
                         default: latest
                         description: >-
                           The name of the backup, as in `status.backup.recent`. The default is `latest`,
-                          the newest one in the folder, whichever cluster has made it.
+                          the newest one in the folder. If that may be a backup of a loss or of another
+                          cluster, `latest` stops and names the candidates.
                         maxLength: 64
                         minLength: 1
                         type: string
@@ -1814,6 +2037,49 @@ spec:
                           the backups of a cluster with another name.
                         nullable: true
                         properties:
+                          azure:
+                            description: A container of Azure Blob Storage.
+                            nullable: true
+                            properties:
+                              account:
+                                description: The name of the storage account.
+                                maxLength: 64
+                                minLength: 1
+                                type: string
+                              caSecretName:
+                                description: >-
+                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                                  a proxy. It is trusted besides the public CAs.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              container:
+                                description: The name of the container, which must exist.
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              endpoint:
+                                description: >-
+                                  The URL of the account, without the container. The default is
+                                  `https://ACCOUNT.blob.core.windows.net`.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              secretName:
+                                description: >-
+                                  A Secret of this namespace with the key `AZURE_STORAGE_KEY` or
+                                  `AZURE_STORAGE_SAS_TOKEN`. Without it, set `serviceAccountName` for Microsoft Entra Workload ID.
+                                  The identity of the worker is never used.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
                           encryption:
                             description: >-
                               Encrypts the data before it leaves the Pod. Without this field, it is only
@@ -1827,6 +2093,48 @@ spec:
                                 type: string
                             required:
                             - secretName
+                            type: object
+                          gcs:
+                            description: A bucket of Google Cloud Storage.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: The name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                type: string
+                              caSecretName:
+                                description: >-
+                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                                  a proxy. It is trusted besides the public CAs.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: >-
+                                  The URL of the storage, without the bucket. The default is Google's public
+                                  endpoint.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              secretName:
+                                description: >-
+                                  A Secret of this namespace whose key `key.json` has the key file of a Google
+                                  service account.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              workloadIdentity:
+                                description: >-
+                                  Uses Workload Identity Federation for GKE instead of a Secret, with the
+                                  ServiceAccount in `serviceAccountName`. On a node pool without that feature, the Pod
+                                  gets the identity of its worker.
+                                type: boolean
+                            required:
+                            - bucket
                             type: object
                           path:
                             description: >-
@@ -1848,10 +2156,37 @@ spec:
                             required:
                             - claimName
                             type: object
+                          proxy:
+                            description: An HTTP proxy for all requests to the storage and to its token service.
+                            nullable: true
+                            properties:
+                              secretName:
+                                description: >-
+                                  A Secret of this namespace with the keys `username` and `password`, if the
+                                  proxy needs a login.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              url:
+                                description: The URL of the proxy, such as `http://proxy.example:3128`.
+                                maxLength: 512
+                                minLength: 1
+                                type: string
+                            required:
+                            - url
+                            type: object
                           s3:
                             description: A bucket of Amazon S3 or of a compatible storage.
                             nullable: true
                             properties:
+                              addressingStyle:
+                                description: Where a request names the bucket.
+                                enum:
+                                - Path
+                                - VirtualHosted
+                                nullable: true
+                                type: string
                               bucket:
                                 description: The name of the bucket, which must exist.
                                 maxLength: 253
@@ -1859,8 +2194,8 @@ spec:
                                 type: string
                               caSecretName:
                                 description: >-
-                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint. It is
-                                  trusted besides the public CAs.
+                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                                  a proxy. It is trusted besides the public CAs.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
@@ -1888,27 +2223,90 @@ spec:
                                 minLength: 1
                                 nullable: true
                                 type: string
+                              serverSideEncryption:
+                                description: >-
+                                  Requests server-side encryption with each upload, as a bucket policy may
+                                  require. The default encryption of a bucket works without this field.
+                                nullable: true
+                                properties:
+                                  algorithm:
+                                    default: aws:kms
+                                    description: "`aws:kms`, the default, for SSE-KMS, or `AES256` for SSE-S3."
+                                    enum:
+                                    - aws:kms
+                                    - AES256
+                                    type: string
+                                  kmsKeyId:
+                                    description: >-
+                                      The id, alias or ARN of the KMS key. The default is the key that AWS manages
+                                      for S3.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                type: object
                             required:
                             - bucket
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: storage needs exactly one of s3 and persistentVolumeClaim
-                          rule: has(self.s3) != has(self.persistentVolumeClaim)
+                        - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
+                          rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                         - message: >-
                             storage.path consists of folders with letters, digits, '-', '_' and '.',
                             without a slash at either end, such as prod/demo
                           rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                         - message: >-
-                            storage.s3.endpoint is a URL without a login, such as https://s3.example; put
-                            the access key into a Secret
-                          rule: "!has(self.s3) || !has(self.s3.endpoint) || self.s3.endpoint.matches('^https?://[^@?# ]+$')"
+                            the endpoint of a storage is a URL without a login, such as https://s3.example;
+                            put the access key into a Secret
+                          rule: >-
+                            (!has(self.s3) || !has(self.s3.endpoint) ||
+                            self.s3.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.gcs) || !has(self.gcs.endpoint) ||
+                            self.gcs.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.azure) ||
+                            !has(self.azure.endpoint) || self.azure.endpoint.matches('^https?://[^@?#\\s]+$'))
+                        - message: >-
+                            bucket is only the name of the bucket, such as backups, without s3:// or a
+                            slash; put a folder into storage.path
+                          rule: >-
+                            (!has(self.s3) || !has(self.s3.bucket) ||
+                            self.s3.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
+                            self.gcs.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$'))
+                        - message: >-
+                            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
+                            put a host name into endpoint
+                          rule: >-
+                            (!has(self.s3) || !has(self.s3.region) ||
+                            self.s3.region.matches('^[A-Za-z0-9][-A-Za-z0-9_]*$'))
+                        - message: >-
+                            storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
+                            without spaces, and needs the algorithm aws:kms
+                          rule: "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))"
+                        - message: "storage.gcs needs either secretName or workloadIdentity: true"
+                          rule: "!has(self.gcs) || has(self.gcs.secretName) != (has(self.gcs.workloadIdentity) && self.gcs.workloadIdentity)"
+                        - message: >-
+                            storage.azure.account is the name of the storage account, with 3 to 24
+                            lower-case letters and digits; put a URL into endpoint
+                          rule: >-
+                            (!has(self.azure) || !has(self.azure.account) ||
+                            self.azure.account.matches('^[a-z0-9]{3,24}$'))
+                        - message: >-
+                            storage.azure.container is only the name of the container, with 3 to 63
+                            lower-case letters, digits and '-'; put a folder into storage.path
+                          rule: >-
+                            (!has(self.azure) || !has(self.azure.container) ||
+                            self.azure.container.matches('^[a-z0-9][-a-z0-9]+[a-z0-9]$'))
+                        - message: >-
+                            storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
+                            put the login into a Secret
+                          rule: >-
+                            (!has(self.proxy) || !has(self.proxy.url) ||
+                            self.proxy.url.matches('^https?://[^@?#\\s]+$'))
                     type: object
                   resources:
                     description: >-
-                      The CPU and memory of that Pod. The default is that of `spec.backup`, or else a
-                      request of 128Mi of memory and a limit of 1Gi. It needs 256Mi and room for the
-                      largest value.
+                      The CPU and memory of that Pod. The default is that of `spec.backup`, or else
+                      requests of 50m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs
+                      256Mi and room for the largest value.
                     properties:
                       limits:
                         additionalProperties:
@@ -1933,6 +2331,19 @@ spec:
                         - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
+                    x-kubernetes-validations:
+                    - message: "restore.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
+                      rule: "!(has(self.limits) && 'memory' in self.limits && isQuantity(string(self.limits['memory']))) || quantity(string(self.limits['memory'])).compareTo(quantity('32Mi')) >= 0"
+                    - message: "restore.resources: a request must not be above its limit; lower the request or raise the limit"
+                      rule: >-
+                        (!has(self.requests) || !has(self.limits) || !('memory' in self.requests) ||
+                        !('memory' in self.limits) || !isQuantity(string(self.requests['memory'])) ||
+                        !isQuantity(string(self.limits['memory'])) ||
+                        quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0) &&
+                        (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in self.limits) ||
+                        !isQuantity(string(self.requests['cpu'])) ||
+                        !isQuantity(string(self.limits['cpu'])) ||
+                        quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
                   server:
                     description: >-
                       Imports a running Valkey or Redis (6.2 or newer), standalone or a cluster. It
@@ -2635,6 +3046,54 @@ spec:
                 description: The state of the backups. The field is absent without `spec.backup`.
                 nullable: true
                 properties:
+                  held:
+                    description: >-
+                      The last backups of other lineages in the folder, the newest first. They are
+                      not deleted, and a restore of `latest` stops, until `spec.backup.keep.released`
+                      names them.
+                    items:
+                      description: Last backup of another lineage.
+                      properties:
+                        bytes:
+                          description: Its size in the storage, in bytes.
+                          format: int64
+                          type: integer
+                        cluster:
+                          description: |-
+                            `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
+                            namespace and name.
+                          nullable: true
+                          type: string
+                        finishedAt:
+                          description: The time at which it was complete.
+                          format: date-time
+                          type: string
+                        keys:
+                          description: The number of its keys.
+                          format: int64
+                          type: integer
+                        message:
+                          description: The reason as a sentence.
+                          type: string
+                        name:
+                          description: The name of the backup, for `spec.restore.backup.name`.
+                          type: string
+                        reason:
+                          description: |-
+                            What came after it: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`, `Restored`,
+                            `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means that another cluster
+                            shares the folder.
+                          type: string
+                      required:
+                      - bytes
+                      - finishedAt
+                      - keys
+                      - message
+                      - name
+                      - reason
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
                   lastError:
                     description: Why the last backup has failed. The field is absent after a success.
                     nullable: true
@@ -2673,6 +3132,17 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  lineage:
+                    description: "The lineage of the newest backup: the name of the first backup since the last loss, restore or empty start."
+                    nullable: true
+                    type: string
+                  nextAt:
+                    description: >-
+                      The time at which the next backup is due, by the schedule or after a failure.
+                      The field is absent if backups are made only on request.
+                    format: date-time
+                    nullable: true
+                    type: string
                   recent:
                     description: >-
                       The newest backups in the storage as of the last successful one, at most 20 and
@@ -2684,6 +3154,12 @@ spec:
                           description: Its size in the storage, in bytes.
                           format: int64
                           type: integer
+                        cluster:
+                          description: |-
+                            `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
+                            namespace and name.
+                          nullable: true
+                          type: string
                         finishedAt:
                           description: The time at which it was complete.
                           format: date-time
@@ -2719,6 +3195,14 @@ spec:
                     description: A hash of its storage, by which the operator notices another one.
                     nullable: true
                     type: string
+                  warnings:
+                    description: >-
+                      What else the last successful backup has found in the folder, such as a name
+                      from the future.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               balance:
                 description: >-
@@ -2901,6 +3385,12 @@ spec:
                   Ready again. The field is absent if there was none.
                 nullable: true
                 properties:
+                  backup:
+                    description: >-
+                      The newest backup from before the loss. It is not deleted until you release it.
+                      The field is absent if the cluster had no backup.
+                    nullable: true
+                    type: string
                   message:
                     description: What has happened.
                     type: string
@@ -2932,6 +3422,13 @@ spec:
                   none.
                 nullable: true
                 properties:
+                  cluster:
+                    description: "`NAMESPACE/NAME` of the cluster that has made the backup. The field is absent if this cluster has that namespace and name."
+                    nullable: true
+                    type: string
+                  complete:
+                    description: True if all data of the source was loaded although there is a warning.
+                    type: boolean
                   finishedAt:
                     description: The time at which the shards were opened.
                     format: date-time
@@ -2947,13 +3444,68 @@ spec:
                     type: string
                   warning:
                     description: >-
-                      Why the shards may have fewer keys than you expect. The field is absent if all
-                      are there.
+                      Why the shards may have fewer or older keys than you expect. The field is
+                      absent otherwise.
                     nullable: true
                     type: string
                 required:
                 - finishedAt
                 - keys
+                type: object
+              lastVerification:
+                description: >-
+                  The result of the last verification that the annotation
+                  `valkey.io/verify-backup` has requested. The field is absent if there was none.
+                nullable: true
+                properties:
+                  backup:
+                    description: The name of the backup.
+                    type: string
+                  message:
+                    description: The result as a sentence.
+                    type: string
+                  request:
+                    description: The value of the annotation.
+                    type: string
+                  result:
+                    description: "`Intact`, `Damaged`, or `Failed` if the backup could not be checked."
+                    enum:
+                    - Intact
+                    - Damaged
+                    - Failed
+                    type: string
+                  run:
+                    description: How its Pod has ended. A verification is not repeated.
+                    properties:
+                      endedAt:
+                        description: The time at which the operator has seen its end.
+                        format: date-time
+                        type: string
+                      failures:
+                        description: >-
+                          The number of runs that have failed in a row. The next one starts 10 s after
+                          the first failure, and then after twice the time, up to 10 min. A changed spec is
+                          tried at once.
+                        format: int64
+                        type: integer
+                      generation:
+                        description: The generation of the spec that it was started for.
+                        format: int64
+                        type: integer
+                      podUid:
+                        description: The UID of its Pod. The field is absent if the Pod could not be created.
+                        type: string
+                    required:
+                    - endedAt
+                    - failures
+                    - generation
+                    type: object
+                required:
+                - backup
+                - message
+                - request
+                - result
+                - run
                 type: object
               message:
                 description: What the reason means for this cluster, and what to do, if anything.
@@ -3006,7 +3558,7 @@ spec:
                       
                       `RotatingCertificates` loads new certificates on the nodes. `SwitchingTls` switches from plain text to TLS or back, and `SwitchingEndpoints` between addresses, host names and outside names.
                       
-                      `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup is all that happens, and the cluster stays Ready during it.
+                      `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup or its verification is all that happens, and the cluster stays Ready during it.
                     enum:
                     - Forming
                     - ScalingOut
@@ -3042,7 +3594,7 @@ spec:
                       
                       The nodes load certificates in `LoadingCertificates`, change between plain text and TLS in `SwitchingTls`, and change between addresses and host names in `SwitchingEndpoints`. The stage is `Paused` while the cluster is paused.
                       
-                      A backup or restore is `Preparing` until its Pod has connected. A restore reads the whole backup once in `Verifying`. Keys are read or loaded in `Copying`, and an import applies later writes in `Following`.
+                      A backup or restore is `Preparing` until its Pod has connected. A whole backup is read once to check it in `Verifying`. Keys are read or loaded in `Copying`, and an import applies later writes in `Following`.
                     type: string
                   stageSince:
                     description: The time at which this stage began.

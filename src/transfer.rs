@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use hyper::StatusCode;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use nix::sys::stat::Mode;
 use rustls::pki_types::ServerName;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -31,12 +32,17 @@ const TERMINATION_MESSAGE: &str = "/dev/termination-log";
 /// # Errors
 /// If the progress cannot be served, or the result cannot be written.
 pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
+    // Other users of a shared volume must not read the backups.
+    nix::sys::stat::umask(Mode::S_IRWXO);
     let progress = Arc::new(Progress::default());
     let listener = http::bind_any_family(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), STATUS_PORT)).await?;
     tokio::spawn(http::serve_pages(listener, Arc::new(StatusPage(Arc::clone(&progress))), stop.clone()));
     // A thread that nothing waits for: after a signal, the process ends in the middle of its work.
     let (sender, result) = oneshot::channel();
-    std::thread::spawn(move || drop(sender.send(do_task(&Mounts(MOUNTS.into()), &progress))));
+    let variables =
+        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let mounts = Mounts { directory: MOUNTS.into(), variables: variables.collect() };
+    std::thread::spawn(move || drop(sender.send(do_task(&mounts, &progress))));
     let result = tokio::select! {
         result = result => result.context("the transfer has panicked")?,
         () = stop.cancelled() => Err(Error::Interrupted("its Pod was stopped".to_owned())),

@@ -201,7 +201,7 @@ pub enum Command {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Make a backup, or list the backups.
+    /// Make, list, verify, pin or release backups.
     #[command(subcommand)]
     Backup(BackupCommand),
     /// End the import of a running Valkey or Redis.
@@ -271,8 +271,8 @@ pub enum BackupCommand {
     Now(RequestArguments),
     /// List the newest backups.
     ///
-    /// The list is that of `status.backup.recent`: at most 20 backups, as the storage had them after
-    /// the last successful one. This command also works without the right `patch`.
+    /// The list has the newest 20 backups and the held ones, as the storage had them after the last
+    /// successful backup. This command also works without the right `patch`.
     List {
         /// The name of the ValkeyCluster.
         #[arg(value_parser = parse_cluster_name)]
@@ -281,6 +281,47 @@ pub enum BackupCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
+    /// Read a whole backup, and check that every byte is as it was written.
+    ///
+    /// This command sets the annotation `valkey.io/verify-backup`, and `status.lastVerification` shows
+    /// the result. A Pod reads the backup without touching the nodes. The backup can be any in the
+    /// folder of `spec.backup`, or else in that of `spec.restore`.
+    Verify {
+        /// The cluster, and how long to wait.
+        #[command(flatten)]
+        request: RequestArguments,
+        /// The name of the backup.
+        #[arg(default_value = "latest")]
+        backup: String,
+    },
+    /// Keep a backup until it is unpinned.
+    ///
+    /// This command adds the name to `spec.backup.keep.pinned`.
+    Pin(BackupArguments),
+    /// Let a pinned backup expire again.
+    Unpin(BackupArguments),
+    /// Give up a held backup, such as the last one from before a loss.
+    ///
+    /// This command adds the name to `spec.backup.keep.released`, and a new backup records that in the
+    /// storage. The released backup then expires like any other, and a restore of `latest` ignores it.
+    Release {
+        /// The cluster and the backup.
+        #[command(flatten)]
+        which: BackupArguments,
+        /// How long to wait for the new backup.
+        #[command(flatten)]
+        wait: Wait,
+    },
+}
+
+/// One backup of a cluster.
+#[derive(Args, Clone, Debug)]
+pub struct BackupArguments {
+    /// The name of the ValkeyCluster.
+    #[arg(value_parser = parse_cluster_name)]
+    pub name: String,
+    /// The name of the backup, as `backup list` shows it.
+    pub backup: String,
 }
 
 /// The commands of `import`.

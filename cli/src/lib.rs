@@ -19,5 +19,6 @@ pub mod operator;
 pub mod port_forward;
 pub mod render;
 pub mod rights;
+pub mod storage_trials;
 pub mod terminal;
 pub mod trials;

@@ -49,6 +49,12 @@ impl Presence {
         operator_namespace(self.deployments.as_deref().unwrap_or_default(), &self.namespace)
     }
 
+    /// Returns the image of the operator, if the rights show it.
+    pub fn image(&self) -> Option<String> {
+        let deployment = *managing_deployments(self.deployments.as_ref().ok()?, &self.namespace).first()?;
+        deployment.spec.as_ref()?.template.spec.as_ref()?.containers.first()?.image.clone()
+    }
+
     /// Returns why no operator is active; `None` if one is, or the rights do not show it.
     pub fn inactivity(&self, now: Timestamp) -> Option<String> {
         let absent = self

@@ -16,6 +16,7 @@ const LOGS: Right = ("", "pods/log", &["get"]);
 const FORWARD: Right = ("", "pods/portforward", &["create", "get"]);
 const EVENTS: Right = ("", "events", &["list"]);
 const SECRETS: Right = ("", "secrets", &["get"]);
+const CLAIMS: Right = ("", "persistentvolumeclaims", &["get"]);
 const LIST: Right = (OURS, CLUSTERS, &["list"]);
 
 /// The rights of a command.
@@ -45,7 +46,8 @@ pub const COMMANDS: &[CommandRights] = &[
             ((OURS, CLUSTERS, &["create", "patch"]), "the API server checks the change (dry run)"),
             (NEW_POD, "one more Pod (dry run)"),
             (EXEC, "bytes that move, and names of settings"),
-            (SECRETS, "certificates, and a login if the user default is restricted"),
+            (SECRETS, "certificates, the keys for backups, and a login if the user default is restricted"),
+            (CLAIMS, "the volume for backups"),
         ],
         outside: "list nodes, and with spec.balance those of top --slots",
         ..required_rights("plan", &[READ])
@@ -57,7 +59,8 @@ pub const COMMANDS: &[CommandRights] = &[
             (("discovery.k8s.io", "endpointslices", &["list"]), "endpoints of the Service"),
             (NEW_POD, "one more Pod (dry run)"),
             (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
-            (SECRETS, "expiry of certificates"),
+            (SECRETS, "expiry of certificates, and the keys for backups"),
+            (CLAIMS, "the volume for backups"),
             (EXEC, "writes and use of memory"),
         ],
         outside: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \

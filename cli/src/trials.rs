@@ -55,8 +55,6 @@ fn dry_run() -> PostParams {
 
 /// Asks whether quotas, policies and webhooks admit one more Pod of this spec.
 pub async fn try_new_pod(connection: &Connection, desired: &Desired) -> Trial {
-    let namespace =
-        Api::<Namespace>::all(connection.client.clone()).get_metadata(&connection.namespace).await;
     let plan = PodPlan {
         name: labels::pod_name(&desired.key.name, Shard(0), UNUSED_INDEX),
         shard: Shard(0),
@@ -64,10 +62,21 @@ pub async fn try_new_pod(connection: &Connection, desired: &Desired) -> Trial {
         worker: None,
         worker_hostname: None,
         constraints: PlacementConstraints::default(),
-        ids: namespace.map(|namespace| PodIds::in_namespace(namespace.annotations())).unwrap_or_default(),
+        ids: pod_ids(connection).await,
         failures: 0,
     };
-    let mut pod = resources::build_pod(desired, &resources::pod_revision(desired), &plan);
+    try_to_create(connection, resources::build_pod(desired, &resources::pod_revision(desired), &plan)).await
+}
+
+/// Returns the user and group of Pods in the namespace, or the defaults if it cannot be read.
+pub(crate) async fn pod_ids(connection: &Connection) -> PodIds {
+    let namespace =
+        Api::<Namespace>::all(connection.client.clone()).get_metadata(&connection.namespace).await;
+    namespace.map(|namespace| PodIds::in_namespace(namespace.annotations())).unwrap_or_default()
+}
+
+/// Asks whether this Pod would be admitted.
+pub(crate) async fn try_to_create(connection: &Connection, mut pod: Pod) -> Trial {
     // An owner would need a further right, and a new cluster has no UID.
     pod.metadata.owner_references = None;
     Trial::of(connection.pods().create(&dry_run(), &pod).await, "create pods")

@@ -33,8 +33,8 @@ spec:
       annotations:
         description: >-
           All copies of the shard were lost, and it has started again without keys; or
-          its last writes were lost in a failover. status.lastLoss says which. Load the
-          missing data again.
+          its last writes were lost in a failover. status.lastLoss says which, and names the
+          backup to restore.
         runbook_url: docs/runbooks/ValkeyShardDataLost.md
         summary: >-
           A shard of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} has lost

@@ -1,5 +1,6 @@
-# A store for production, sized for 6 GB of data. It needs three workers and two Secrets:
-# shop-users with the keys app and admin, and shop-tls with a certificate, as in tls.yaml.
+# A store for production, sized for 6 GB of data. It needs three workers, a bucket and four Secrets:
+# shop-users with the keys app and admin, shop-tls with a certificate, as in tls.yaml, shop-bucket with
+# an access key, and shop-backup-key with an encryption key.
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:
@@ -50,3 +51,13 @@ spec:
     # Passwords and data are encrypted, and clients can verify the name of each node.
     tls: {certificates: {server: {secretName: shop-tls}}}
     discovery: {preferredEndpointType: Hostname}
+  backup:
+    # If all copies of a shard are lost, so are its writes since the last backup.
+    schedule: "0 */6 * * *"
+    keep: {last: 7, days: 14}
+    storage:
+      s3: {bucket: backups, region: eu-central-1, secretName: shop-bucket}
+      # Keep a copy of this key outside of Kubernetes.
+      encryption: {secretName: shop-backup-key}
+  # The API server refuses to delete the cluster until this is false.
+  deletionProtection: true

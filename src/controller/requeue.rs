@@ -62,7 +62,7 @@ pub(super) fn requeue_delay(
     if memory.published.status.as_ref().is_some_and(|status| status.state == Some(State::Degraded)) {
         delay = delay.min(SLOWEST);
     }
-    if snapshot.kubernetes.transfers.is_backing_up() {
+    if snapshot.kubernetes.transfers.backup.as_ref().is_some_and(|pod| pod.result().is_none()) {
         delay = delay.min(PROGRESS_INTERVAL);
     } else if let Some((due, _)) = next_backup(snapshot)
         && let Ok(ms @ 1..) = u64::try_from(due.since(snapshot.now))

@@ -138,16 +138,33 @@ async fn write_status(
                 if lock(&ctx.crd_outdated).replace(now).is_none() {
                     tracing::warn!(
                         %error,
-                        "the installed CRD is of an earlier release, so that the status lacks delayed steps and the last loss; apply the CRD of this release"
+                        "the installed CRD is of an earlier release, so that the status lacks delayed steps, the last loss and held backups; apply the CRD of this release"
                     );
                 }
             }
             written => return written,
         }
     }
-    let known =
-        ValkeyClusterStatus { waiting: Vec::new(), refused: Vec::new(), last_loss: None, ..wanted.clone() };
-    apply_status(ctx, cr, &known, queue).await
+    apply_status(ctx, cr, &without_newer_fields(wanted.clone()), queue).await
+}
+
+/// Returns the status without the fields that the CRD of some earlier release lacks.
+fn without_newer_fields(mut status: ValkeyClusterStatus) -> ValkeyClusterStatus {
+    if let Some(backup) = &mut status.backup {
+        (backup.lineage, backup.next_at) = (None, None);
+        (backup.held, backup.warnings) = (Vec::new(), Vec::new());
+        backup.recent.iter_mut().for_each(|recent| recent.cluster = None);
+    }
+    if let Some(restore) = &mut status.last_restore {
+        (restore.complete, restore.cluster) = (false, None);
+    }
+    ValkeyClusterStatus {
+        waiting: Vec::new(),
+        refused: Vec::new(),
+        last_loss: None,
+        last_verification: None,
+        ..status
+    }
 }
 
 fn is_not_declared(error: &kube::Error) -> bool {

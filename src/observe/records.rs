@@ -7,7 +7,7 @@ use kube::ResourceExt;
 
 use crate::api::{ValkeyCluster, annotations};
 use crate::model::{ClusterKey, Functions, NodeId, RecordedState, UserRequests};
-use crate::report::{hand_over_request, recorded_state};
+use crate::report::{hand_over_request, origin_of, recorded_state};
 use crate::resources::labels;
 use crate::state::LastPublished;
 use crate::state::context::Ctx;
@@ -15,7 +15,7 @@ use crate::state::context::Ctx;
 /// Maximum number of nodes that a user can declare dead at the same time.
 const MAX_DECLARED_DEAD: usize = 100;
 
-/// The characters of a request for a backup that count. The status repeats them.
+/// The characters of a request for a backup or a verification that count. The status repeats them.
 const LONGEST_REQUEST: usize = 256;
 
 /// Returns the records of the last status. The marks of the formation are never taken back, so that
@@ -23,6 +23,9 @@ const LONGEST_REQUEST: usize = 256;
 pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &LastPublished) -> RecordedState {
     let mut recorded = published.last_status(cluster).map(recorded_state).unwrap_or_default();
     let watched = cluster.status.as_ref();
+    // A backup has to know of a loss even if the status with it could not be written.
+    let restore = published.last_status(cluster).and_then(|status| status.last_restore.as_ref());
+    recorded.origin = origin_of(published.last_loss(cluster), restore);
     recorded.formation_started |= published.formed || watched.is_some_and(|status| status.formed);
     recorded.formation_complete |= watched.is_some_and(|status| !status.topology.is_empty());
     recorded
@@ -46,13 +49,14 @@ pub(super) fn agreed_functions(cluster: &ValkeyCluster, published: &LastPublishe
 /// Returns what the annotations request.
 pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) -> UserRequests {
     let wanted = cluster.annotations().get(annotations::HAND_OVER);
+    let request = |name: &str| {
+        cluster.annotations().get(name).map(|value| value.chars().take(LONGEST_REQUEST).collect())
+    };
     UserRequests {
         hand_over: wanted.map(|wanted| hand_over_request(wanted, published.last_status(cluster))),
         declared_dead: declared_dead_nodes(cluster),
-        backup: cluster
-            .annotations()
-            .get(annotations::BACKUP)
-            .map(|value| value.chars().take(LONGEST_REQUEST).collect()),
+        backup: request(annotations::BACKUP),
+        verification: request(annotations::VERIFY_BACKUP),
     }
 }
 

@@ -62,7 +62,15 @@ pub(super) async fn observe_passwords(
         system_users: system_user_hashes(desired, memory),
         password_warnings: password_warnings(desired, &memory.credentials.user_secrets),
         certificates: None,
+        missing_for_backup: missing_backup_secrets(ctx, desired),
     }
+}
+
+/// Returns the Secrets of the storage that do not exist. The operator does not read their contents.
+fn missing_backup_secrets(ctx: &Ctx, desired: &Desired) -> BTreeSet<String> {
+    let needs = desired.backup.iter().flat_map(|backup| backup.storage.secrets());
+    let missing = needs.filter(|need| ctx.secret_meta(&desired.key.namespace, need.name).is_none());
+    missing.map(|need| need.name.to_owned()).collect()
 }
 
 /// Reads the Secret again if a watch has shown another version. After a failed read, the known

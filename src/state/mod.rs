@@ -135,6 +135,12 @@ impl LastPublished {
         self.status.as_ref().or(cluster.status.as_ref())
     }
 
+    /// Returns the newest loss of data, whether or not the status has it.
+    pub fn last_loss<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a DataLoss> {
+        let written = self.last_status(cluster).and_then(|status| status.last_loss.as_ref());
+        self.loss.iter().chain(written).max_by_key(|loss| loss.time.0)
+    }
+
     /// Gives the status the newest loss of data that it or an earlier one has had.
     pub fn keep_last_loss(&mut self, status: &mut ValkeyClusterStatus) {
         self.loss =

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use valkey_cluster_core::model::Version;
 use valkey_cluster_core::model::transfer::Division;
 use valkey_cluster_core::protocol::error::ValkeyError;
-use valkey_cluster_core::protocol::rdb::RdbError;
+use valkey_cluster_core::protocol::rdb::{RdbError, unknown_release_warning};
 
 /// The pauses before the second and further attempts. Together they outlast an election.
 const PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
@@ -18,6 +19,12 @@ pub enum Error {
     /// Another attempt of this Pod would fail in the same way.
     #[error("{0}")]
     Refused(String),
+    /// The storage has not answered, or only with failures, for as long as a request may take.
+    #[error("{0}")]
+    Unreachable(String),
+    /// A file of a backup is missing, or is not what was written.
+    #[error("{0}")]
+    Damaged(String),
     /// The operator has to move the slots of the closed shards first, which are empty.
     #[error("the data needs another slot layout")]
     NeedsLayout(Division),
@@ -29,9 +36,24 @@ pub type Result<T> = std::result::Result<T, Error>;
 impl Error {
     /// Returns the same kind of error with `context` before its sentence.
     pub(crate) fn within(self, context: impl std::fmt::Display) -> Self {
+        self.reworded(|why| format!("{context}: {why}"))
+    }
+
+    /// Adds the likely cause to a broken snapshot of a server that is newer than the reader. The server
+    /// itself only closes the connection.
+    pub(crate) fn in_snapshot_of(self, version: Option<Version>) -> Self {
+        match (&self, version.and_then(unknown_release_warning)) {
+            (Self::Interrupted(_), Some(warning)) => self.reworded(|why| format!("{why}; {warning}")),
+            _ => self,
+        }
+    }
+
+    pub(crate) fn reworded(self, reword: impl FnOnce(String) -> String) -> Self {
         match self {
-            Self::Interrupted(why) => Self::Interrupted(format!("{context}: {why}")),
-            Self::Refused(why) => Self::Refused(format!("{context}: {why}")),
+            Self::Interrupted(why) => Self::Interrupted(reword(why)),
+            Self::Refused(why) => Self::Refused(reword(why)),
+            Self::Unreachable(why) => Self::Unreachable(reword(why)),
+            Self::Damaged(why) => Self::Damaged(reword(why)),
             Self::NeedsLayout(_) => self,
         }
     }
@@ -79,5 +101,18 @@ pub(crate) fn with_attempts<T>(mut attempt: impl FnMut() -> Result<T>) -> Result
         let Some(pause) = pauses.next() else { return Err(Error::Refused(why)) };
         tracing::warn!(why, ?pause, "interrupted, beginning again");
         std::thread::sleep(pause);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broken_snapshot_of_a_newer_server_names_the_likely_cause() {
+        let closed = || Error::Interrupted("the connection was closed".to_owned());
+        assert_eq!(closed().in_snapshot_of(Some(Version::new(9, 2, 7))), closed());
+        let hinted = closed().in_snapshot_of(Some(Version::new(9, 3, 0))).to_string();
+        assert!(hinted.contains("new in Valkey 9.3") && hinted.ends_with("upgrade the operator"), "{hinted}");
     }
 }

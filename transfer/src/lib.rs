@@ -1,5 +1,5 @@
-//! Moves the data of a Valkey cluster: makes a backup, restores one, or imports a running server.
-//! It knows nothing of Kubernetes but the files that its Pod has mounted.
+//! Moves the data of a Valkey cluster: makes, verifies or restores a backup, or imports a running
+//! server. It knows nothing of Kubernetes but the files that its Pod has mounted.
 //!
 //! ```text
 //! backup:   node ─► snapshot ─► parts ─► storage
@@ -20,11 +20,16 @@ mod node;
 mod parallel;
 mod progress;
 mod restore;
+mod secret;
+mod storage;
+mod verify;
 
-pub use backup::{BackedUp, back_up};
+pub use backup::back_up;
 pub use error::{Error, Result};
 pub use import::import;
 pub use mounts::{Mounts, run_task};
 pub use node::{Access, Connection, Login, Tls, Value};
 pub use progress::Progress;
 pub use restore::restore;
+pub use storage::{Storage, StoredFile};
+pub use verify::verify;

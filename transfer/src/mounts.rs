@@ -9,24 +9,32 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use valkey_cluster_core::model::transfer::{
-    Bucket, Loaded, Place, Server, Storage, Task, TransferResult, Work,
+    Loaded, Place, SecretUse, Server, Storage, Task, TransferResult, Work, secret_keys,
 };
-use valkey_cluster_core::resources::pod::transfer::folders;
+use valkey_cluster_core::resources::pod::transfer::{folder_of, folders};
 use valkey_cluster_core::resources::system_users::{
     BACKUP_USER, EXPORTER_USER, REPLICATION_USER, RESTORE_USER, transfer_password,
 };
 
-use crate::archive::{Archive, Credentials, Keys, ObjectStorage};
-use crate::backup::{BackedUp, back_up};
+use crate::archive::{Archive, Keys};
+use crate::backup::back_up;
 use crate::error::{Error, Result};
 use crate::import::import;
 use crate::node::{Access, Login, Tls};
 use crate::progress::Progress;
 use crate::restore::restore;
+use crate::secret::Secret;
+use crate::storage::{Logins, ObjectStorage, open_bucket};
+use crate::verify::verify;
 
-/// The directory with one folder for each volume of the Pod.
+/// What a Pod was given.
 #[derive(Clone, Debug)]
-pub struct Mounts(pub PathBuf);
+pub struct Mounts {
+    /// The directory with one folder for each volume.
+    pub directory: PathBuf,
+    /// The environment variables.
+    pub variables: BTreeMap<String, String>,
+}
 
 /// Does the work of a task. `tls` is the configuration for the members, if they use TLS.
 pub fn run_task(
@@ -35,25 +43,25 @@ pub fn run_task(
     tls: Option<Tls>,
     progress: &Progress,
 ) -> Result<TransferResult> {
-    let users = mounts.secret(folders::ACCESS, "of the system users");
-    let password = transfer_password(&users.text(REPLICATION_USER)?, &users.text(EXPORTER_USER)?);
-    let access = |user: &str| Access { login: Some(Login { user: user.to_owned(), password }), tls };
+    let access = |user: &str| -> Result<Access> {
+        let users = mounts.secret(folders::ACCESS, "of the system users");
+        let password = transfer_password(&users.text(REPLICATION_USER)?, &users.text(EXPORTER_USER)?);
+        Ok(Access { login: Some(Login { user: user.to_owned(), password }), tls })
+    };
     match &task.work {
         Work::Backup { storage, keep, consistency } => {
-            let BackedUp { recent, warning, .. } = back_up(
-                task,
-                &access(BACKUP_USER),
-                &mounts.archive(storage)?,
-                (*keep, *consistency),
-                progress,
-            )?;
-            Ok(TransferResult::BackedUp { recent, warning })
+            let archive = mounts.archive(storage)?;
+            let (backup, _) = back_up(task, &access(BACKUP_USER)?, &archive, (keep, *consistency), progress)?;
+            Ok(TransferResult::BackedUp(backup))
+        }
+        Work::Verify { storage, name } => {
+            verify(&mounts.archive(storage)?, name, progress).map(TransferResult::Verified)
         }
         Work::Restore { storage, choice, may_be_missing } => {
             let archive = mounts.archive(storage)?;
             result_of_load(restore(
                 task,
-                &access(RESTORE_USER),
+                &access(RESTORE_USER)?,
                 &archive,
                 (choice, *may_be_missing),
                 progress,
@@ -61,7 +69,7 @@ pub fn run_task(
         }
         Work::Import(server) => {
             let source = (server.address.as_str(), &mounts.server_access(server)?);
-            result_of_load(import(task, &access(RESTORE_USER), source, &|| mounts.follows(), progress))
+            result_of_load(import(task, &access(RESTORE_USER)?, source, &|| mounts.follows(), progress))
         }
     }
 }
@@ -77,8 +85,8 @@ fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
 impl Mounts {
     /// Reads the task.
     pub fn task(&self) -> Result<Task> {
-        let json =
-            fs::read(self.0.join(folders::TASK).join(folders::TASK_FILE)).map_err(|error| error.to_string());
+        let json = fs::read(self.directory.join(folders::TASK).join(folders::TASK_FILE))
+            .map_err(|error| error.to_string());
         json.and_then(|json| serde_json::from_slice(&json).map_err(|error| error.to_string())).map_err(
             |why| {
                 Error::Refused(format!(
@@ -90,7 +98,7 @@ impl Mounts {
 
     /// Returns the files of a folder by name; none if it is missing.
     pub fn files(&self, folder: &str) -> BTreeMap<String, Vec<u8>> {
-        let entries = fs::read_dir(self.0.join(folder)).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.directory.join(folder)).into_iter().flatten().flatten();
         entries
             .filter_map(|entry| Some((entry.file_name().into_string().ok()?, fs::read(entry.path()).ok()?)))
             .collect()
@@ -98,52 +106,53 @@ impl Mounts {
 
     /// Whether an import is to follow its source. Only a clear `false` is the cut-over.
     fn follows(&self) -> bool {
-        !fs::read(self.0.join(folders::TASK).join(folders::FOLLOW_FILE)).is_ok_and(|text| text == b"false")
+        !fs::read(self.directory.join(folders::TASK).join(folders::FOLLOW_FILE))
+            .is_ok_and(|text| text == b"false")
     }
 
     fn secret<'a>(&self, folder: &str, name: &'a str) -> Secret<'a> {
         Secret { name, entries: self.files(folder) }
     }
 
-    fn archive(&self, storage: &Storage) -> Result<Archive> {
-        let keys = storage.key_secret.as_ref().map(|name| {
-            let secret = self.secret(folders::KEYS, name);
-            Keys::new(secret.bytes("key")?, &secret.entries.values().cloned().collect::<Vec<_>>())
-        });
-        let folder = match &storage.place {
-            Place::Volume(_) => ObjectStorage::on_volume(&self.0.join(folders::BACKUPS), &storage.path)?,
-            Place::S3(bucket) => {
-                let secret = bucket.ca_secret.as_ref().map(|name| self.secret(folders::AUTHORITY, name));
-                secret.as_ref().map(Secret::authorities).transpose()?;
-                let authority = secret.as_ref().map(|secret| secret.bytes(CA)).transpose()?;
-                ObjectStorage::in_bucket(bucket, &storage.path, self.credentials(bucket)?, authority)?
-            }
+    /// Opens the backups in a storage. It makes no request yet.
+    ///
+    /// # Errors
+    /// If a Secret is missing, or it or a setting cannot be used.
+    pub fn archive(&self, storage: &Storage) -> Result<Archive> {
+        let needs = storage.secrets();
+        let secret = |purpose| {
+            let need = needs.iter().find(|need| need.purpose == purpose)?;
+            Some(self.secret(folder_of(purpose), need.name))
         };
-        Ok(Archive { storage: Box::new(folder), keys: keys.transpose()? })
+        let keys = secret(SecretUse::Encryption).map(|secret| {
+            Keys::new(
+                secret.bytes(secret_keys::ENCRYPTION)?,
+                &secret.entries.values().cloned().collect::<Vec<_>>(),
+            )
+        });
+        let files = if let Place::Volume(_) = storage.place {
+            ObjectStorage::on_volume(&self.directory.join(folders::BACKUPS), &storage.path)?
+        } else {
+            let logins = Logins {
+                storage: secret(SecretUse::Login),
+                authority: secret(SecretUse::Authority),
+                proxy: secret(SecretUse::Proxy),
+                variables: &self.variables,
+            };
+            open_bucket(storage, &logins)?
+        };
+        Ok(Archive {
+            storage: Box::new(files),
+            folder: storage.to_string(),
+            keys: keys.transpose()?,
+            memory_limit: self.memory_limit(),
+        })
     }
 
-    /// Returns the access key of the Secret, or else the identity that a webhook of AWS has given to
-    /// the Pod for its `ServiceAccount`.
-    fn credentials(&self, bucket: &Bucket) -> Result<Credentials> {
-        if let Some(name) = &bucket.secret {
-            let login = self.secret(folders::LOGIN, name);
-            let (id, secret) = (login.text("AWS_ACCESS_KEY_ID")?, login.text("AWS_SECRET_ACCESS_KEY")?);
-            if !id.bytes().all(|byte| byte.is_ascii_graphic()) {
-                return Err(Error::Refused(format!(
-                    "AWS_ACCESS_KEY_ID of the Secret {name} is not one word; correct it"
-                )));
-            }
-            return Ok(Credentials::Key { id, secret, token: login.text("AWS_SESSION_TOKEN").ok() });
-        }
-        let pair = |first, second| std::env::var(first).ok().zip(std::env::var(second).ok());
-        let web = pair("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN");
-        let pod = pair("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI");
-        web.map(|(token_file, role)| Credentials::WebIdentity { token_file, role })
-            .or(pod.map(|(token_file, agent)| Credentials::PodIdentity { token_file, agent }))
-            .ok_or_else(|| {
-                let why = "there are no credentials for the bucket; set storage.s3.secretName, or a serviceAccountName with a role";
-                Error::Refused(why.to_owned())
-            })
+    /// Returns the memory limit of the container in bytes; 0 if it is not known.
+    fn memory_limit(&self) -> u64 {
+        let text = fs::read_to_string(self.directory.join(folders::TASK).join(folders::MEMORY_FILE));
+        text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
 
     fn server_access(&self, server: &Server) -> Result<Access> {
@@ -188,43 +197,5 @@ impl Mounts {
             config: Arc::new(config),
             name: ServerName::try_from(host.to_owned()).map_err(|why| refused(&why))?,
         })
-    }
-}
-
-/// The key of a Secret with CAs.
-const CA: &str = "ca.crt";
-
-/// A mounted Secret. One that does not exist has no entries.
-struct Secret<'a> {
-    name: &'a str,
-    entries: BTreeMap<String, Vec<u8>>,
-}
-
-impl Secret<'_> {
-    fn bytes(&self, key: &str) -> Result<&[u8]> {
-        self.entries.get(key).map(Vec::as_slice).filter(|bytes| !bytes.trim_ascii().is_empty()).ok_or_else(
-            || {
-                Error::Refused(format!(
-                    "the Secret {} does not exist or has no key {key}; create it",
-                    self.name
-                ))
-            },
-        )
-    }
-
-    /// Returns an entry without the newline that editors and `echo` add.
-    fn text(&self, key: &str) -> Result<String> {
-        Ok(String::from_utf8_lossy(self.bytes(key)?).trim_end_matches(['\r', '\n']).to_owned())
-    }
-
-    fn authorities(&self) -> Result<Vec<CertificateDer<'static>>> {
-        let all: Vec<_> = CertificateDer::pem_slice_iter(self.bytes(CA)?).flatten().collect();
-        if all.is_empty() {
-            return Err(Error::Refused(format!(
-                "{CA} of the Secret {} has no certificate in PEM; correct it",
-                self.name
-            )));
-        }
-        Ok(all)
     }
 }

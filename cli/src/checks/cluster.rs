@@ -10,6 +10,7 @@ use valkey_cluster_core::model::{ClientAuth, Desired};
 use valkey_cluster_core::report::reason_of_error_reply;
 use valkey_cluster_core::resources::{labels, valkey_conf};
 
+use super::backups::check_backups;
 use super::facts::{CertificateError, ClusterFacts, Known};
 use super::failover::check_failover;
 use super::{Finding, Level};
@@ -50,6 +51,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         Finding::new(&name, level, format!("last loss of data: {}", describe_loss(loss, now)))
             .with_next_step(next.unwrap_or_default())
     }));
+    all.extend(check_backups(found, status, now));
     all.extend(status.formed.then(|| check_endpoints(found)));
     all.extend(status.formed.then(|| check_addresses(&found.cluster, status)));
     all.extend(check_unserved_slots(&found.cluster, status));
@@ -90,7 +92,8 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
     let found = problem_conditions(status).map(|condition| {
         let reason = StatusReason::from(condition.reason.as_str());
         let network = if NETWORK_REASONS.contains(&reason) { "network: " } else { "" };
-        let is_failure = condition.type_ == "Degraded" || reason == StatusReason::InvalidSpec;
+        let is_failure = condition.type_ == "Degraded"
+            || [StatusReason::InvalidSpec, StatusReason::BackupFailed].contains(&reason);
         let level = if is_failure { Level::Failure } else { Level::Warning };
         let text = format!("{network}{} ({reason})", condition.message);
         Finding::new(&name, level, text)

@@ -20,6 +20,7 @@ pub use crate::connection::Known;
 use crate::connection::{Connection, describe_error, known, lacks_right};
 use crate::in_pod::Nodes;
 use crate::operator::{self, Presence};
+use crate::storage_trials::try_backup;
 use crate::trials::{self, EvictionTrial, Trial, WriteTrial};
 
 /// Name of the policy that enforces `spec.deletionProtection`, and of its binding. The chart of an
@@ -60,6 +61,8 @@ pub struct ClusterFacts {
     pub certificate: Option<Result<Timestamp, CertificateError>>,
     /// Whether the API server enforces `spec.deletionProtection`; `None` unless that is true.
     pub is_protected: Option<Known<bool>>,
+    /// A result for each thing that the next backup needs.
+    pub backup_needs: Vec<Trial>,
 }
 
 /// Why the expiry of a certificate is not known.
@@ -157,9 +160,13 @@ pub async fn read_cluster_facts(
         Some(secret) => Some(read_certificate_expiry(connection, secret).await),
         None => None,
     };
-    let new_pod = match desired(&cluster) {
-        Ok(desired) => trials::try_new_pod(connection, &desired).await,
-        Err(_) => Trial::NotTried("the spec cannot be used".to_owned()),
+    let now = Moment(Timestamp::now().as_millisecond());
+    let (new_pod, backup_needs) = match desired(&cluster) {
+        Ok(desired) => (
+            trials::try_new_pod(connection, &desired).await,
+            Box::pin(try_backup(connection, &desired, now)).await,
+        ),
+        Err(_) => (Trial::NotTried("the spec cannot be used".to_owned()), Vec::new()),
     };
     let is_ready = inactive.is_none()
         && cluster.status.as_ref().is_some_and(|status| status.state == Some(State::Ready));
@@ -173,6 +180,7 @@ pub async fn read_cluster_facts(
     };
     ClusterFacts {
         is_protected,
+        backup_needs,
         pods: connection.members(&name).await.map_err(|error| format!("{error:#}")),
         endpoints: count_ready_endpoints(connection, &name).await,
         primaries: primaries.into_iter().flatten().collect(),

@@ -1,5 +1,6 @@
 //! Checks of an installation and of its clusters: `facts` reads them, the others judge.
 
+mod backups;
 pub mod cluster;
 pub mod facts;
 mod failover;

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, anyhow};
 use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, desired};
-use valkey_cluster_core::model::{Desired, Version, known_faults};
+use valkey_cluster_core::model::{Desired, Moment, Version, known_faults};
+use valkey_cluster_core::protocol::rdb::unknown_release_warning;
 use valkey_cluster_core::resources::labels::shard_and_index;
 
 use super::status::print_document;
@@ -24,6 +26,7 @@ use crate::in_pod::Nodes;
 use crate::load::read_load;
 use crate::operator::Presence;
 use crate::render;
+use crate::storage_trials::{try_backup, try_restore};
 use crate::terminal::{Screen, print_line, print_note};
 use crate::trials::{self, Trial};
 
@@ -61,7 +64,7 @@ pub async fn run(
     let mut patch =
         manifest.as_ref().map_or_else(|| json!({}), |manifest| manifest_patch(old.as_ref(), manifest));
     change::add_assignments(&mut patch, &arguments.assignments());
-    let cost = forecast_patch(connection, name, old.as_ref(), &patch).await?;
+    let cost = Box::pin(forecast_patch(connection, name, old.as_ref(), &patch)).await?;
     if arguments.output == Output::Text {
         print_line(&render::forecast::render_forecast(&cost, &style).join("\n"));
     } else {
@@ -119,6 +122,7 @@ async fn forecast_patch(
     cost.unchecked.extend(unchecked);
     if let Ok(desired) = desired(&new) {
         try_pods(connection, &desired, &mut cost).await;
+        try_storages(connection, old, &desired, &mut cost).await;
     }
     if let Some(secret) = certificate_secret(&new).filter(|new| old.and_then(certificate_secret) != Some(new))
     {
@@ -219,5 +223,36 @@ async fn try_pods(connection: &Connection, desired: &Desired, cost: &mut Forecas
         Err(error) => {
             cost.unchecked.push(format!("whether the workers fit: {}", describe_error(&error, "list nodes")));
         }
+    }
+}
+
+/// Checks what the next backup needs, and the restore of a new cluster. A backup that fails already is no
+/// reason to refuse another change.
+async fn try_storages(
+    connection: &Connection,
+    old: Option<&ValkeyCluster>,
+    after: &Desired,
+    cost: &mut Forecast,
+) {
+    let mut trials = try_backup(connection, after, Moment(Timestamp::now().as_millisecond())).await;
+    if old.is_none() {
+        let for_restore = try_restore(connection, after).await;
+        trials.extend(for_restore.into_iter().filter(|trial| !trials.contains(trial)).collect::<Vec<_>>());
+    }
+    let is_changed = old.and_then(|old| desired(old).ok()).is_none_or(|before| before.backup != after.backup);
+    for trial in trials {
+        match trial {
+            Trial::Allowed => {}
+            Trial::Refused(why) if is_changed => cost.refused.push(why),
+            Trial::Refused(why) => cost.notes.push(format!("the next backup will fail: {why}")),
+            Trial::NotTried(why) => cost.unchecked.push(why),
+        }
+    }
+    let Some(backup) = &after.backup else { return };
+    cost.notes.extend(
+        known_faults::oldest_version_of_image(&after.template.image).and_then(unknown_release_warning),
+    );
+    if is_changed {
+        cost.unchecked.push(format!("whether {} accepts a backup", backup.storage));
     }
 }

@@ -1,22 +1,78 @@
-//! The backups of a cluster.
+//! The backups of a cluster, and its last restore.
 
-use valkey_cluster_core::api::transfer_status::RecentBackup;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::transfer_status::{BackupStatus, HeldBackup, LastRestore, RecentBackup};
+use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
 
-use super::Style;
 use super::table::{Cell, render_table};
-use super::text::{format_age, format_bytes, format_count};
+use super::text::{Entry, format_age, format_bytes, format_count, format_duration};
+use super::{Style, Tone};
 
 /// Columns of the backups.
-const BACKUPS: [&str; 5] = ["NAME", "AGE", "KEYS", "SIZE", "FINISHED"];
+const BACKUPS: [&str; 7] = ["NAME", "AGE", "KEYS", "SIZE", "FINISHED", "CLUSTER", "KEPT"];
+
+/// Returns the newest backups and the held ones, each once.
+pub fn listed_backups(status: &BackupStatus) -> Vec<RecentBackup> {
+    let older = status.held.iter().filter(|held| status.recent.iter().all(|recent| recent.name != held.name));
+    let older = older.cloned().map(|HeldBackup { name, finished_at, keys, bytes, cluster, .. }| {
+        RecentBackup { name, finished_at, keys, bytes, cluster }
+    });
+    status.recent.iter().cloned().chain(older).collect()
+}
 
 /// Returns the table that `kubectl valkey backup list` prints.
-pub fn render_backups(backups: &[RecentBackup], style: &Style) -> Vec<String> {
-    let row = |backup: &RecentBackup| {
-        let (name, finished) = (backup.name.clone(), backup.finished_at.0);
-        let age = format_age(finished, style.now);
-        [name, age, backup.keys.to_string(), size_of(backup), finished.to_string()].map(Cell::from).to_vec()
+pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &Style) -> Vec<String> {
+    let pinned = cluster.spec.backup.as_ref().map(|backup| backup.keep.pinned.as_slice()).unwrap_or_default();
+    let kept = |name: &String| {
+        let held =
+            status.held.iter().find(|held| held.name == *name).map(|held| format!("held ({})", held.reason));
+        pinned
+            .contains(name)
+            .then(|| "pinned".to_owned())
+            .into_iter()
+            .chain(held)
+            .collect::<Vec<_>>()
+            .join(", ")
     };
-    render_table(style, &BACKUPS, &backups.iter().map(row).collect::<Vec<_>>())
+    let listed = listed_backups(status);
+    let mut rows = Vec::new();
+    for backup in &listed {
+        let (name, finished) = (backup.name.clone(), backup.finished_at.0);
+        let (age, keys) = (format_age(finished, style.now), backup.keys.to_string());
+        rows.push([
+            name,
+            age,
+            keys,
+            size_of(backup),
+            finished.to_string(),
+            maker_of(backup, cluster),
+            kept(&backup.name),
+        ]);
+    }
+    // The status knows nothing else about a pinned backup that is older than those.
+    for name in pinned.iter().filter(|name| listed.iter().all(|backup| backup.name != **name)) {
+        let none = || "-".to_owned();
+        rows.push([name.clone(), none(), none(), none(), none(), none(), kept(name)]);
+    }
+    render_table(
+        style,
+        &BACKUPS,
+        &rows.into_iter().map(|row| row.map(Cell::from).to_vec()).collect::<Vec<_>>(),
+    )
+}
+
+/// The name of a backup ends with the beginning of the UID of its cluster.
+fn maker_of(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
+    let is_own = backup
+        .name
+        .split_once('-')
+        .is_some_and(|(_, uid)| cluster.uid().unwrap_or_default().starts_with(uid));
+    match &backup.cluster {
+        Some(other) => other.clone(),
+        None if is_own => cluster.name_any(),
+        None => format!("another {}", cluster.name_any()),
+    }
 }
 
 /// Returns name, keys and size of a backup.
@@ -27,4 +83,87 @@ pub fn describe_backup(backup: &RecentBackup) -> String {
 
 fn size_of(backup: &RecentBackup) -> String {
     format_bytes(u64::try_from(backup.bytes).unwrap_or(0))
+}
+
+/// Returns the age, name, keys and size of the newest backup.
+pub fn describe_last_backup(status: &BackupStatus, now: Timestamp) -> String {
+    match status.recent.first() {
+        Some(newest) => format!("{} ago: {}", format_age(newest.finished_at.0, now), describe_backup(newest)),
+        None => "none yet".to_owned(),
+    }
+}
+
+/// Returns when the next backup is made, with the time of day if that is known.
+pub fn describe_next_backup(status: &BackupStatus, now: Timestamp) -> String {
+    match status.next_at.as_ref().filter(|_| status.running.is_none()) {
+        Some(at) => format!("{} ({})", time_to_next_backup(status, now), at.0),
+        None => time_to_next_backup(status, now),
+    }
+}
+
+fn time_to_next_backup(status: &BackupStatus, now: Timestamp) -> String {
+    match status.next_at.as_ref().map(|at| at.0.as_second() - now.as_second()) {
+        _ if status.running.is_some() => "running".to_owned(),
+        Some(seconds @ 1..) => format!("in {}", format_duration(seconds)),
+        None if status.last_run.is_some() => "on request".to_owned(),
+        Some(_) | None => "due".to_owned(),
+    }
+}
+
+/// Returns when the last restore has ended, what it has loaded, and its warning.
+pub fn describe_restore(restore: &LastRestore, now: Timestamp) -> String {
+    let loaded = (!restore.source.is_empty()).then(|| restore.summary());
+    let parts: Vec<String> = loaded.into_iter().chain(restore.warning.clone()).collect();
+    format!("{} ago: {}", format_age(restore.finished_at.0, now), parts.join("; "))
+}
+
+/// Returns why backups fail, if they do.
+pub fn failure_of_backups(status: &ValkeyClusterStatus) -> Option<&str> {
+    let ready = status.conditions.iter().find(|condition| condition.type_ == "BackupReady")?;
+    (ready.reason == StatusReason::BackupFailed.as_str()).then_some(ready.message.as_str())
+}
+
+/// Returns the lines of `status` about the last restore, the last backup and the next one.
+pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Vec<Entry> {
+    let mut all = Vec::new();
+    if let Some(restore) = &status.last_restore {
+        let tone = if restore.warning.is_some() { Tone::Bad } else { Tone::Good };
+        all.push(Entry::new(tone, "Restore", describe_restore(restore, now)));
+    }
+    if let Some(backups) = &status.backup {
+        let tone = if backups.recent.is_empty() { Tone::Busy } else { Tone::Good };
+        all.push(Entry::new(tone, "Backup", describe_last_backup(backups, now)));
+        all.push(Entry::new(tone, "Backup", format!("next: {}", describe_next_backup(backups, now))));
+    }
+    all
+}
+
+/// Returns the cells for the last backup, the next one and the last restore in the list of all clusters.
+pub(super) fn backup_cells(status: &ValkeyClusterStatus, now: Timestamp) -> [Cell; 3] {
+    let ago = |time: Timestamp| format!("{} ago", format_age(time, now));
+    let last = status.backup.as_ref().map(|backups| {
+        let age =
+            backups.recent.first().map_or_else(|| "none".to_owned(), |newest| ago(newest.finished_at.0));
+        let of_backups =
+            [StatusReason::BackupHeld, StatusReason::BackupFolderShared, StatusReason::BackupWarning];
+        let notice =
+            of_backups.iter().find(|reason| status.conditions.iter().any(|c| c.type_ == reason.as_str()));
+        match (failure_of_backups(status), notice) {
+            (Some(_), _) => Cell::new(Tone::Bad, format!("{age} ({})", StatusReason::BackupFailed)),
+            (None, Some(reason)) => Cell::new(Tone::Busy, format!("{age} ({reason})")),
+            (None, None) => age.into(),
+        }
+    });
+    let next = status.backup.as_ref().map(|backups| time_to_next_backup(backups, now).into());
+    let restore = status.last_restore.as_ref().map(|restore| {
+        let age = ago(restore.finished_at.0);
+        match &restore.warning {
+            None => age.into(),
+            Some(_) if restore.complete => {
+                Cell::new(Tone::Busy, format!("{age} ({})", StatusReason::OlderBackupRestored))
+            }
+            Some(_) => Cell::new(Tone::Bad, format!("{age} ({})", StatusReason::RestoreIncomplete)),
+        }
+    });
+    [last, next, restore].map(Option::unwrap_or_default)
 }

@@ -5,9 +5,25 @@ use std::collections::BTreeMap;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterStatus};
 
+use super::backups::backup_cells;
 use super::status::state_tone;
 use super::table::{Cell, render_table};
 use super::{Style, Tone};
+
+const HEAD: [&str; 10] = [
+    "NAMESPACE",
+    "NAME",
+    "STATE",
+    "REASON",
+    "READY",
+    "OPERATION",
+    "PROGRESS",
+    "LAST BACKUP",
+    "NEXT BACKUP",
+    "LAST RESTORE",
+];
+/// The number of the columns that are shown if no cluster has backups or a restore.
+const WITHOUT_BACKUPS: usize = 7;
 
 /// Returns a table of clusters. The namespace is a column if there may be several. `inactive` has
 /// the namespaces for which no operator is active.
@@ -17,22 +33,25 @@ pub fn render_overview(
     inactive: &BTreeMap<String, String>,
     style: &Style,
 ) -> Vec<String> {
-    let skipped = usize::from(!everywhere);
-    let head = ["NAMESPACE", "NAME", "STATE", "REASON", "READY", "OPERATION", "PROGRESS"];
-    let rows: Vec<Vec<Cell>> =
-        clusters.iter().map(|c| cluster_row(c, inactive).into_iter().skip(skipped).collect()).collect();
-    render_table(style, head.get(skipped..).unwrap_or_default(), &rows)
+    let has_backups = clusters.iter().any(|c| c.spec.backup.is_some() || c.spec.restore.is_some());
+    let (first, end) = (usize::from(!everywhere), if has_backups { HEAD.len() } else { WITHOUT_BACKUPS });
+    let row = |cluster| cluster_row(cluster, inactive, style).into_iter().take(end).skip(first).collect();
+    render_table(
+        style,
+        HEAD.get(first..end).unwrap_or_default(),
+        &clusters.iter().map(row).collect::<Vec<_>>(),
+    )
 }
 
-fn cluster_row(cluster: &ValkeyCluster, inactive: &BTreeMap<String, String>) -> Vec<Cell> {
+fn cluster_row(cluster: &ValkeyCluster, inactive: &BTreeMap<String, String>, style: &Style) -> Vec<Cell> {
     let status = if inactive.contains_key(&cluster.namespace().unwrap_or_default()) {
         ValkeyClusterStatus { reason: "no operator is active".to_owned(), ..ValkeyClusterStatus::default() }
     } else {
         cluster.status.clone().unwrap_or_default()
     };
     let state = status.state.map_or_else(|| "Unknown".to_owned(), |state| state.to_string());
-    let operation = status.operation;
-    vec![
+    let (backups, operation) = (backup_cells(&status, style.now), status.operation);
+    let mut cells = vec![
         cluster.namespace().unwrap_or_default().into(),
         cluster.name_any().into(),
         Cell::new(state_tone(status.state), state),
@@ -40,5 +59,7 @@ fn cluster_row(cluster: &ValkeyCluster, inactive: &BTreeMap<String, String>) -> 
         format!("{}/{}", status.ready_shards, cluster.spec.shards).into(),
         operation.as_ref().map(|o| o.kind.to_string()).unwrap_or_default().into(),
         Cell::new(Tone::Busy, operation.map(|o| o.progress).unwrap_or_default()),
-    ]
+    ];
+    cells.extend(backups);
+    cells
 }

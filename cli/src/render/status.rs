@@ -14,7 +14,7 @@ use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::external::ServiceTarget;
 use valkey_cluster_core::resources::node_services::service_name;
 
-use super::backups::describe_backup;
+use super::backups::backup_entries;
 use super::table::{Cell, render_table};
 use super::text::{Entry, format_age, format_bytes, format_count, format_duration, render_entries};
 use super::{Style, Tone};
@@ -99,7 +99,8 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     let shown = |step: &&DelayedStep| !problem_conditions(status).any(|p| p.message.contains(&step.message));
     all.extend(status.refused.iter().filter(shown).map(|step| busy("Refused", message_with_shard(step))));
     all.extend(request_entries(status));
-    all.extend(transfer_entries(status, style.now));
+    all.extend(backup_entries(status, style.now));
+    all.extend(import_entry(status));
     all.extend(action_entries(cluster, status, newer));
     render_entries(style, &all)
 }
@@ -138,9 +139,17 @@ fn describe_round(cluster: &ValkeyCluster) -> String {
     )
 }
 
-/// Returns time, slots and cause of a loss of data.
+/// Returns time, slots and cause of a loss of data, and the backup to restore.
 pub fn describe_loss(loss: &DataLoss, now: Timestamp) -> String {
-    format!("{} ago ({}), slots {}: {}", format_age(loss.time.0, now), loss.time.0, loss.slots, loss.message)
+    let backup =
+        loss.backup.as_ref().map(|name| format!("; the last backup before it is {name}")).unwrap_or_default();
+    format!(
+        "{} ago ({}), slots {}: {}{backup}",
+        format_age(loss.time.0, now),
+        loss.time.0,
+        loss.slots,
+        loss.message
+    )
 }
 
 /// Returns what a user has to do about a reason; `None` if the operator continues by itself.
@@ -253,18 +262,10 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
     failover.chain(gone)
 }
 
-/// Returns the newest backup, and how far an import is behind its source.
-fn transfer_entries(status: &ValkeyClusterStatus, now: Timestamp) -> impl Iterator<Item = Entry> {
-    let backup = status.backup.as_ref().map(|backups| match backups.recent.first() {
-        Some(newest) => {
-            let age = format_age(newest.finished_at.0, now);
-            Entry::new(Tone::Good, "Backup", format!("{age} ago: {}", describe_backup(newest)))
-        }
-        None => Entry::new(Tone::Busy, "Backup", "none yet"),
-    });
-    let import = import_lag(status)
-        .map(|lag| Entry::new(Tone::Busy, "Import", format!("{} behind the source", format_bytes(lag))));
-    backup.into_iter().chain(import)
+/// Returns how far an import is behind its source.
+fn import_entry(status: &ValkeyClusterStatus) -> Option<Entry> {
+    import_lag(status)
+        .map(|lag| Entry::new(Tone::Busy, "Import", format!("{} behind the source", format_bytes(lag))))
 }
 
 /// Returns the bytes that an import has not applied yet, if one follows its source.

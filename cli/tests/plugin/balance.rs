@@ -165,14 +165,14 @@ fn only_moves_in_a_cluster_with_balance_ask_the_operator() {
 #[test]
 fn the_status_shows_an_imbalance_and_a_round() {
     let cluster = || balanced_by("CPU", "Automatic");
+    let summary = |title, cluster| titled(title, render_summary(&cluster, None, &style()));
     let cases = [
-        ("hot slot", with_condition(cluster(), "HotSlot", "Slot 7000 is too hot")),
-        ("waiting", with_condition(cluster(), "Waiting", "A round starts later")),
-        ("round", with_record(cluster(), false)),
-        ("after the round", with_record(cluster(), true)),
+        summary("hot slot", with_condition(cluster(), "HotSlot", "Slot 7000 is too hot")),
+        summary("waiting", with_condition(cluster(), "Waiting", "A round starts later")),
+        summary("round", with_record(cluster(), false)),
+        summary("after the round", with_record(cluster(), true)),
     ];
-    let summaries =
-        cases.iter().flat_map(|(title, cluster)| titled(title, render_summary(cluster, None, &style())));
+    let summaries = cases.into_iter().flatten();
     expect("status-balance", &summaries.collect::<Vec<_>>());
 }
 

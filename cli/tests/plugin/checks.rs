@@ -175,6 +175,7 @@ fn facts(conditions: &Value) -> ClusterFacts {
     ClusterFacts {
         cluster: serde_json::from_value(object).unwrap(),
         inactive: None,
+        backup_needs: Vec::new(),
         pods: Ok(["valkey-demo-0-0", "valkey-demo-0-1"].map(|name| pod(name, &json!({}))).into()),
         endpoints: Ok(2),
         primaries: vec![Primary {
@@ -226,6 +227,14 @@ fn each_fault_of_a_cluster_is_named() {
 }
 
 #[test]
+fn a_backup_that_fails_is_a_failure_and_is_named_once() {
+    let failed = json!([{ "type": "BackupReady", "status": "False", "reason": "BackupFailed",
+        "message": "no Secret", "lastTransitionTime": now() }]);
+    let found = ClusterFacts { backup_needs: vec![Trial::Refused("no Secret".to_owned())], ..facts(&failed) };
+    assert_eq!(judged(&found), "Failure: no Secret (BackupFailed)");
+}
+
+#[test]
 fn a_budget_that_holds_an_only_copy_is_no_fault() {
     let mut found = ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
     assert!(judged(&found).contains("a drain would wait"));
@@ -236,7 +245,22 @@ fn a_budget_that_holds_an_only_copy_is_no_fault() {
 #[test]
 fn a_healthy_status_is_not_believed() {
     type Change = fn(&mut ClusterFacts);
-    let cases: [(Change, &str); 17] = [
+    let cases: [(Change, &str); 19] = [
+        (
+            |f| {
+                f.backup_needs =
+                    vec![Trial::Allowed, Trial::Refused("the Secret key does not exist".to_owned())];
+            },
+            "the next backup will fail: the Secret key does not exist",
+        ),
+        (
+            |f| {
+                let restore =
+                    json!({ "finishedAt": now(), "keys": 0, "warning": "s3://b/taem has no backup" });
+                f.cluster.status.as_mut().unwrap().last_restore = serde_json::from_value(restore).unwrap();
+            },
+            "last restore: 0 s ago: s3://b/taem has no backup",
+        ),
         (|f| f.cluster.status.as_mut().unwrap().addresses = None, "clients are given the addresses of Pods"),
         (|f| f.is_protected = Some(Ok(false)), "spec.deletionProtection has no effect"),
         (|f| f.inactive = Some("no operator is installed".to_owned()), "its status (Ready) is old"),

@@ -1,5 +1,6 @@
 //! `backup` and `import` with an API server whose operator answers each change at once.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use kubectl_valkey::commands::backup::answer_to;
@@ -7,6 +8,7 @@ use kubectl_valkey::connection::parse_cluster;
 use kubectl_valkey::forecast::slots::Measured;
 use kubectl_valkey::forecast::{Forecast, forecast_change, forecast_creation};
 use kubectl_valkey::render::backups::render_backups;
+use kubectl_valkey::render::overview::render_overview;
 use kubectl_valkey::render::status::render_summary;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::ValkeyCluster;
@@ -62,10 +64,38 @@ fn backups(name: &str) -> Value {
     json!([{ "name": name, "finishedAt": TIME, "keys": 1200, "bytes": 1536 }])
 }
 
+fn run() -> Value {
+    json!({ "endedAt": TIME, "failures": 0, "generation": 1 })
+}
+
 fn backed_up() -> Value {
     let backup = json!({ "storage": { "persistentVolumeClaim": { "claimName": "c" } } });
-    let status = merged(ready(), &json!({ "backup": { "recent": backups("old"), "request": "earlier" } }));
+    let status = merged(
+        ready(),
+        &json!({ "backup": { "recent": backups("old"), "request": "earlier", "lastRun": run() } }),
+    );
     merged(demo(), &json!({ "spec": { "backup": backup }, "status": status }))
+}
+
+const GOOD: &str = "20260101T030000Z-u";
+
+fn after_a_loss() -> Value {
+    let message = format!("Backup {GOOD} with 1200 keys is the last one before the loss of a shard");
+    let held = merged(backups(GOOD)[0].clone(), &json!({ "reason": "ShardLost", "message": message }));
+    let foreign = merged(backups("20260102T020000Z-v")[0].clone(), &json!({ "cluster": "shop/staging" }));
+    let backup = json!({ "recent": [backups("20260102T030000Z-u")[0], foreign], "held": [held], "nextAt": "2026-01-02T06:00:00Z" });
+    let loss = json!({ "time": TIME, "reason": "ShardLost", "slots": "0-99", "message": "Data was lost", "backup": GOOD });
+    let conditions = [condition("BackupHeld", "True", "BackupHeld", &message)];
+    let spec = json!({ "backup": { "keep": { "pinned": ["20250101T000000Z-u"] } } });
+    merged(
+        backed_up(),
+        &json!({ "spec": spec, "status": { "backup": backup, "lastLoss": loss, "conditions": conditions } }),
+    )
+}
+
+fn restored_empty() -> Value {
+    let restore = json!({ "finishedAt": TIME, "keys": 0, "warning": "s3://backups/taem has no backup for this cluster" });
+    merged(demo(), &json!({ "status": merged(ready(), &json!({ "lastRestore": restore })) }))
 }
 
 fn importing(follow: bool) -> Value {
@@ -90,6 +120,68 @@ fn a_backup_ends_with_its_name_or_its_failure() {
     expect(&server, "backup now demo", 1, "error: the backup has failed: no such bucket");
     expect(&server, "backup list demo", 0, "the last backup has failed: no such bucket");
     expect(&serve(backed_up(), |_| json!({})), "backup now demo --timeout 1", 1, "not reached in time");
+}
+
+#[test]
+fn a_verification_succeeds_only_for_an_intact_backup() {
+    for (result, code) in [("Intact", 0), ("Damaged", 1), ("Failed", 1)] {
+        let server = serve(backed_up(), move |object| {
+            let request = object["metadata"]["annotations"]["valkey.io/verify-backup"].as_str().unwrap();
+            let message = format!("it says why about {}", request.split(' ').next().unwrap());
+            json!({ "lastVerification": { "request": request, "backup": "", "result": result, "message": message, "run": run() } })
+        });
+        expect(&server, "backup verify demo", code, "it says why about latest\n");
+        expect(&server, "backup verify demo old", code, "it says why about old\n");
+    }
+}
+
+#[test]
+fn a_backup_is_pinned_and_unpinned_and_only_a_held_one_is_released() {
+    let server = serve(after_a_loss(), |object| {
+        let is_released = object["spec"]["backup"]["keep"]["released"] == json!([GOOD]);
+        if is_released { json!({ "backup": { "held": null } }) } else { json!({}) }
+    });
+    expect(&server, &format!("backup pin demo {GOOD}"), 0, "is pinned");
+    expect(&server, "backup list demo", 0, "pinned, held (ShardLost)");
+    expect(&server, &format!("backup unpin demo {GOOD}"), 0, "is no longer pinned");
+    expect(&server, &format!("backup unpin demo {GOOD}"), 1, "is not pinned");
+    expect(&server, "backup release demo 20260102T030000Z-u", 1, "is not held");
+    expect(&server, &format!("backup release demo {GOOD}"), 0, "is released");
+    expect(&server, "backup list demo", 0, "20250101T000000Z-u");
+}
+
+#[test]
+fn the_plan_refuses_a_backup_that_cannot_work() {
+    let server = Server::with_bodies(|method, path, body| match (method, path.rsplit('/').next().unwrap()) {
+        ("GET", "demo") => (200, merged(demo(), &json!({ "metadata": { "uid": "u" } })).to_string()),
+        ("PATCH", _) => (200, merged(demo(), &serde_json::from_str(body).unwrap()).to_string()),
+        ("GET", "half") => {
+            (200, json!({ "metadata": {}, "data": { "AWS_ACCESS_KEY_ID": "aWQ=" } }).to_string())
+        }
+        ("GET", "missing" | "valkey-demo-backup") => {
+            (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string())
+        }
+        ("POST", _) => refusal(403, "serviceaccount \"absent\" not found"),
+        _ => refusal(403, r#"forbidden: User "u" cannot list resource "others""#),
+    });
+    let fields = [
+        "storage.s3.bucket=b",
+        "storage.s3.secretName=half",
+        "storage.encryption.secretName=missing",
+        "schedule=0 24 * * *",
+    ];
+    let settings = fields.map(|field| format!("--set=backup.{field}"));
+    let words: Vec<&str> = ["plan", "demo"].into_iter().chain(settings.iter().map(String::as_str)).collect();
+    let (code, text) = server.run(&words);
+    for refusal in [
+        "the Secret half has no key AWS_SECRET_ACCESS_KEY",
+        "the Secret missing does not exist, and no encrypted backup",
+        "the Pod of the backup is not admitted: serviceaccount",
+        "spec.backup.schedule \"0 24 * * *\" cannot be used",
+        "whether s3://b/shop/demo accepts a backup",
+    ] {
+        assert!(code == Some(1) && text.contains(refusal), "{refusal}: {code:?} {text}");
+    }
 }
 
 #[test]
@@ -147,11 +239,20 @@ fn the_status_shows_backups_and_imports() {
     let failed = [condition("BackupReady", "False", "BackupFailed", "no such bucket")];
     let failing = merged(backed_up(), &json!({ "status": { "conditions": failed } }));
     let mut lines = Vec::new();
-    for object in [backed_up(), failing, importing(true)] {
-        lines.extend(render_summary(&parsed(object), None, &style()));
+    let clusters = [backed_up(), failing, importing(true), after_a_loss(), restored_empty()];
+    let clusters: Vec<ValkeyCluster> = clusters.into_iter().map(parsed).collect();
+    for cluster in &clusters {
+        lines.extend(render_summary(cluster, None, &style()));
         lines.push(String::new());
     }
-    lines.extend(render_backups(&serde_json::from_value::<Vec<_>>(backups("old")).unwrap(), &style()));
+    lines.extend(render_overview(&clusters, false, &BTreeMap::new(), &style()));
+    let cluster = parsed(after_a_loss());
+    lines.push(String::new());
+    lines.extend(render_backups(
+        &cluster,
+        cluster.status.as_ref().unwrap().backup.as_ref().unwrap(),
+        &style(),
+    ));
     crate::expect("transfers", &lines);
 }
 

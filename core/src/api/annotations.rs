@@ -16,3 +16,7 @@ pub const PAUSE: &str = "valkey.io/pause-reconciliation";
 
 /// Requests a backup each time its value changes.
 pub const BACKUP: &str = "valkey.io/backup";
+
+/// Requests the verification of a backup each time its value changes. The value is the name of the
+/// backup or `latest`. A space and any text may follow, such as the time.
+pub const VERIFY_BACKUP: &str = "valkey.io/verify-backup";

@@ -23,6 +23,7 @@ pub mod scheduling;
 mod schema;
 pub mod spec;
 pub mod status;
+pub mod storage;
 mod tool_defaults;
 pub mod transfer_status;
 pub mod unsupported_fields;

@@ -174,12 +174,18 @@ reasons! {
         ModuleLimited: "A module may keep replicas from syncing, or searches only one shard.", "do what the message says";
         RestoreIgnored: "`spec.restore` was added to a cluster that existed already, and has no effect.",
             "create a new cluster with this field, or remove it";
+        BackupHeld: "The last backup from before a loss, a purge, an incomplete restore or an empty start is kept. A restore of `latest` stops meanwhile.",
+            "restore the backup if you need its keys; then, or otherwise, run `kubectl valkey backup release NAME -n NAMESPACE BACKUP`";
+        BackupFolderShared: "Another cluster has written backups into the same folder. A restore of `latest` stops meanwhile.",
+            "give each cluster its own `storage.path`, and then run `kubectl valkey backup release NAME -n NAMESPACE BACKUP`";
+        BackupWarning: "Backups succeed, but one is damaged, unreadable or from the future, a pinned one is missing, or Valkey is newer than the operator knows.",
+            "remove the cause that the message names, and run `kubectl valkey backup now NAME -n NAMESPACE`";
         Unbalanced: "With `spec.balance`, a shard stays above the tolerance, or the load cannot be measured. The condition has the reason `HotSlot`, `NoRoom`, `ReportOnly`, `Waiting` or `NoStatistics`.",
             "do what the message says; `kubectl valkey top NAME -n NAMESPACE --slots` shows the load";
     }
     Loss {
         ShardLost: "Every copy of some slots was lost, and they continue empty.",
-            "load the data of these slots again, and consider more replicas";
+            "load the data of these slots again, from its source or from the backup in `status.lastLoss.backup`, and consider more replicas";
         WritesLost: "The last writes of a shard are gone: its primary accepted them while it was cut off and was replaced, or only a stale copy was left to take over.",
             "repeat the last writes to these slots if you can, and consider `spec.failoverPolicy.mode: Safe`";
         KeysPurged: "All keys were dropped, as `spec.purgeKeysOnRebalance` asks.", "";
@@ -195,11 +201,17 @@ reasons! {
             "write the password without the newline";
         SettingFailed: "A node has refused a setting.", "correct `spec.config`";
         UserFailed: "A node has refused a rule of a user.", "correct the rule that the message names";
-        BackupFailed: "A backup has failed. This is also a reason of the condition `BackupReady`. The operator tries again.",
+        BackupFailed: "A backup has failed, or the next one will. This is also a reason of the condition `BackupReady`. The operator tries again.",
             "remove the cause that the message names, and run `kubectl valkey backup now NAME -n NAMESPACE`";
         RetentionFailed: "A backup is complete, but older ones could not be deleted.",
             "allow the deletion of objects in the storage";
-        RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, or without its search indexes.",
+        BackupDamaged: "A verification has found that a file of a backup is missing or was changed.",
+            "run `kubectl valkey backup now NAME -n NAMESPACE`, and find out what has changed the storage";
+        VerificationFailed: "A backup could not be checked, so that nothing is known about it.",
+            "remove the cause that the message names, and run `kubectl valkey backup verify NAME -n NAMESPACE BACKUP` again";
+        OlderBackupRestored: "`spec.restore.backup.name` has named a backup although the folder has newer ones.",
+            "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
+        RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, without its search indexes, or from an older backup because the newest is damaged.",
             "read `status.lastRestore.warning`; if you need the keys, restore into a new cluster";
         HandOverRefused: "The request in the annotation `valkey.io/hand-over` is impossible.", "correct the annotation";
         VouchRefused: "A node in the annotation `valkey.io/gone` may still run.", "remove its id from the annotation";

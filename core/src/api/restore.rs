@@ -6,12 +6,11 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backup::{StorageSpec, desired_storage};
+use super::storage::{StorageSpec, desired_storage};
 use crate::model::ClusterKey;
-use crate::model::transfer::{BackupChoice, BackupSettings, PodSettings, RestoreSettings, Server, Work};
-
-/// The name that stands for the newest backup.
-const LATEST: &str = "latest";
+use crate::model::transfer::{
+    BackupChoice, BackupSettings, LATEST, PodSettings, RestoreSettings, Server, Work,
+};
 
 /// Where the data of a new cluster comes from: exactly one of `backup` and `server`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -32,8 +31,8 @@ pub struct RestoreSpec {
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// The CPU and memory of that Pod. The default is that of `spec.backup`, or else a request of
-    /// 128Mi of memory and a limit of 1Gi. It needs 256Mi and room for the largest value.
+    /// The CPU and memory of that Pod. The default is that of `spec.backup`, or else requests of
+    /// 50m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs 256Mi and room for the largest value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
     pub resources: Option<ResourceRequirements>,
@@ -44,7 +43,8 @@ pub struct RestoreSpec {
 #[serde(rename_all = "camelCase")]
 pub struct RestoreBackupSpec {
     /// The name of the backup, as in `status.backup.recent`. The default is `latest`, the newest one
-    /// in the folder, whichever cluster has made it.
+    /// in the folder. If that may be a backup of a loss or of another cluster, `latest` stops and names
+    /// the candidates.
     #[serde(default = "default_name")]
     #[schemars(length(min = 1, max = 64))]
     pub name: String,
@@ -125,17 +125,7 @@ pub(super) fn desired_restore(
     key: &ClusterKey,
 ) -> Result<RestoreSettings, String> {
     let work = match (&spec.backup, &spec.server) {
-        (Some(wanted), None) => Work::Restore {
-            storage: match &wanted.storage {
-                Some(own) => desired_storage(own, key).map_err(|why| format!("spec.restore.backup.{why}"))?,
-                None => backup.ok_or(format!("spec.{NO_STORAGE}"))?.storage.clone(),
-            },
-            choice: match wanted.name.as_str() {
-                LATEST => BackupChoice::Latest,
-                name => BackupChoice::Named(name.to_owned()),
-            },
-            may_be_missing: wanted.if_missing == IfMissingSpec::StartEmpty,
-        },
+        (Some(wanted), None) => restore_of_backup(wanted, backup, key)?,
         (None, Some(server)) => Work::Import(Server {
             address: server.address.clone(),
             secret: server.secret_name.clone(),
@@ -150,4 +140,24 @@ pub(super) fn desired_restore(
         resources: spec.resources.clone().or(usual.resources),
     };
     Ok(RestoreSettings { work, follows: spec.server.as_ref().is_some_and(|server| server.follow), pod })
+}
+
+fn restore_of_backup(
+    spec: &RestoreBackupSpec,
+    backup: Option<&BackupSettings>,
+    key: &ClusterKey,
+) -> Result<Work, String> {
+    let storage = match &spec.storage {
+        Some(own) => desired_storage(own, key).map_err(|why| format!("spec.restore.backup.{why}"))?,
+        None => backup.ok_or(format!("spec.{NO_STORAGE}"))?.storage.clone(),
+    };
+    // A folder that the spec names only to read it is meant to be that of another cluster.
+    let has_path = spec.storage.as_ref().is_some_and(|own| own.path.is_some());
+    let is_own_folder = backup.is_some_and(|backup| backup.storage.to_string() == storage.to_string());
+    let choice = match spec.name.as_str() {
+        LATEST if has_path && !is_own_folder => BackupChoice::LatestOfAny,
+        LATEST => BackupChoice::Latest,
+        name => BackupChoice::Named(name.to_owned()),
+    };
+    Ok(Work::Restore { storage, choice, may_be_missing: spec.if_missing == IfMissingSpec::StartEmpty })
 }

@@ -306,6 +306,9 @@ impl ValkeyClusterSpec {
     /// Whether a cluster with this name and spec reads the Secret `secret`. A change of that Secret
     /// then counts as a change of the spec.
     pub fn names_secret(&self, cluster: &str, secret: &str) -> bool {
+        if self.backup.as_ref().is_some_and(|backup| backup.storage.names_secret(secret)) {
+            return true;
+        }
         let certificates = self.networking.as_ref().and_then(|n| n.tls.as_ref());
         certificates.is_some_and(|tls| {
             tls.certificates.server.secret_name == secret

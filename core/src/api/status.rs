@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::balance::BalanceStatus;
 use super::networking::AddressesSpec;
-use super::transfer_status::{BackupStatus, LastRestore, RestoreStatus};
+use super::transfer_status::{BackupStatus, LastRestore, LastVerification, RestoreStatus};
 
 /// State of the cluster as last observed. Written by the operator only.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -133,6 +133,11 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_restore: Option<LastRestore>,
 
+    /// The result of the last verification that the annotation `valkey.io/verify-backup` has
+    /// requested. The field is absent if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_verification: Option<LastVerification>,
+
     /// The result of the hand-over that the annotation `valkey.io/hand-over` requests. The field is
     /// absent without that annotation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -205,6 +210,11 @@ pub struct DataLoss {
 
     /// What has happened.
     pub message: String,
+
+    /// The newest backup from before the loss. It is not deleted until you release it. The field is
+    /// absent if the cluster had no backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
 }
 
 /// Hand-over that a user requested.
@@ -310,8 +320,8 @@ pub struct Operation {
     /// plain text to TLS or back, and `SwitchingEndpoints` between addresses, host names and
     /// outside names.
     ///
-    /// `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup is all
-    /// that happens, and the cluster stays Ready during it.
+    /// `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup or
+    /// its verification is all that happens, and the cluster stays Ready during it.
     pub kind: OperationKind,
 
     /// The current stage of the change.
@@ -329,8 +339,8 @@ pub struct Operation {
     /// `SwitchingTls`, and change between addresses and host names in `SwitchingEndpoints`. The
     /// stage is `Paused` while the cluster is paused.
     ///
-    /// A backup or restore is `Preparing` until its Pod has connected. A restore reads the whole
-    /// backup once in `Verifying`. Keys are read or loaded in `Copying`, and an import applies later
+    /// A backup or restore is `Preparing` until its Pod has connected. A whole backup is read
+    /// once to check it in `Verifying`. Keys are read or loaded in `Copying`, and an import applies later
     /// writes in `Following`.
     pub stage: String,
 

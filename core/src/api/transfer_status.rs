@@ -19,6 +19,27 @@ pub struct BackupStatus {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub recent: Vec<RecentBackup>,
 
+    /// The lineage of the newest backup: the name of the first backup since the last loss, restore or
+    /// empty start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<String>,
+
+    /// The last backups of other lineages in the folder, the newest first. They are not deleted, and a
+    /// restore of `latest` stops, until `spec.backup.keep.released` names them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub held: Vec<HeldBackup>,
+
+    /// What else the last successful backup has found in the folder, such as a name from the future.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub warnings: Vec<String>,
+
+    /// The time at which the next backup is due, by the schedule or after a failure. The field is
+    /// absent if backups are made only on request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_at: Option<Time>,
+
     /// Why the last backup has failed. The field is absent after a success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
@@ -57,6 +78,78 @@ pub struct RecentBackup {
 
     /// Its size in the storage, in bytes.
     pub bytes: i64,
+
+    /// `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
+    /// namespace and name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+}
+
+/// Last backup of another lineage.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+pub struct HeldBackup {
+    /// The name of the backup, for `spec.restore.backup.name`.
+    pub name: String,
+
+    /// The time at which it was complete.
+    pub finished_at: Time,
+
+    /// The number of its keys.
+    pub keys: i64,
+
+    /// Its size in the storage, in bytes.
+    pub bytes: i64,
+
+    /// `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
+    /// namespace and name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+
+    /// What came after it: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`, `Restored`,
+    /// `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means that another cluster
+    /// shares the folder.
+    pub reason: String,
+
+    /// The reason as a sentence.
+    pub message: String,
+}
+
+/// The reason of a [`HeldBackup`] of another cluster.
+pub const OTHER_CLUSTER: &str = "OtherCluster";
+
+/// Verification of a backup that has ended.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+pub struct LastVerification {
+    /// The value of the annotation.
+    pub request: String,
+
+    /// The name of the backup.
+    pub backup: String,
+
+    /// `Intact`, `Damaged`, or `Failed` if the backup could not be checked.
+    pub result: VerificationResult,
+
+    /// The result as a sentence.
+    pub message: String,
+
+    /// How its Pod has ended. A verification is not repeated.
+    pub run: TransferRun,
+}
+
+/// Result of a verification.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[schemars(inline)]
+pub enum VerificationResult {
+    /// Every byte is as it was written.
+    Intact,
+    /// A file is missing or was changed.
+    Damaged,
+    /// The backup could not be checked.
+    Failed,
 }
 
 /// Run of a backup or restore that has ended.
@@ -156,7 +249,29 @@ pub struct LastRestore {
     /// The number of keys that were loaded.
     pub keys: i64,
 
-    /// Why the shards may have fewer keys than you expect. The field is absent if all are there.
+    /// Why the shards may have fewer or older keys than you expect. The field is absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+
+    /// True if all data of the source was loaded although there is a warning.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub complete: bool,
+
+    /// `NAMESPACE/NAME` of the cluster that has made the backup. The field is absent if this cluster
+    /// has that namespace and name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+}
+
+impl LastRestore {
+    /// Whether all data of the source was loaded.
+    pub fn is_complete(&self) -> bool {
+        self.complete || self.warning.is_none()
+    }
+
+    /// Returns what was loaded, such as `1200 keys from NAME`.
+    pub fn summary(&self) -> String {
+        let maker = self.cluster.as_ref().map(|cluster| format!(" of {cluster}")).unwrap_or_default();
+        format!("{} keys from {}{maker}", self.keys, self.source)
+    }
 }

@@ -128,11 +128,21 @@ pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item 
 /// Returns the version in the tag of an image, such as `9.1.2-alpine`. `9.1` stands for its newest
 /// patch release. `None` for a digest or any other tag.
 pub fn version_of_image(image: &str) -> Option<Version> {
+    version_of_tag(image, u16::MAX - 1)
+}
+
+/// Returns the oldest version that the tag of an image can stand for: 9.0.0 for `9`.
+pub fn oldest_version_of_image(image: &str) -> Option<Version> {
+    version_of_tag(image, 0)
+}
+
+/// `missing` stands for each number that the tag leaves out.
+fn version_of_tag(image: &str, missing: u16) -> Option<Version> {
     let name = image.split('@').next()?.rsplit('/').next()?;
     let tag = name.split_once(':')?.1.trim_start_matches('v');
     let mut numbers = tag.split(['-', '+']).next()?.split('.').map(str::parse::<u16>);
     let major = numbers.next()?.ok()?;
-    let mut next = || numbers.next().map_or(Some(u16::MAX - 1), Result::ok);
+    let mut next = || numbers.next().map_or(Some(missing), Result::ok);
     Some(Version::new(major, next()?, next()?))
 }
 

@@ -16,7 +16,7 @@ use super::history::ObservationHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::leadership::LeadershipState;
 use super::step::Object;
-use super::transfer::{BackupRecord, RestoreRecord, Transfers};
+use super::transfer::{BackupRecord, Origin, RestoreRecord, Transfers, VerificationRecord};
 use super::valkey_config::PING_INTERVAL;
 use crate::model::node::{NodeReport, Observed};
 use crate::model::pod::{Phase, Pod};
@@ -127,6 +127,8 @@ pub struct SecretState {
     pub user_passwords: BTreeMap<String, Result<Vec<Digest>, String>>,
     /// Problems with passwords of the spec that can still be used, as sentences.
     pub password_warnings: BTreeSet<String>,
+    /// The Secrets of `spec.backup.storage` that do not exist.
+    pub missing_for_backup: BTreeSet<String>,
 }
 
 /// What the Valkey nodes report.
@@ -178,6 +180,10 @@ pub struct RecordedState {
     pub restore: Option<RestoreRecord>,
     /// Whether shards were once closed and opened again (`status.lastRestore`).
     pub was_restored: bool,
+    /// Where the data comes from (`status.lastLoss` and `status.lastRestore`).
+    pub origin: Origin,
+    /// The last verification of a backup (`status.lastVerification`).
+    pub verification: Option<VerificationRecord>,
 }
 
 /// What a user requests by annotations.
@@ -189,6 +195,8 @@ pub struct UserRequests {
     pub declared_dead: BTreeSet<NodeId>,
     /// Value of the annotation that requests a backup. A different value is a new request.
     pub backup: Option<String>,
+    /// Value of the annotation that requests the verification of a backup.
+    pub verification: Option<String>,
 }
 
 impl Snapshot {

@@ -2,14 +2,15 @@
 
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use super::types::{BackupGauges, api_count, api_time, moment_of};
-use crate::api::transfer_status::{BackupStatus, RecentBackup};
+use crate::api::transfer_status::{BackupStatus, HeldBackup, OTHER_CLUSTER, RecentBackup};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::transfer::{
-    BackupEntry, BackupRecord, TransferKind, TransferResult, TransferState, fingerprint_of, next_scheduled,
+    self, BackedUp, BackupEntry, BackupRecord, HoldReason, TransferKind, TransferResult, TransferState, Work,
+    fingerprint_of, next_scheduled,
 };
 use crate::model::{Fingerprint, Snapshot, StepResult};
-use crate::plan::analysis::backups::next_backup;
+use crate::plan::analysis::backups::{next_backup, next_planned_backup};
 use crate::resources::labels::transfer_pod_name;
 
 /// Returns `status.backup` after this pass.
@@ -22,30 +23,70 @@ pub(super) fn backup_status(
     let mut status = previous.and_then(|previous| previous.backup.clone()).unwrap_or_default();
     let is_running = s.kubernetes.transfers.is_backing_up();
     status.running = is_running.then(|| transfer_pod_name(&s.desired.key.name, TransferKind::Backup));
-    let Some(EndedRun { task, result, run }) = ended_backup(s, done) else { return Some(status) };
+    if let Some(ended) = ended_backup(s, done) {
+        record_end_of_backup(&mut status, ended);
+    }
+    let next = recorded_backup(&status).and_then(|last| next_planned_backup(&s.desired, &last));
+    status.next_at = next.map(|(at, _)| api_time(at));
+    Some(status)
+}
+
+fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run }: EndedRun<'_>) {
     let storage = task.work.storage().map(|storage| fingerprint_of(storage).to_string());
     if status.storage != storage {
-        status.recent.clear();
+        *status = BackupStatus { running: status.running.take(), storage, ..BackupStatus::default() };
     }
-    status.last_error = None;
+    status.request.clone_from(&task.order.request);
+    (status.last_scheduled, status.last_run) = (Some(api_time(task.order.at)), Some(run));
     match result {
-        TransferResult::BackedUp { recent, .. } => {
+        TransferResult::BackedUp(BackedUp { recent, lineage, held, findings, .. }) => {
             status.recent = recent.into_iter().map(recent_backup).collect();
+            status.held = held.into_iter().map(held_backup).collect();
+            status.lineage = Some(lineage).filter(|lineage| !lineage.is_empty());
+            (status.warnings, status.last_error) = (findings, None);
         }
         TransferResult::Failed(error) => status.last_error = Some(error),
-        TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {}
+        TransferResult::Verified(_) | TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {}
     }
-    let (request, last_scheduled) = (task.order.request.clone(), Some(api_time(task.order.at)));
-    Some(BackupStatus { request, last_scheduled, storage, last_run: Some(run), ..status })
 }
 
 fn ended_backup<'a>(s: &'a Snapshot, done: &'a [StepResult]) -> Option<EndedRun<'a>> {
-    ended_run(s, done, TransferKind::Backup, s.recorded.backup.as_ref().map(|last| &last.run))
+    let is_backup = |work: &Work| matches!(work, Work::Backup { .. });
+    ended_run(s, done, is_backup, s.recorded.backup.as_ref().map(|last| &last.run))
 }
 
 fn recent_backup(entry: BackupEntry) -> RecentBackup {
     let (keys, bytes) = (api_count(entry.keys), api_count(entry.bytes));
-    RecentBackup { name: entry.name, finished_at: api_time(entry.finished_at), keys, bytes }
+    RecentBackup {
+        name: entry.name,
+        finished_at: api_time(entry.finished_at),
+        keys,
+        bytes,
+        cluster: entry.cluster,
+    }
+}
+
+fn held_backup(held: transfer::HeldBackup) -> HeldBackup {
+    let RecentBackup { name, finished_at, keys, bytes, cluster } = recent_backup(held.backup);
+    let (reason, what) = match (held.reason, &cluster) {
+        (HoldReason::Before(cause), _) => {
+            (cause.to_string(), format!("is the last one before {}", cause.event()))
+        }
+        (HoldReason::OtherCluster, Some(other)) => {
+            (OTHER_CLUSTER.to_owned(), format!("is of the cluster {other}"))
+        }
+        (HoldReason::OtherCluster, None) => {
+            (OTHER_CLUSTER.to_owned(), "is of another cluster with the same namespace and name".to_owned())
+        }
+    };
+    let message = format!("Backup {name} with {keys} keys {what}");
+    HeldBackup { name, finished_at, keys, bytes, cluster, reason, message }
+}
+
+/// Returns the name of the newest backup in the present storage.
+pub(super) fn newest_backup<'a>(s: &Snapshot, status: &'a BackupStatus) -> Option<&'a str> {
+    let storage = fingerprint_of(&s.desired.backup.as_ref()?.storage).to_string();
+    status.recent.first().filter(|_| status.storage == Some(storage)).map(|newest| newest.name.as_str())
 }
 
 /// Reads back the last backup that has ended.
@@ -55,6 +96,7 @@ pub(super) fn recorded_backup(status: &BackupStatus) -> Option<BackupRecord> {
         request: status.request.clone(),
         started: moment_of(status.last_scheduled.as_ref()?),
         run: recorded_run(status.last_run.as_ref()?),
+        held: status.held.iter().map(|held| held.name.clone()).collect(),
     })
 }
 
@@ -67,8 +109,8 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
         Some(TransferState::Pending(problem)) => problem.clone(),
         _ => None,
     };
-    let error =
-        stuck.or(status.last_error.clone().filter(|_| is_of_this_storage)).or_else(|| schedule_error(s));
+    let last_error = status.last_error.clone().filter(|_| is_of_this_storage);
+    let error = missing_secret(s).or(stuck).or(last_error).or_else(|| schedule_error(s));
     match (error, status.recent.first().filter(|_| is_of_this_storage)) {
         (Some(error), _) => (false, "BackupFailed", error),
         (None, Some(newest)) => (true, "BackupCompleted", describe_backup(newest)),
@@ -76,6 +118,12 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
             (false, "NoBackupYet", "The first backup into this storage is not complete yet".to_owned())
         }
     }
+}
+
+fn missing_secret(s: &Snapshot) -> Option<String> {
+    let needs = s.desired.backup.as_ref()?.storage.secrets();
+    let missing = needs.iter().filter(|need| s.secrets.missing_for_backup.contains(need.name));
+    missing.map(transfer::SecretNeed::absence).reduce(|all, next| format!("{all}; {next}"))
 }
 
 fn schedule_error(s: &Snapshot) -> Option<String> {
@@ -96,14 +144,16 @@ pub(super) fn backup_events(
         |warning, reason: &str, note| EventNote { warning, reason: reason.to_owned(), note, pod: None };
     let (Some(ended), Some(status)) = (ended_backup(s, done), &status.backup) else { return Vec::new() };
     match ended.result {
-        TransferResult::BackedUp { warning, .. } => {
+        TransferResult::BackedUp(BackedUp { warning, .. }) => {
             let completed =
                 status.recent.first().map(|newest| event(false, "BackupCompleted", describe_backup(newest)));
             let kept = warning.map(|why| event(true, StatusReason::RetentionFailed.as_str(), why));
             completed.into_iter().chain(kept).collect()
         }
         TransferResult::Failed(error) => vec![event(true, StatusReason::BackupFailed.as_str(), error)],
-        TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => Vec::new(),
+        TransferResult::Verified(_) | TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {
+            Vec::new()
+        }
     }
 }
 

@@ -3,12 +3,13 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::backup::backup_readiness;
+use super::backup_notices::backup_notices;
 use super::balance::unbalanced;
 use super::busy_primary;
 use super::health::Health;
 use super::notices::current_notices;
 use super::types::api_time;
-use crate::api::transfer_status::BackupStatus;
+use crate::api::transfer_status::{BackupStatus, LastVerification};
 use crate::api::{State, StatusReason, ValkeyClusterStatus};
 use crate::model::transfer::RestoreReason;
 use crate::model::{BlockReason, Moment, SLOTS, Stage};
@@ -43,6 +44,7 @@ const STALLED: &str = "Stalled";
 pub(super) fn all_conditions(
     health: &Health<'_, '_>,
     backup: Option<&BackupStatus>,
+    verification: Option<&LastVerification>,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Condition> {
     let s = health.view.snapshot;
@@ -53,11 +55,14 @@ pub(super) fn all_conditions(
         Some(formed_condition(health)),
     ];
     let all = all.into_iter().chain([Some(slots_condition(health)), users_condition(health)]).flatten();
+    let of_backups =
+        backup.map(|status| backup_notices(health.view, status, verification)).unwrap_or_default();
     let backup = backup.map(|status| backup_readiness(s, status));
     let all = all
         .chain(backup.map(|(holds, reason, message)| draft_condition("BackupReady", holds, reason, message)));
     let all = all.chain(paused_conditions(health)).chain(upgrade_condition(health));
     let notices = current_notices(health)
+        .chain(of_backups)
         .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.message));
     let unbalanced = unbalanced(health, previous)
         .map(|(reason, message)| draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message));

@@ -11,7 +11,7 @@ use crate::api::status::{GoneState, HandOverState};
 use crate::api::{Severity, StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::step::DeletionPrecondition;
-use crate::model::transfer::TransferKind;
+use crate::model::transfer::Work;
 use crate::model::{
     ApiStep, NodeStep, Object, Outcome, PodName, PodRef, Proposal, Reason, Snapshot, Step, StepFailure,
     StepResult, Target, TlsMode,
@@ -161,9 +161,14 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
         ApiStep::DeletePod { pod: PodRef { name, .. }, .. } => {
             (8, "PodDeleted", "Deleted", format!("{name} ({})", p.note))
         }
-        ApiStep::StartTransfer(task) => match task.work.kind() {
-            TransferKind::Backup => (9, "BackupStarted", "Started a backup:", p.note.clone()),
-            TransferKind::Restore => (9, "RestoreStarted", "Started to load slots", task.slots.to_string()),
+        ApiStep::StartTransfer(task) => match &task.work {
+            Work::Backup { .. } => (9, "BackupStarted", "Started a backup:", p.note.clone()),
+            Work::Verify { name, .. } => {
+                (9, "VerificationStarted", "Started to verify the backup", name.clone())
+            }
+            Work::Restore { .. } | Work::Import(_) => {
+                (9, "RestoreStarted", "Started to load slots", task.slots.to_string())
+            }
         },
         ApiStep::MarkFormed
         | ApiStep::RouteService { .. }

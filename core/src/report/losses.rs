@@ -94,8 +94,13 @@ fn loss_of_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {
     Some(Loss { reason, slots, message, pod: step.member().map(|(pod, _)| pod.clone()) })
 }
 
-/// Returns the last loss of the cluster, given the one before this pass.
-pub(super) fn last_loss(before: Option<&DataLoss>, losses: &[Loss], now: Moment) -> Option<DataLoss> {
+/// Returns the last loss of the cluster, given the one before this pass and the newest backup.
+pub(super) fn last_loss(
+    before: Option<&DataLoss>,
+    losses: &[Loss],
+    newest_backup: Option<&str>,
+    now: Moment,
+) -> Option<DataLoss> {
     let add = |before: Option<DataLoss>, loss: &Loss| {
         let time = api_time(now);
         let is_together = |earlier: &DataLoss| {
@@ -105,7 +110,8 @@ pub(super) fn last_loss(before: Option<&DataLoss>, losses: &[Loss], now: Moment)
         let earlier: Option<Slots> =
             before.filter(is_together).and_then(|earlier| earlier.slots.parse().ok());
         let slots = earlier.unwrap_or_default().or(&loss.slots).to_string();
-        Some(DataLoss { time, reason: loss.reason.to_string(), slots, message: loss.message.clone() })
+        let backup = newest_backup.map(str::to_owned);
+        Some(DataLoss { time, reason: loss.reason.to_string(), slots, message: loss.message.clone(), backup })
     };
     losses.iter().fold(before.cloned(), add)
 }
@@ -124,7 +130,7 @@ mod tests {
     fn each_finding_is_reported_once() {
         let first = lost(100_100, "0-9");
         assert!(!is_reported(&first, None));
-        let status = last_loss(None, &[loss_of_former_primary(&first)], Moment(100_200));
+        let status = last_loss(None, &[loss_of_former_primary(&first)], None, Moment(100_200));
         assert!(is_reported(&first, status.as_ref()));
         assert!(is_reported(&lost(102_000, "0-9"), status.as_ref()), "a standby has found it later");
         assert!(!is_reported(&lost(100_900, "10-19"), status.as_ref()), "another shard in the same second");

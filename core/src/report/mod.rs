@@ -5,6 +5,7 @@
 //! change only when facts do, so that a settled cluster causes no writes.
 
 mod backup;
+mod backup_notices;
 mod balance;
 mod blocked_drain;
 mod busy_primary;
@@ -18,6 +19,7 @@ mod losses;
 mod modules;
 mod notices;
 mod operation;
+mod origin;
 mod problems;
 mod recorded;
 mod refused_writes;
@@ -27,6 +29,7 @@ mod standstill;
 mod topology;
 mod transfer_runs;
 pub mod types;
+mod verification;
 
 use crate::api::status::{GoneNode, GoneState, HandOver, HandOverState};
 use crate::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus};
@@ -38,6 +41,7 @@ use crate::resources::labels::primary_selector;
 use crate::view::ClusterView;
 use health::Health;
 
+pub use origin::origin_of;
 pub use recorded::{hand_over_request, recorded_state};
 pub use refused_writes::reason_of_error_reply;
 
@@ -54,10 +58,13 @@ pub fn report(
     health.problems = problems::all_problems(&health);
     let backup = backup::backup_status(snapshot, done, previous);
     let (restore, last_restore) = restore::restore_status(&health, previous);
-    let conditions = conditions::all_conditions(&health, backup.as_ref(), previous);
+    let last_verification = verification::last_verification(snapshot, done, previous);
+    let conditions =
+        conditions::all_conditions(&health, backup.as_ref(), last_verification.as_ref(), previous);
     let (state, reason, message) = conditions::summarize_state(&health, &conditions);
     let last_loss = previous.and_then(|p| p.last_loss.as_ref());
     let losses = losses::new_losses(&view, done, last_loss);
+    let newest_backup = backup.as_ref().and_then(|status| backup::newest_backup(snapshot, status));
     let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
     let status = ValkeyClusterStatus {
         observed_generation: Some(snapshot.desired.generation),
@@ -77,11 +84,12 @@ pub fn report(
         operation: operation::current_operation(&health, previous),
         waiting: delayed_steps::waiting_steps(plan),
         refused: delayed_steps::refused_steps(&health),
-        last_loss: losses::last_loss(last_loss, &losses, snapshot.now),
+        last_loss: losses::last_loss(last_loss, &losses, newest_backup, snapshot.now),
         balance: balance::balance_status(&health),
         backup,
         restore,
         last_restore,
+        last_verification,
         hand_over: hand_over_status(&view),
         gone: declared_dead_nodes(&view),
         functions: snapshot.valkey.functions.agreement(),
@@ -90,6 +98,7 @@ pub fn report(
     };
     let mut events = events::pass_events(snapshot, &status, done, &losses, previous);
     events.extend(balance::round_event(&health, &status, previous));
+    events.extend(verification::verification_event(&status, previous));
     let gauges =
         Gauges { backup: backup::backup_gauges(snapshot, status.backup.as_ref()), ..health.gauges() };
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();

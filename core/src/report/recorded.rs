@@ -2,7 +2,9 @@
 
 use super::backup::recorded_backup;
 use super::balance::recorded_balance;
+use super::origin::origin_of;
 use super::restore::recorded_restore;
+use super::verification::recorded_verification;
 use crate::api::status::HandOverState;
 use crate::api::{ShardTopology, StatusReason, ValkeyClusterStatus};
 use crate::model::{HandOverRequest, PodName, RecordedState, Shard};
@@ -25,6 +27,8 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         backup: status.backup.as_ref().and_then(recorded_backup),
         restore: status.restore.as_ref().map(recorded_restore),
         was_restored: status.last_restore.is_some(),
+        origin: origin_of(status.last_loss.as_ref(), status.last_restore.as_ref()),
+        verification: status.last_verification.as_ref().map(recorded_verification),
     }
 }
 

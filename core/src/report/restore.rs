@@ -37,11 +37,10 @@ pub(super) fn restore_status(
     if let Some(loaded) =
         record_end_of_run(health, &mut status).filter(|_| health.plan.shards_to_close.is_empty())
     {
-        let Loaded { source, keys, warning, .. } = loaded;
-        return (
-            None,
-            Some(LastRestore { finished_at: api_time(s.now), source, keys: api_count(keys), warning }),
-        );
+        let Loaded { source, keys, warning, is_complete, cluster, .. } = loaded;
+        let (finished_at, keys, complete) =
+            (api_time(s.now), api_count(keys), is_complete && warning.is_some());
+        return (None, Some(LastRestore { finished_at, source, keys, warning, complete, cluster }));
     }
     let progress = progress_of(s, TransferKind::Restore);
     status.shards = shard_indexes(&(&closed | &health.plan.shards_to_close));
@@ -86,8 +85,9 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
         return Some(Loaded { warning: Some(warning.to_owned()), ..Loaded::default() });
     };
     let last = s.recorded.restore.as_ref()?.run.as_ref();
-    let EndedRun { task, result, run } = ended_run(s, health.done, TransferKind::Restore, last)
-        .filter(|ended| ended.task.order.settings == load.settings)?;
+    let EndedRun { task, result, run } =
+        ended_run(s, health.done, |work| work.kind() == TransferKind::Restore, last)
+            .filter(|ended| ended.task.order.settings == load.settings)?;
     let mut layout = Vec::new();
     status.last_error = match result {
         TransferResult::Loaded(loaded) => {
@@ -106,7 +106,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             None
         }
         TransferResult::Failed(error) => Some(error),
-        TransferResult::BackedUp { .. } => None,
+        TransferResult::BackedUp(_) | TransferResult::Verified(_) => None,
     };
     (status.layout, status.last_run) = (layout, Some(run));
     None
@@ -153,11 +153,13 @@ pub(super) fn opening_event(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
     let before = previous.and_then(|previous| previous.last_restore.as_ref());
-    let LastRestore { source, keys, warning, .. } =
-        status.last_restore.as_ref().filter(|now| before != Some(now))?;
-    let (reason, note) = match warning {
+    let last = status.last_restore.as_ref().filter(|now| before != Some(now))?;
+    let (reason, note) = match &last.warning {
+        None => ("RestoreCompleted".to_owned(), format!("Loaded {}", last.summary())),
+        Some(why) if last.complete => {
+            (StatusReason::OlderBackupRestored.to_string(), format!("Loaded {}; {why}", last.summary()))
+        }
         Some(why) => (StatusReason::RestoreIncomplete.to_string(), format!("Opened the shards: {why}")),
-        None => ("RestoreCompleted".to_owned(), format!("Loaded {keys} keys from {source}")),
     };
-    Some(EventNote { warning: warning.is_some(), reason, note, pod: None })
+    Some(EventNote { warning: last.warning.is_some(), reason, note, pod: None })
 }

@@ -4,7 +4,7 @@ use super::types::{api_count, api_time, moment_of};
 use crate::api::transfer_status::TransferRun;
 use crate::api::{Operation, OperationKind, ValkeyClusterStatus};
 use crate::model::transfer::{
-    LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState,
+    LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Work,
 };
 use crate::model::{ApiStep, Moment, Outcome, Snapshot, Step, StepResult};
 use crate::plan::analysis::transfers::is_recorded;
@@ -17,22 +17,26 @@ pub(super) struct EndedRun<'a> {
     pub(super) run: TransferRun,
 }
 
-/// Returns the run that has ended since `last`: a Pod, or the attempt to create one. A Pod that was
-/// deleted has not failed, and is simply started again.
+/// Returns the run of the wanted work that has ended since `last`: a Pod, or the attempt to create one.
+/// A Pod that was deleted has not failed, and is simply started again.
 pub(super) fn ended_run<'a>(
     s: &'a Snapshot,
     done: &'a [StepResult],
-    kind: TransferKind,
+    is_wanted: fn(&Work) -> bool,
     last: Option<&LastRun>,
 ) -> Option<EndedRun<'a>> {
     let not_created = done.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
-        (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if task.work.kind() == kind => {
-            Some((&**task, "", TransferResult::Failed(format!("its Pod cannot be created: {error}"))))
+        (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_wanted(&task.work) => {
+            let why =
+                format!("its Pod cannot be created: {error}{}", resources_hint(error, task.work.kind()));
+            Some((&**task, "", TransferResult::Failed(why)))
         }
         _ => None,
     });
     let (task, uid, result) = not_created.or_else(|| {
-        let pod = s.kubernetes.transfers.of(kind).filter(|pod| !is_recorded(pod, last))?;
+        let mut pods = s.kubernetes.transfers.backup.iter().chain(&s.kubernetes.transfers.restore);
+        let pod = pods.find(|pod| pod.task.as_ref().is_some_and(|task| is_wanted(&task.work)))?;
+        let pod = Some(pod).filter(|pod| !is_recorded(pod, last))?;
         let result = pod.result().filter(|result| !pod.terminating || !has_failed(result))?;
         Some((pod.task.as_ref()?, pod.uid.as_str(), result.clone()))
     })?;
@@ -44,6 +48,17 @@ pub(super) fn ended_run<'a>(
         generation: run.generation,
     };
     Some(EndedRun { task, result, run })
+}
+
+/// Returns the field that helps if the API server has refused a Pod for its CPU or memory.
+fn resources_hint(error: &str, kind: TransferKind) -> &'static str {
+    match kind {
+        _ if !error.contains("cpu") && !error.contains("memory") => "",
+        TransferKind::Backup => "; set its CPU and memory in spec.backup.resources",
+        TransferKind::Restore => {
+            "; set its CPU and memory in spec.restore.resources or spec.backup.resources"
+        }
+    }
 }
 
 fn has_failed(result: &TransferResult) -> bool {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::model::memory_budget::MemoryBudget;
-use valkey_cluster_core::model::transfer::{NodeMemory, Order, Server, Task, TransferResult, Work};
+use valkey_cluster_core::model::transfer::{NodeMemory, Order, Origin, Server, Task, TransferResult, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::plan::algorithms::restore_layout::{
     LayoutChoice, SourceData, TooLarge, choose_layout,
@@ -45,6 +45,8 @@ fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slot
         memory: Some(NodeMemory { limit: budget.limit, data: budget.data, replica_buffer: 0 }),
         slots: present.iter().fold(Slots::none(), |all, slots| all.or(slots)),
         reshard_to: Some(shape.shards).filter(|shards| usize::from(*shards) != present.len()),
+        origin: Origin::default(),
+        module_limits: BTreeMap::new(),
         work: Work::Import(Server::default()),
         order: Order::default(),
     };

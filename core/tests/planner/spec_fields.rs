@@ -58,6 +58,16 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ),
     ("backup.resources", r#"{"limits": {"memory": "2Gi"}}"#, r#"{"requests": {"cpu": "1"}}"#),
     ("restore.resources", r#"{"limits": {"memory": "2Gi"}}"#, r#"{"requests": {"cpu": "1"}}"#),
+    (
+        "backup.storage.gcs",
+        r#"{"bucket": "a", "secretName": "s"}"#,
+        r#"{"bucket": "a", "workloadIdentity": true}"#,
+    ),
+    (
+        "restore.backup.storage.gcs",
+        r#"{"bucket": "a", "secretName": "s"}"#,
+        r#"{"bucket": "a", "workloadIdentity": true}"#,
+    ),
     ("exporter.securityContext", r#"{"runAsUser": 1}"#, r#"{"runAsUser": 2}"#),
 ];
 
@@ -99,6 +109,21 @@ const BESIDE: &[(&str, &str)] = &[
     (
         "restore.backup.storage.persistentVolumeClaim.",
         r#"{"restore": {"backup": {"storage": {"s3": null}}}}"#,
+    ),
+    ("backup.storage.gcs", r#"{"backup": {"storage": {"s3": null}}}"#),
+    (
+        "backup.storage.azure.",
+        r#"{"backup": {"storage": {"s3": null, "azure": {"account": "a", "container": "c"}}}}"#,
+    ),
+    ("backup.storage.proxy.", r#"{"backup": {"storage": {"proxy": {"url": "http://proxy"}}}}"#),
+    ("restore.backup.storage.gcs", r#"{"restore": {"backup": {"storage": {"s3": null}}}}"#),
+    (
+        "restore.backup.storage.azure.",
+        r#"{"restore": {"backup": {"storage": {"s3": null, "azure": {"account": "a", "container": "c"}}}}}"#,
+    ),
+    (
+        "restore.backup.storage.proxy.",
+        r#"{"restore": {"backup": {"storage": {"proxy": {"url": "http://proxy"}}}}}"#,
     ),
     ("restore.server.", r#"{"restore": {"backup": null, "server": {"address": "old:6379"}}}"#),
 ];

@@ -1,8 +1,14 @@
 //! Tests backups over several passes: when they are made, and what the status says.
 
+use valkey_cluster_core::api::transfer_status::VerificationResult;
 use valkey_cluster_core::model::history::QuotaRefusals;
+use valkey_cluster_core::model::transfer::{
+    BackedUp, BackupEntry, HeldBackup, HoldReason, LineageCause, Task, TransferResult, TransferState,
+    Verified, Work,
+};
 
 use super::passes::Passes;
+use super::restores::lose;
 
 const START: &str = "start backup of 0-16383";
 const STOP: &str = "stop backup";
@@ -153,4 +159,136 @@ fn a_backup_gives_way_for_a_minute_to_a_member_that_a_quota_refuses() {
     assert_eq!(c.after(&[]), NOTHING);
     c.wait(60);
     assert_eq!(c.after(&[]), [START], "its room did not help");
+}
+
+fn task_of(c: &Passes) -> &Task {
+    c.snapshot.kubernetes.transfers.backup.as_ref().unwrap().task.as_ref().unwrap()
+}
+
+/// Ends the Pod with this result, and returns the steps about transfers that follow.
+fn end_with(c: &mut Passes, result: TransferResult) -> Vec<String> {
+    c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state = TransferState::Ended(result);
+    c.after(&[])
+}
+
+#[test]
+fn the_status_has_the_time_of_the_next_backup() {
+    let mut c = backed_up();
+    let next = |c: &Passes| c.status.backup.as_ref().unwrap().next_at.as_ref().map(|at| at.0.as_second());
+    assert_eq!(next(&c), None);
+    c.after(&["backup schedule=@hourly"]);
+    assert_eq!(next(&c), Some(3600));
+}
+
+#[test]
+fn a_loss_names_the_backup_before_it_and_restarts_the_one_that_runs() {
+    let mut c = Passes::new(&["cluster 3x0 healthy", "backup"]);
+    c.after(&[SUCCEEDED]);
+    c.after(&["backup request=a"]);
+    let before = task_of(&c).origin.clone();
+    lose(&mut c, 1, 0);
+    assert_eq!([c.after(&[]), c.after(&[])].concat(), [STOP, START]);
+    let (loss, origin) = (c.status.last_loss.as_ref().unwrap(), &task_of(&c).origin);
+    assert_eq!((loss.backup.as_deref(), origin.last_good.as_deref()), (Some("t1000000"), Some("t1000000")));
+    assert!(origin.mark != before.mark && origin.cause == LineageCause::ShardLost);
+}
+
+#[test]
+fn a_held_backup_is_named_until_a_backup_has_recorded_its_release() {
+    let mut c = running();
+    let entry = |name: &str, cluster: Option<&str>| BackupEntry {
+        name: name.to_owned(),
+        keys: 30,
+        cluster: cluster.map(str::to_owned),
+        ..BackupEntry::default()
+    };
+    let held = vec![
+        HeldBackup { backup: entry("good", None), reason: HoldReason::Before(LineageCause::ShardLost) },
+        HeldBackup { backup: entry("theirs", Some("ns/staging")), reason: HoldReason::OtherCluster },
+    ];
+    let result = BackedUp {
+        recent: vec![entry("new", None)],
+        held,
+        findings: vec!["it says why".to_owned()],
+        ..BackedUp::default()
+    };
+    assert_eq!(end_with(&mut c, TransferResult::BackedUp(result)), [STOP]);
+    assert!(
+        c.condition("BackupHeld")
+            .contains("Backup good with 30 keys is the last one before the loss of a shard")
+    );
+    assert!(
+        c.condition("BackupFolderShared").contains("Backup theirs with 30 keys is of the cluster ns/staging")
+    );
+    assert!(c.condition("BackupWarning").ends_with("it says why") && c.is_ready());
+    assert_eq!(c.after(&["backup release=other"]), NOTHING);
+    assert_eq!(c.after(&["backup release=good"]), [START]);
+    assert_eq!(c.after(&[FAILED]), [STOP], "it is repeated like any other");
+    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
+    assert_eq!(c.condition("BackupHeld"), "");
+}
+
+#[test]
+fn a_backup_that_does_not_know_of_a_new_pin_is_started_again() {
+    let mut c = running();
+    assert_eq!(c.after(&["backup pin=old"]), [STOP, START]);
+    assert!(matches!(&task_of(&c).work, Work::Backup { keep, .. } if keep.pinned.contains("old")));
+}
+
+#[test]
+fn a_verification_waits_for_the_backup_and_is_no_backup_itself() {
+    let mut c = running();
+    assert_eq!(c.after(&["backup verify=latest"]), NOTHING);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP, "verify backup latest"]);
+    let backups = c.status.backup.clone();
+    assert!(c.is_ready() && !c.snapshot.kubernetes.transfers.is_backing_up());
+    c.restart_operator();
+    let damaged =
+        Verified { name: "t1000000".to_owned(), keys: 0, damage: Some("a part is missing".to_owned()) };
+    assert_eq!(end_with(&mut c, TransferResult::Verified(damaged)), [STOP]);
+    assert_eq!(
+        c.condition("BackupWarning"),
+        "True BackupWarning: Backup t1000000 is damaged: a part is missing"
+    );
+    assert_eq!((c.count_events("BackupDamaged"), &c.status.backup), (1, &backups));
+    assert_eq!(
+        [c.after(&["backup verify=other"]), c.after(&[FAILED])].concat(),
+        ["verify backup other", STOP]
+    );
+    c.wait(1000);
+    assert_eq!(c.after(&[]), NOTHING, "it is not repeated");
+    assert_eq!(c.status.last_verification.as_ref().unwrap().result, VerificationResult::Failed);
+    assert!(c.condition("BackupReady").starts_with("True"));
+}
+
+#[test]
+fn a_deleted_encryption_key_is_named_before_the_next_backup() {
+    let mut c = backed_up();
+    c.snapshot.desired.backup.as_mut().unwrap().storage.key_secret = Some("key".to_owned());
+    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
+    c.snapshot.secrets.missing_for_backup.insert("key".to_owned());
+    assert_eq!(c.after(&[]), NOTHING);
+    let condition = c.condition("BackupReady");
+    assert!(
+        condition.starts_with("False BackupFailed: the Secret key does not exist, and no encrypted backup"),
+        "{condition}"
+    );
+}
+
+#[test]
+fn a_version_of_valkey_that_is_newer_than_the_reader_is_named_before_it_runs() {
+    let mut c = backed_up();
+    for (tag, is_named) in [("9.2.1", false), ("9", false), ("9.3", true), ("10.0.0", true)] {
+        c.snapshot.desired.template.image = format!("valkey/valkey:{tag}");
+        c.pass();
+        assert_eq!(c.condition("BackupWarning").contains("upgrade the operator"), is_named, "{tag}");
+    }
+}
+
+#[test]
+fn a_quota_on_cpu_points_to_the_resources_of_the_backup() {
+    let mut c = backed_up();
+    c.refusal = Some("must specify limits.cpu for: transfer");
+    c.after(&["backup request=a"]);
+    assert!(c.condition("BackupReady").ends_with("spec.backup.resources"));
 }

@@ -146,7 +146,8 @@ fn removing_the_field_opens_the_cluster_with_a_warning() {
 
 #[test]
 fn the_field_changes_nothing_in_a_running_cluster() {
-    for (mut c, is_named) in [(Passes::new(&["cluster 3x1 healthy"]), true), (restored(), false)] {
+    for is_named in [true, false] {
+        let mut c = if is_named { Passes::new(&["cluster 3x1 healthy"]) } else { restored() };
         for line in ["restore backup", "restore follow"] {
             c.change(&[line]);
             assert_eq!((c.pass(), c.pass()), (vec![], vec![]));
@@ -272,7 +273,7 @@ fn with_refill() -> Passes {
 }
 
 /// Replaces the only member of a shard with an empty one.
-fn lose(c: &mut Passes, shard: u16, index: u16) {
+pub(crate) fn lose(c: &mut Passes, shard: u16, index: u16) {
     let (old, new) = (format!("{shard}-{index}"), format!("{shard}-{}", index + 1));
     c.change(&[&format!("dead {old} Refused"), &format!("pod {old} absent"), &format!("pod {new} fresh")]);
     c.change(&[&format!("node {new} admitted=true"), &format!("pod {new} leads=true"), "known"]);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use testkit::{golden, plan_world};
 use valkey_cluster_core::api;
 use valkey_cluster_core::model::Desired;
-use valkey_cluster_core::model::transfer::{Task, Transfers};
+use valkey_cluster_core::model::transfer::{BackupChoice, Task, Transfers, Work};
 use valkey_cluster_core::resources::pod::transfer::build_transfer_pod;
 use valkey_cluster_core::resources::{self, PodIds, labels};
 
@@ -99,4 +99,49 @@ fn the_fields_do_not_replace_members() {
     for (name, with) in specs() {
         assert_eq!(resources::pod_revision(&with), resources::pod_revision(&desired(json!({}))), "{name}");
     }
+}
+
+#[test]
+fn only_the_workload_identity_of_azure_gets_its_label() {
+    let has_label = |container: Value| {
+        let spec = json!({"backup": {"storage": {"azure": container}, "serviceAccountName": "backup"}});
+        first_pod(&desired(spec)).0.metadata.labels.unwrap().contains_key("azure.workload.identity/use")
+    };
+    assert!(has_label(json!({"account": "account", "container": "backups"})));
+    assert!(!has_label(json!({"account": "account", "container": "backups", "secretName": "key"})));
+}
+
+#[test]
+fn latest_may_be_of_another_cluster_only_in_a_folder_that_is_named_to_be_read() {
+    let storage =
+        |path: Option<&str>| json!({"persistentVolumeClaim": {"claimName": "backups"}, "path": path});
+    for (own, read, expected) in [
+        (Some(storage(Some("shop"))), None, BackupChoice::Latest),
+        (Some(storage(Some("shop"))), Some(storage(Some("shop"))), BackupChoice::Latest),
+        (None, Some(storage(None)), BackupChoice::Latest),
+        (None, Some(storage(Some("shop"))), BackupChoice::LatestOfAny),
+        (Some(storage(None)), Some(storage(Some("shop"))), BackupChoice::LatestOfAny),
+    ] {
+        let spec = json!({"backup": own.map(|own| json!({"storage": own})), "restore": {"backup": {"storage": read}}});
+        let work = desired(spec.clone()).restore.unwrap().work;
+        assert!(matches!(work, Work::Restore { choice, .. } if choice == expected), "{spec}");
+    }
+}
+
+/// Another hash would make each cluster take its storage for a new one after an upgrade of the operator.
+#[test]
+fn the_storage_has_the_json_that_earlier_releases_have_hashed() {
+    let [(_, desired), ..] = specs();
+    let bucket =
+        r#"{"name":"b","region":null,"endpoint":"https://s3.example","secret":"s3","caSecret":"ca"}"#;
+    let expected = format!(r#"{{"place":{{"s3":{bucket}}},"path":"ns/c","keySecret":"keys"}}"#);
+    assert_eq!(serde_json::to_string(&desired.backup.unwrap().storage).unwrap(), expected);
+}
+
+#[test]
+fn a_task_has_the_limits_of_modules_and_no_other_setting() {
+    let config = json!({"json.max-path-limit": "200", "ldap.password": "secret", "maxclients": "100"});
+    let storage = json!({"persistentVolumeClaim": {"claimName": "backups"}});
+    let (_, task) = first_pod(&desired(json!({"config": config, "backup": {"storage": storage}})));
+    assert_eq!(json!(task.module_limits), json!({"json.max-path-limit": "200"}));
 }

@@ -86,6 +86,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         full_nodes::changes_when_full::SCENARIO,
         full_nodes::memory_pressure::SCENARIO,
         transfer::backup_and_restore::SCENARIO,
+        transfer::backup_after_loss::SCENARIO,
         transfer::backup_failures::SCENARIO,
         transfer::backup_when_full::SCENARIO,
         transfer::frozen_guard::SCENARIO,
@@ -144,13 +145,14 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
 /// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
 /// Simulated scripts have the shapes of `required_spread`, and `module_keys` takes four minutes.
-/// Tests of the plans and on real processes cover the failures of backups, restores and refills, a
+/// Tests of the plans and on real processes cover lineages, failed backups, restores and refills, a
 /// frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
 /// `balance_traffic` stands for the other two measures, `external_gateway` for the other ways
 /// from outside, `drain` for `worker_replacement`, and `changes_when_full` for `scale_large_data`.
 /// `many_clusters` compares two times, which says little on a busy machine.
-const FULL_ONLY: [&str; 28] = [
+const FULL_ONLY: [&str; 29] = [
     "autoscaler",
+    "backup_after_loss",
     "backup_failures",
     "backup_when_full",
     "balance_cpu",

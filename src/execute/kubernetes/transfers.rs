@@ -6,7 +6,7 @@ use kube::api::{DeleteParams, PostParams, Preconditions};
 
 use crate::api::ValkeyCluster;
 use crate::execute::Executor;
-use crate::model::transfer::{RestoreReason, Task, TransferKind};
+use crate::model::transfer::{RestoreReason, Task, TransferKind, Work};
 use crate::model::{Outcome, PodUid};
 use crate::resources::labels::{self, transfer_pod_name};
 use crate::resources::pod::transfer::build_transfer_pod;
@@ -19,6 +19,7 @@ impl Executor<'_> {
         let settings = match (kind, &desired.restore, &desired.backup) {
             (TransferKind::Restore, Some(restore), _) if is_new => &restore.pod,
             (_, _, Some(backup)) => &backup.pod,
+            (_, Some(restore), None) if matches!(task.work, Work::Verify { .. }) => &restore.pod,
             _ => return Ok(Outcome::Stale("the spec does not ask for it".to_owned())),
         };
         if kind == TransferKind::Restore && !self.has_closed_shards().await? {

@@ -60,8 +60,16 @@ impl Keys {
 
     /// Returns the cipher of an existing snapshot; `None` if its key is not among these.
     pub(super) fn cipher_for(&self, encryption: &Encryption, salt: &str) -> Option<Cipher> {
-        let mut keys = [&self.current].into_iter().chain(&self.former);
-        Cipher::derive(keys.find(|key| id_of(key).is_ok_and(|id| id == encryption.key_id))?, salt).ok()
+        Cipher::derive(self.with_id(&encryption.key_id)?, salt).ok()
+    }
+
+    /// Whether the key with this id is among these.
+    pub(crate) fn has(&self, key_id: &str) -> bool {
+        self.with_id(key_id).is_some()
+    }
+
+    fn with_id(&self, key_id: &str) -> Option<&Vec<u8>> {
+        [&self.current].into_iter().chain(&self.former).find(|key| id_of(key).is_ok_and(|id| id == key_id))
     }
 }
 

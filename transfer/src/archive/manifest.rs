@@ -1,15 +1,15 @@
 //! `manifest.json`: what a backup consists of. Later releases read every field of it, and ignore
 //! fields that they do not know.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use valkey_cluster_core::model::balance::part_of;
-use valkey_cluster_core::model::transfer::{BackupEntry, Consistency};
+use valkey_cluster_core::model::balance::{PerSlot, part_of};
+use valkey_cluster_core::model::transfer::Consistency;
+use valkey_cluster_core::model::transfer::catalog::{Backup, Contents, Ledger, Lineage};
 use valkey_cluster_core::model::{ClusterKey, Moment, Slots};
 
-use super::names::BackupName;
 use crate::error::{Error, Result};
 
 /// The description of a complete backup.
@@ -29,6 +29,15 @@ pub struct Manifest {
     /// How its parts are encrypted, if they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+    /// The numeric settings of modules that the spec of the cluster had.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub module_settings: BTreeMap<String, String>,
+    /// The history of data that it belongs to. The first releases wrote none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
+    /// What was known about the other backups in the folder.
+    #[serde(default)]
+    pub ledger: Ledger,
     /// One snapshot for each shard. Together they have all slots.
     pub shards: Vec<ShardFile>,
 }
@@ -111,7 +120,7 @@ impl Manifest {
         struct Versioned {
             format: u32,
         }
-        let damaged = |why: &dyn std::fmt::Display| Error::Refused(format!("its manifest is damaged: {why}"));
+        let damaged = |why: &dyn std::fmt::Display| Error::Damaged(format!("its manifest is damaged: {why}"));
         let Versioned { format } = serde_json::from_slice(json).map_err(|error| damaged(&error))?;
         if format > Self::FORMAT {
             return Err(Error::Refused(format!(
@@ -128,18 +137,48 @@ impl Manifest {
         Ok(manifest)
     }
 
-    pub(crate) fn entry(&self, name: &BackupName) -> BackupEntry {
+    /// Returns its entry in the catalog. `stored_at` is the time of its file.
+    pub(crate) fn as_backup(&self, name: String, stored_at: Moment) -> Backup {
         let sum = |of: fn(&ShardFile) -> u64| self.shards.iter().map(of).fold(0, u64::saturating_add);
-        BackupEntry {
-            name: name.to_string(),
+        Backup {
+            name,
+            cluster: self.cluster.clone(),
+            started_at: Moment(self.started_at.as_millisecond()),
             finished_at: Moment(self.finished_at.as_millisecond()),
+            stored_at,
             keys: sum(|shard| shard.keys),
             bytes: sum(|shard| shard.stored.bytes),
+            key_id: self.encryption.as_ref().map(|encryption| encryption.key_id.clone()),
+            lineage: self.lineage.clone().unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn contents(&self) -> Contents {
+        let sizes = self.shards.iter().flat_map(|file| {
+            file.slots_with_keys().iter().zip(file.slot_bytes.iter().copied()).collect::<Vec<_>>()
+        });
+        Contents {
+            shards: self.shards.iter().map(|file| (file.slots.clone(), file.keys)).collect(),
+            bytes: sum_by_slot(sizes),
         }
     }
 }
 
+/// Adds up numbers by slot. A partly migrated slot has keys in two files.
+pub(crate) fn sum_by_slot(numbers: impl Iterator<Item = (u16, u64)>) -> PerSlot {
+    let mut sums: BTreeMap<u16, u64> = BTreeMap::new();
+    for (slot, number) in numbers {
+        let sum = sums.entry(slot).or_default();
+        *sum = sum.saturating_add(number);
+    }
+    sums.into_iter().collect()
+}
+
 impl ShardFile {
+    pub(crate) fn count_keys(files: &[&Self]) -> u64 {
+        files.iter().map(|file| file.keys).fold(0, u64::saturating_add)
+    }
+
     /// Returns the slots whose keys count.
     pub(crate) fn slots_with_keys(&self) -> Slots {
         self.slots.or(&self.imported_slots)

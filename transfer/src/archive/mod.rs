@@ -1,4 +1,4 @@
-//! Backups in a storage: their names, their files, and which of them stay.
+//! Backups in a storage: their names and their files.
 //!
 //! docs/reference/backup-format.md describes the format.
 
@@ -6,129 +6,158 @@ mod encryption;
 mod manifest;
 mod names;
 mod parts;
-mod storage;
 
-use jiff::{SignedDuration, Timestamp};
-use valkey_cluster_core::model::transfer::{BackupChoice, BackupEntry, Retention};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::TransferPhase;
+use valkey_cluster_core::model::transfer::catalog::{Catalog, Ledger};
 
 pub use encryption::Keys;
 pub use manifest::{Encryption, Manifest, ShardFile, StoredParts};
-pub use storage::{Credentials, ObjectStorage, Storage};
 
+pub(crate) use manifest::sum_by_slot;
 pub(crate) use names::BackupName;
-pub(crate) use parts::Parts;
+pub(crate) use parts::{Parts, Window};
 
 use crate::error::{Error, Result};
+use crate::parallel::map_parallel;
+use crate::progress::Progress;
+use crate::storage::Storage;
 
 /// The file whose existence makes a folder a backup.
 const MANIFEST: &str = "manifest.json";
-/// How many backups the status lists. Their entries have to fit into a termination message.
-const LISTED: usize = 20;
+/// Manifests that are read at the same time.
+const MANIFEST_READERS: usize = 16;
+/// Snapshots that are verified at the same time.
+const VERIFIED_STREAMS: usize = 4;
 
 /// The backups in one folder of a storage.
 pub struct Archive {
-    /// The folder.
+    /// The files of the folder.
     pub storage: Box<dyn Storage>,
+    /// The folder as messages name it.
+    pub folder: String,
     /// The keys; `None` if new backups are not encrypted.
     pub keys: Option<Keys>,
+    /// The memory limit of the Pod in bytes, which decides how many parts are in flight.
+    pub memory_limit: u64,
 }
 
 impl Archive {
-    /// Returns the names of all backups, complete or not, the newest first.
+    /// Returns the names of all backups, complete or not, in ascending order.
     pub(crate) fn names(&self) -> Result<Vec<BackupName>> {
         let mut names: Vec<_> =
             self.storage.folders()?.iter().filter_map(|name| BackupName::parse(name)).collect();
-        names.sort_by(|a, b| b.cmp(a));
+        names.sort();
         Ok(names)
     }
 
     /// Returns the manifest of a backup; `None` if the backup is not complete.
+    ///
+    /// # Errors
+    /// If it cannot be read or parsed.
     pub fn manifest(&self, name: &str) -> Result<Option<Manifest>> {
-        let bytes = self.storage.get(&format!("{name}/{MANIFEST}"))?;
-        bytes
-            .map(|bytes| Manifest::parse(&bytes).map_err(|error| error.within(format!("backup {name}"))))
-            .transpose()
+        Ok(self.stored_manifest(name)?.map(|(manifest, _)| manifest))
+    }
+
+    /// Also returns when it was written, by the clock of the storage.
+    fn stored_manifest(&self, name: &str) -> Result<Option<(Manifest, Moment)>> {
+        let Some(file) = self.storage.get(&format!("{name}/{MANIFEST}"))? else { return Ok(None) };
+        Ok(Some((Manifest::parse(&file.bytes)?, file.stored_at)))
+    }
+
+    /// Reads the manifests of all backups.
+    ///
+    /// # Errors
+    /// If the storage cannot be reached. One manifest that cannot be read is only noted.
+    pub fn catalog(&self) -> Result<Catalog> {
+        let ledger = Mutex::new(Ledger::default());
+        let read = map_parallel(self.names()?, MANIFEST_READERS, |name, _| {
+            let name = name.to_string();
+            match self.stored_manifest(&name) {
+                Ok(Some((manifest, stored_at))) => {
+                    let backup = manifest.as_backup(name, stored_at);
+                    ledger.lock().unwrap_or_else(PoisonError::into_inner).merge(manifest.ledger);
+                    Ok(Some(Ok(backup)))
+                }
+                Ok(None) => Ok(None),
+                Err(error @ Error::Unreachable(_)) => Err(error),
+                Err(error) => Ok(Some(Err((name, error.to_string())))),
+            }
+        })?;
+        let (mut backups, mut unreadable) = (Vec::new(), BTreeMap::new());
+        for result in read.into_iter().flatten() {
+            match result {
+                Ok(backup) => backups.push(backup),
+                Err((name, why)) => drop(unreadable.insert(name, why)),
+            }
+        }
+        Ok(Catalog::new(backups, ledger.into_inner().unwrap_or_else(PoisonError::into_inner), unreadable))
     }
 
     /// Prepares to write the snapshot of a shard, in place of what an earlier attempt has stored.
-    pub(crate) fn create_parts<'a>(&'a self, name: &'a BackupName, shard: usize) -> Result<Parts<'a>> {
+    pub(crate) fn create_parts<'a>(
+        &'a self,
+        name: &'a str,
+        shard: usize,
+        window: Window,
+    ) -> Result<Parts<'a>> {
         self.storage.delete_folder(&format!("{name}/{shard}"))?;
-        Parts::create(&*self.storage, self.keys.as_ref(), name, shard)
+        Parts::create(&*self.storage, self.keys.as_ref(), name, shard, window)
     }
 
-    /// Prepares to read a snapshot of a complete backup.
+    /// Prepares to read a snapshot that was stored completely.
     pub(crate) fn open_parts<'a>(
         &'a self,
-        name: &'a BackupName,
+        name: &'a str,
         manifest: &Manifest,
         file: &ShardFile,
+        window: Window,
     ) -> Result<Parts<'a>> {
-        Parts::open(&*self.storage, self.keys.as_ref(), name, manifest, file)
+        Parts::open(&*self.storage, self.keys.as_ref(), name, manifest, file, window)
     }
 
-    /// Makes a backup complete, if the storage has all its parts.
-    pub(crate) fn write_manifest(&self, name: &BackupName, manifest: &Manifest) -> Result<()> {
-        let bytes = manifest.entry(name).bytes;
-        if self.storage.size_of_folder(&name.to_string())? != bytes {
-            return Err(Error::Refused(format!(
-                "the storage does not list the {bytes} bytes that were written into {name}"
-            )));
-        }
+    /// Reads these snapshots of a backup, and checks that each byte is as it was written.
+    pub(crate) fn verify(
+        &self,
+        name: &str,
+        manifest: &Manifest,
+        files: &[&ShardFile],
+        progress: &Progress,
+    ) -> Result<()> {
+        progress.begin(TransferPhase::Verifying, ShardFile::count_keys(files));
+        let streams = VERIFIED_STREAMS.min(files.len());
+        let window = Window::for_copying(self.memory_limit, streams);
+        let verified = map_parallel(files, streams, |file, stop| {
+            let share = file.keys / file.stored.parts.max(1);
+            self.open_parts(name, manifest, file, window)?.verify(stop, || progress.add_keys(share))
+        });
+        verified.map(drop)
+    }
+
+    /// Makes a backup complete, and reads its manifest back. Returns the time of the storage.
+    pub(crate) fn write_manifest(&self, name: &str, manifest: &Manifest) -> Result<Moment> {
+        let path = format!("{name}/{MANIFEST}");
         let json = serde_json::to_vec(manifest).map_err(|error| Error::Refused(error.to_string()))?;
-        self.storage.put(&format!("{name}/{MANIFEST}"), json)
+        self.storage.put(&path, json.clone())?;
+        let file = self.storage.get(&path)?.filter(|file| file.bytes == json);
+        file.map(|file| file.stored_at)
+            .ok_or_else(|| Error::Damaged(format!("{path} is not what was written")))
     }
 
-    /// Returns the chosen backup of the cluster with this UID, if it exists. One that cannot be read
-    /// is an error: an older one is never taken instead.
-    pub(crate) fn find(&self, choice: &BackupChoice, uid: &str) -> Result<Option<(BackupName, Manifest)>> {
-        let is_chosen = |name: &BackupName| match choice {
-            BackupChoice::Named(wanted) => name.to_string() == *wanted,
-            BackupChoice::Latest => true,
-            BackupChoice::LatestOwn => name.is_of(uid),
-        };
-        let read = |name: BackupName| Ok(self.manifest(&name.to_string())?.map(|manifest| (name, manifest)));
-        self.names()?.into_iter().filter(is_chosen).find_map(|name| read(name).transpose()).transpose()
-    }
-
-    /// Returns the newest backups that can be read.
-    pub(crate) fn recent(&self) -> Result<Vec<BackupEntry>> {
-        let entry = |name: &BackupName| Some(self.manifest(&name.to_string()).ok()??.entry(name));
-        Ok(self.names()?.iter().filter_map(entry).take(LISTED).collect())
-    }
-
-    /// Deletes what failed attempts of the cluster with this UID have left since its last backup.
-    pub(crate) fn delete_leftovers(&self, uid: &str) -> Result<()> {
-        for name in self.names()?.iter().filter(|name| name.is_of(uid)) {
-            if self.is_complete(name)? {
-                break;
-            }
-            self.delete(name)?;
-        }
-        Ok(())
-    }
-
-    /// Deletes the backups of the cluster with this UID, up to `newest`, that are beyond both limits.
-    pub(crate) fn apply_retention(&self, uid: &str, keep: Retention, newest: &BackupName) -> Result<()> {
-        let age = SignedDuration::from_hours(i64::from(keep.days) * 24);
-        let oldest = newest.time().checked_sub(age).unwrap_or(Timestamp::MIN);
-        let mut kept = 1;
-        for name in self.names()?.iter().filter(|name| name.is_of(uid) && *name < newest) {
-            if kept < keep.last && self.is_complete(name)? {
-                kept += 1;
-            } else if name.time() < oldest {
-                self.delete(name)?;
-            }
-        }
-        Ok(())
+    /// Deletes the parts without a manifest that the cluster with this UID has left.
+    pub(crate) fn delete_leftovers(&self, names: &[BackupName], uid: &str, catalog: &Catalog) -> Result<()> {
+        let own = names.iter().filter(|name| name.is_of(uid)).map(BackupName::to_string);
+        let mut incomplete =
+            own.filter(|name| catalog.find(name).is_none() && !catalog.unreadable().contains_key(name));
+        incomplete.try_for_each(|name| self.delete(&name))
     }
 
     /// Deletes a backup. The manifest goes first, so that no damaged backup is ever listed.
-    pub(crate) fn delete(&self, name: &BackupName) -> Result<()> {
+    pub(crate) fn delete(&self, name: &str) -> Result<()> {
         self.storage.delete(&format!("{name}/{MANIFEST}"))?;
-        self.storage.delete_folder(&name.to_string())
-    }
-
-    fn is_complete(&self, name: &BackupName) -> Result<bool> {
-        Ok(self.storage.get(&format!("{name}/{MANIFEST}"))?.is_some())
+        self.storage.delete_folder(name)
     }
 }

@@ -2,16 +2,18 @@
 
 use std::fmt;
 
+use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use jiff::{SignedDuration, Timestamp};
 
 /// The format of the time in a name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// How many characters of the cluster's UID a name has.
 const OF_UID: usize = 8;
+/// The seconds by which the clocks of two workers may differ without being wrong.
+const SKEW_S: i64 = 60;
 
-/// The name of a backup. Later ones are greater.
+/// The name of a backup. Names are ordered by their times.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct BackupName {
     time: Timestamp,
@@ -19,15 +21,17 @@ pub(crate) struct BackupName {
 }
 
 impl BackupName {
-    /// Returns the name for a backup that begins now. It is after the newest one even if that began
-    /// in the same second, or by a clock that was ahead.
-    pub(crate) fn after(newest: Option<&Self>, uid: &str, now: Timestamp) -> Self {
-        let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
-        let earliest = newest.and_then(|newest| newest.time.checked_add(SignedDuration::from_secs(1)).ok());
-        Self {
-            time: earliest.map_or(now, |earliest| earliest.max(now)),
-            uid: uid.chars().take(OF_UID).collect(),
+    /// Returns the name for a backup that begins now, given the existing ones in ascending order. It is
+    /// after those of the same second and of clocks that are a little ahead. A name that is far in the
+    /// future is ignored, so that the others go on telling the time.
+    pub(crate) fn next(existing: &[Self], uid: &str, now: Timestamp) -> Self {
+        let mut second = now.as_second();
+        for other in existing.iter().map(|name| name.time.as_second()) {
+            if (second..=second + SKEW_S).contains(&other) {
+                second = other + 1;
+            }
         }
+        Self { time: Timestamp::from_second(second).unwrap_or(now), uid: uid.chars().take(OF_UID).collect() }
     }
 
     /// Parses the name of a folder; `None` if it is not that of a backup.
@@ -59,15 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_grow_whatever_the_clock_says() {
+    fn names_are_distinct_and_tell_the_time() {
         let (uid, now) = ("0123abcd-ef", "2026-12-25T06:00:00.7Z".parse().unwrap());
-        let first = BackupName::after(None, uid, now);
+        let first = BackupName::next(&[], uid, now);
         assert_eq!(first.to_string(), "20261225T060000Z-0123abcd");
         assert_eq!(BackupName::parse("20261225T060000Z-0123abcd").as_ref(), Some(&first));
-        assert_eq!(
-            BackupName::after(Some(&first), uid, Timestamp::UNIX_EPOCH).to_string(),
-            "20261225T060001Z-0123abcd"
-        );
+        let existing = [first.clone(), BackupName::parse("20271225T060000Z-0123abcd").unwrap()];
+        assert_eq!(BackupName::next(&existing, uid, now).to_string(), "20261225T060001Z-0123abcd");
         assert!(first.is_of(uid) && !first.is_of("0123abce-ef"));
     }
 

@@ -1,9 +1,11 @@
 //! Stores a snapshot as small files, and reads it back: no multipart uploads, and the same code for
 //! a bucket and a volume.
 //!
-//! One part is compressed and stored, or fetched, while the next one is read.
+//! Several parts are on their way at a time, so that the latency of a storage does not add up.
 
+use std::collections::VecDeque;
 use std::io::{self, BufRead, Read, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 
 use ring::digest::{Context, SHA256};
@@ -11,21 +13,45 @@ use zstd::bulk::{Compressor, Decompressor};
 
 use super::encryption::{Cipher, Keys};
 use super::manifest::{Manifest, ShardFile, StoredParts};
-use super::names::BackupName;
-use super::storage::Storage;
 use crate::error::{Error, Result};
 use crate::parallel::{Stop, joined};
+use crate::storage::Storage;
 
 /// The bytes of the snapshot in one part.
 const PART: usize = 8 << 20;
 /// The level of zstd. The fork of the node lasts until the last part is read, so speed comes first.
 const LEVEL: i32 = 1;
 
+/// How many parts of one snapshot are on their way to or from the storage at a time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Window(u64);
+
+impl Window {
+    /// Four parts hide a latency of 100 ms at 300 MB/s for each shard.
+    const WIDEST: u64 = 4;
+
+    /// Returns the window of each stream of a backup or a verification. The Pod needs 64 MiB besides.
+    pub(crate) fn for_copying(memory_limit: u64, streams: usize) -> Self {
+        Self::within(memory_limit.saturating_sub(64 << 20), streams)
+    }
+
+    /// Returns the window of each stream of a restore. The Pod needs 256 MiB besides, and its values.
+    pub(crate) fn for_loading(memory_limit: u64, streams: usize, largest_value: u64) -> Self {
+        Self::within(memory_limit.saturating_sub(256 << 20).saturating_sub(largest_value), streams)
+    }
+
+    /// A part may take twice its size, while it is compressed or collected.
+    fn within(spare_bytes: u64, streams: usize) -> Self {
+        Self((spare_bytes / (streams.max(1) * 2 * PART) as u64).clamp(1, Self::WIDEST))
+    }
+}
+
 /// The parts of one snapshot.
 pub(crate) struct Parts<'a> {
     storage: &'a dyn Storage,
-    backup: &'a BackupName,
+    backup: &'a str,
     shard: usize,
+    window: Window,
     cipher: Option<Cipher>,
     stored: StoredParts,
 }
@@ -35,21 +61,23 @@ impl<'a> Parts<'a> {
     pub(crate) fn create(
         storage: &'a dyn Storage,
         keys: Option<&Keys>,
-        backup: &'a BackupName,
+        backup: &'a str,
         shard: usize,
+        window: Window,
     ) -> Result<Self> {
         let (cipher, salt) = keys.map(Keys::new_cipher).transpose()?.unzip();
         let stored = StoredParts { salt, ..StoredParts::default() };
-        Ok(Self { storage, backup, shard, cipher, stored })
+        Ok(Self { storage, backup, shard, window, cipher, stored })
     }
 
-    /// Prepares to read a snapshot of a complete backup.
+    /// Prepares to read a snapshot that was stored completely.
     pub(crate) fn open(
         storage: &'a dyn Storage,
         keys: Option<&Keys>,
-        backup: &'a BackupName,
+        backup: &'a str,
         manifest: &Manifest,
         file: &ShardFile,
+        window: Window,
     ) -> Result<Self> {
         let cipher = manifest.encryption.as_ref().map(|encryption| {
             let salt = file.stored.salt.as_deref().unwrap_or_default();
@@ -61,7 +89,7 @@ impl<'a> Parts<'a> {
             })
         });
         let stored = file.stored.clone();
-        Ok(Self { storage, backup, shard: file.shard, cipher: cipher.transpose()?, stored })
+        Ok(Self { storage, backup, shard: file.shard, window, cipher: cipher.transpose()?, stored })
     }
 
     /// Returns the path of a part in the folder of its backup.
@@ -87,46 +115,84 @@ impl<'a> Parts<'a> {
         })
     }
 
-    fn upload(mut self, parts: Receiver<Vec<u8>>) -> Result<StoredParts> {
+    /// Compresses the parts in order, and uploads each on a thread of its own. One slow request therefore
+    /// holds up no other.
+    fn upload(self, parts: Receiver<Vec<u8>>) -> Result<StoredParts> {
         let (mut compressor, mut hash) = (Compressor::new(LEVEL)?, Context::new(&SHA256));
         compressor.include_checksum(true)?;
-        for plain in parts {
-            let (number, mut bytes) = (self.stored.parts, compressor.compress(&plain)?);
-            drop(plain);
-            let name = self.name_of(number);
-            if let Some(cipher) = &self.cipher {
-                cipher.seal(number, &name, &mut bytes)?;
+        let (report, results) = channel::<Result<()>>();
+        let (storage, mut stored) = (self.storage, self.stored.clone());
+        std::thread::scope(|scope| {
+            for plain in parts {
+                let number = stored.parts;
+                if number >= self.window.0 {
+                    results.iter().next().transpose()?;
+                }
+                let mut bytes = compressor.compress(&plain)?;
+                drop(plain);
+                if let Some(cipher) = &self.cipher {
+                    cipher.seal(number, &self.name_of(number), &mut bytes)?;
+                }
+                hash.update(&bytes);
+                (stored.parts, stored.bytes) = (number + 1, stored.bytes + bytes.len() as u64);
+                let (path, report) = (self.path_of(number), report.clone());
+                scope.spawn(move || {
+                    // Without a result, this loop would wait for ever.
+                    let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes)));
+                    drop(report.send(
+                        result.unwrap_or_else(|_| Err(Error::Refused("an upload has panicked".to_owned()))),
+                    ));
+                });
             }
-            hash.update(&bytes);
-            (self.stored.parts, self.stored.bytes) = (number + 1, self.stored.bytes + bytes.len() as u64);
-            self.storage.put(&format!("{}/{name}", self.backup), bytes)?;
-        }
-        Ok(StoredParts { sha256: hex::encode(hash.finish()), ..self.stored })
+            Ok::<(), Error>(())
+        })?;
+        results.try_iter().collect::<Result<()>>()?;
+        Ok(StoredParts { sha256: hex::encode(hash.finish()), ..stored })
+    }
+
+    fn path_of(&self, number: u64) -> String {
+        format!("{}/{}", self.backup, self.name_of(number))
     }
 
     fn download(&self, number: u64) -> Result<Vec<u8>> {
-        let path = format!("{}/{}", self.backup, self.name_of(number));
-        self.storage.get(&path)?.ok_or_else(|| damaged(&path, "is missing"))
+        let path = self.path_of(number);
+        let file = self.storage.get(&path)?;
+        file.map(|file| file.bytes).ok_or_else(|| Error::Damaged(format!("{path} is missing")))
+    }
+
+    /// Passes each part to `take` in order, while the next ones are downloaded.
+    fn download_all(&self, mut take: impl FnMut(u64, Vec<u8>) -> Result<()>) -> Result<()> {
+        std::thread::scope(|scope| {
+            let (mut running, mut started) = (VecDeque::new(), 0);
+            for number in 0..self.stored.parts {
+                while started < self.stored.parts.min(number + self.window.0) {
+                    running.push_back(scope.spawn(move || self.download(started)));
+                    started += 1;
+                }
+                if let Some(download) = running.pop_front() {
+                    take(number, joined(download)?)?;
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Reads all parts, and checks that they are those that were stored. Calls `passed` for each.
     pub(crate) fn verify(&self, stop: &Stop, passed: impl Fn()) -> Result<()> {
         let mut hash = Context::new(&SHA256);
-        for number in 0..self.stored.parts {
+        self.download_all(|number, mut bytes| {
             stop.check()?;
-            let mut bytes = self.download(number)?;
             hash.update(&bytes);
             // The hash does not cover the salt, and whoever can change a part can change the hash.
             self.decrypt(number, &mut bytes)?;
             passed();
-        }
+            Ok(())
+        })?;
         if hex::encode(hash.finish()) == self.stored.sha256 {
             return Ok(());
         }
-        Err(damaged(
-            &format!("{}/{}", self.backup, self.shard),
-            "is damaged: its SHA-256 is not that of the manifest",
-        ))
+        let (backup, shard) = (self.backup, self.shard);
+        Err(Error::Damaged(format!("{backup}/{shard} is damaged: its SHA-256 is not that of the manifest")))
     }
 
     fn decrypt<'b>(&self, number: u64, bytes: &'b mut [u8]) -> Result<&'b [u8]> {
@@ -135,15 +201,14 @@ impl<'a> Parts<'a> {
     }
 
     /// Returns the bytes of a part in `plain`, which has room for them.
-    fn decode(&self, number: u64, mut plain: Vec<u8>) -> Result<Vec<u8>> {
-        let mut bytes = self.download(number)?;
+    fn decode(&self, number: u64, mut bytes: Vec<u8>, mut plain: Vec<u8>) -> Result<Vec<u8>> {
         let decoded =
             Decompressor::new()?.decompress_to_buffer(self.decrypt(number, &mut bytes)?, &mut plain);
         decoded.map(|_| plain).map_err(|_| self.damaged_part(number))
     }
 
     fn damaged_part(&self, number: u64) -> Error {
-        damaged(&format!("{}/{}", self.backup, self.name_of(number)), "is damaged")
+        Error::Damaged(format!("{} is damaged", self.path_of(number)))
     }
 
     /// Lets `read` read the snapshot. Two buffers take turns, since the allocator would keep more
@@ -152,19 +217,19 @@ impl<'a> Parts<'a> {
         let ((sender, receiver), (used, buffers)) = (sync_channel(0), channel());
         std::thread::scope(|scope| {
             scope.spawn(move || {
-                let buffers = [Vec::with_capacity(PART)].into_iter().chain(buffers);
-                let mut parts = (0..self.stored.parts).zip(buffers);
-                parts.try_for_each(|(number, buffer)| sender.send(self.decode(number, buffer))).is_ok()
+                let has_ended = || Error::Interrupted("the reader has ended".to_owned());
+                let mut buffers = [Vec::with_capacity(PART)].into_iter().chain(buffers);
+                let sent = self.download_all(|number, bytes| {
+                    let plain = self.decode(number, bytes, buffers.next().ok_or_else(has_ended)?)?;
+                    sender.send(Ok(plain)).map_err(|_| has_ended())
+                });
+                if let Err(error) = sent {
+                    drop(sender.send(Err(error)));
+                }
             });
             read(PartReader { part: Vec::with_capacity(PART), consumed: 0, receiver, used })
         })
     }
-}
-
-fn damaged(path: &str, what: &str) -> Error {
-    Error::Refused(format!(
-        "{path} {what}; repair the backup, or name another one in spec.restore.backup.name"
-    ))
 }
 
 /// Cuts a snapshot into parts.

@@ -1,5 +1,7 @@
-//! Makes a backup: stores a snapshot of every shard, then the manifest, and deletes old backups.
+//! Makes a backup: stores a snapshot of every shard, reads them back, writes the manifest, and only then
+//! deletes old backups.
 
+mod folder;
 mod guarded_nodes;
 mod source;
 mod survey;
@@ -12,12 +14,14 @@ use jiff::Timestamp;
 use valkey_cluster_core::model::SLOTS;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::slots::slot_of;
-use valkey_cluster_core::model::transfer::{BackupEntry, Consistency, Retention, Task, TransferPhase};
+use valkey_cluster_core::model::transfer::catalog::Ledger;
+use valkey_cluster_core::model::transfer::{BackedUp, Consistency, Retention, Task, TransferPhase};
 use valkey_cluster_core::protocol::rdb::Entry;
 
+use self::folder::Folder;
 use self::source::{Snapshot, Source, snapshots_at_one_moment};
 use self::survey::{SurveyedShard, survey_shards};
-use crate::archive::{Archive, BackupName, Keys, Manifest, ShardFile};
+use crate::archive::{Archive, BackupName, Keys, Manifest, ShardFile, Window};
 use crate::error::{Error, Result, with_attempts};
 use crate::node::{Access, Connection, find_shards, read_snapshot};
 use crate::parallel::{Stop, joined, map_parallel};
@@ -26,31 +30,22 @@ use crate::progress::Progress;
 /// Shards that are read at the same time, unless all have to be of one moment.
 const STREAMS: usize = 8;
 
-/// A complete backup.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BackedUp {
-    /// The newest backups in the folder, this one first.
-    pub recent: Vec<BackupEntry>,
-    /// Why old backups could not be deleted.
-    pub warning: Option<String>,
-    /// For how long writes were paused to have one moment for all shards.
-    pub pause: Option<Duration>,
-}
-
-/// Backs up the cluster of the task. Either all of it is stored, or nothing stays.
+/// Backs up the cluster of the task. Either all of it is stored and was read back, or nothing stays.
+/// Also returns for how long writes were paused to have one moment for all shards.
 ///
 /// # Errors
-/// If the storage refuses, if slots move, or if a shard cannot be read in four attempts.
+/// If the storage refuses or returns other bytes, if slots move, or if a shard cannot be read in four
+/// attempts.
 pub fn back_up(
     task: &Task,
     access: &Access,
     archive: &Archive,
-    (keep, consistency): (Retention, Consistency),
+    (keep, consistency): (&Retention, Consistency),
     progress: &Progress,
-) -> Result<BackedUp> {
-    let (uid, started_at) = (&task.cluster.uid, Timestamp::now());
-    let name = BackupName::after(archive.names()?.first(), uid, started_at);
-    log_failed_cleanup(archive.delete_leftovers(uid));
+) -> Result<(BackedUp, Option<Duration>)> {
+    let (uid, started_at, names) = (&task.cluster.uid, Timestamp::now(), archive.names()?);
+    let name = BackupName::next(&names, uid, started_at).to_string();
+    log_failed_cleanup(archive.delete_leftovers(&names, uid, &archive.catalog()?));
     let run = Run { task, access, archive, name: &name, progress };
     let write = || {
         let (shards, pause) = run.store_shards(consistency)?;
@@ -61,17 +56,27 @@ pub fn back_up(
             finished_at: Timestamp::now(),
             consistency,
             encryption: archive.keys.as_ref().map(Keys::encryption).transpose()?,
+            module_settings: task.module_limits.clone(),
+            lineage: None,
+            ledger: Ledger::default(),
             shards,
         };
-        archive.write_manifest(&name, &manifest).map(|()| (manifest, pause))
+        archive.verify(&name, &manifest, &manifest.shards.iter().collect::<Vec<_>>(), progress)?;
+        Ok((Folder::with_new_backup(archive, task, keep, &name, manifest)?, pause))
     };
-    let (manifest, pause) = write().inspect_err(|_| log_failed_cleanup(archive.delete(&name)))?;
-    let warning = archive.apply_retention(uid, keep, &name).err().map(|error| error.to_string());
-    let listed = archive
-        .recent()
-        .ok()
-        .filter(|recent| recent.first().is_some_and(|first| first.name == name.to_string()));
-    Ok(BackedUp { recent: listed.unwrap_or_else(|| vec![manifest.entry(&name)]), warning, pause })
+    let (folder, pause) =
+        write().inspect_err(|_| log_failed_cleanup(archive.delete(&name))).map_err(as_lost_upload)?;
+    Ok((folder.clean_up(), pause))
+}
+
+/// Says what a damage means in a backup that was written a moment ago.
+fn as_lost_upload(error: Error) -> Error {
+    match error {
+        Error::Damaged(why) => Error::Refused(format!(
+            "the new backup could not be read back as it was written ({why}); check the storage and any proxy before it"
+        )),
+        other => other,
+    }
 }
 
 /// A storage that forbids deletions still takes backups.
@@ -86,7 +91,7 @@ struct Run<'a> {
     task: &'a Task,
     access: &'a Access,
     archive: &'a Archive,
-    name: &'a BackupName,
+    name: &'a str,
     progress: &'a Progress,
 }
 
@@ -99,8 +104,9 @@ impl Run<'_> {
             return with_attempts(|| self.store_one_moment()).map(|(files, pause)| (files, Some(pause)));
         }
         self.begin_copying(&shards);
+        let window = Window::for_copying(self.archive.memory_limit, STREAMS.min(shards.len()));
         let files = map_parallel(shards.iter().enumerate(), STREAMS, |(at, shard), stop| {
-            with_attempts(|| self.store(at, self.open_present_nodes(shard)?.snapshot()?, stop))
+            with_attempts(|| self.store(at, self.open_present_nodes(shard)?.snapshot()?, window, stop))
         });
         Ok((files?, None))
     }
@@ -114,8 +120,10 @@ impl Run<'_> {
             map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task.memory))?;
         let (snapshots, pause) = snapshots_at_one_moment(sources)?;
         tracing::info!(pause_ms = pause.as_millis(), "paused the writes for one moment of all shards");
-        let numbered = snapshots.into_iter().enumerate();
-        let files = map_parallel(numbered, count, |(at, snapshot), stop| self.store(at, snapshot, stop))?;
+        let (numbered, window) =
+            (snapshots.into_iter().enumerate(), Window::for_copying(self.archive.memory_limit, count));
+        let files =
+            map_parallel(numbered, count, |(at, snapshot), stop| self.store(at, snapshot, window, stop))?;
         Ok((files, pause))
     }
 
@@ -136,7 +144,7 @@ impl Run<'_> {
     }
 
     /// Stores a snapshot while its fork is guarded.
-    fn store(&self, shard: usize, snapshot: Snapshot, stop: &Stop) -> Result<ShardFile> {
+    fn store(&self, shard: usize, snapshot: Snapshot, window: Window, stop: &Stop) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
         let (handle, is_read, address) = (stream.handle()?, Stop::default(), stream.address().to_owned());
         let (stored, (guarded, has_delayed_in_vain)) = std::thread::scope(|scope| {
@@ -147,7 +155,7 @@ impl Run<'_> {
             });
             let stored = self
                 .archive
-                .create_parts(self.name, shard)
+                .create_parts(self.name, shard, window)
                 .and_then(|parts| parts.store(|copy| self.count_keys(&mut stream, copy, &mut file, stop)));
             // A node ends its fork when the last reader is gone.
             drop(handle.shutdown(Shutdown::Both));
@@ -159,13 +167,14 @@ impl Run<'_> {
             Err(error) => {
                 self.progress.remove_keys(file.keys);
                 let cause = if matches!(error, Error::Interrupted(_)) { guarded.err() } else { None };
-                let error = match cause.unwrap_or(error) {
-                    // Another attempt would delay the writers again.
-                    Error::Interrupted(why) if has_delayed_in_vain => {
-                        Error::Refused(format!("{why}: {}", GuardFailure::SlowStorage))
-                    }
-                    error => error,
-                };
+                let error =
+                    match cause.unwrap_or_else(|| error.in_snapshot_of(file.server_version.parse().ok())) {
+                        // Another attempt would delay the writers again.
+                        Error::Interrupted(why) if has_delayed_in_vain => {
+                            Error::Refused(format!("{why}: {}", GuardFailure::SlowStorage))
+                        }
+                        error => error,
+                    };
                 Err(error.within(format!("the snapshot of {address}")))
             }
         }

@@ -26,7 +26,7 @@ pub(super) struct Source {
     /// Its shard, if it is part of a cluster.
     shard: Option<ShardNodes>,
     /// What it has said about itself at the start.
-    info: Info,
+    pub(super) info: Info,
 }
 
 impl<'a> Sources<'a> {

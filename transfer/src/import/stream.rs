@@ -70,9 +70,11 @@ impl Stream<'_> {
     ) -> Result<()> {
         let selection =
             Selection { slots: &self.source.slots, libraries: self.has_libraries, modules: self.modules };
+        let version = self.source.info.get("valkey_version").and_then(|text| text.parse().ok());
         read_snapshot(&mut self.link, io::sink(), |reader| {
             load_snapshot(reader, &selection, &mut writer, (progress, stop))
-        })?;
+        })
+        .map_err(|error| error.in_snapshot_of(version))?;
         if let Some(targets) = following {
             self.follow(&mut Router::new(targets, self.modules, self.has_libraries), &mut writer, stop)?;
         }

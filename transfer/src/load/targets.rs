@@ -184,11 +184,14 @@ impl Target {
 pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
     let eviction = (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was loaded"));
+    let warning = eviction.into_iter().chain(left_out).reduce(|first, second| format!("{first}; {second}"));
     Loaded {
         source,
         keys: shards.iter().map(|shard| shard.keys).sum(),
         owners: fingerprint_of_owners(shards.iter().map(|shard| (&shard.id, &shard.slots))),
-        warning: eviction.into_iter().chain(left_out).reduce(|first, second| format!("{first}; {second}")),
+        is_complete: warning.is_none(),
+        warning,
+        cluster: None,
     }
 }
 

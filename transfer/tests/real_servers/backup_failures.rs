@@ -84,7 +84,7 @@ fn a_backup_that_fails_leaves_nothing_and_deletes_nothing() {
     let remove =
         || std::fs::remove_file(folder.path().join(&folder.names()[1]).join("0/000000.zst")).unwrap();
     let lost = folder.interrupt((1, "/0/000001.zst"), |to| back_up(&task, to, Consistency::Shard), remove);
-    assert_refused(lost, "does not list");
+    assert_refused(lost, "0/000000.zst is missing");
     assert_clean();
 
     let to = call(&source.primaries[1], "CLUSTER MYID").text();

@@ -1,21 +1,26 @@
 //! Compares a backup with `valkey-cli --rdb`, and a restore with prepared `RESTORE` commands through
-//! `valkey-cli --pipe`, on three shards. `just bench-transfer` runs it.
+//! `valkey-cli --pipe`, on three shards. Also compares both in a slow and failing bucket with the same
+//! bucket without faults. `just bench-transfer` runs it.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::transfer::{Consistency, Task};
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 use valkey_cluster_transfer::Value;
-use valkey_cluster_transfer::archive::{Archive, ObjectStorage};
+use valkey_cluster_transfer::archive::Archive;
 
-use crate::support::{Cluster, back_up, clusters, restore, valkey};
+use crate::support::bucket::{Bucket, Fault, s3_bucket, s3_login, s3_storage};
+use crate::support::{Cluster, back_up, clusters, on_volume, restore, valkey};
 
 /// The test, which runs each transfer in a process of its own to measure its memory.
 const NAME: &str = "benchmark::by_hand_transfers_are_compared_with_valkey_cli";
@@ -40,13 +45,10 @@ fn by_hand_transfers_are_compared_with_valkey_cli() {
             })
         };
         let compare = |kind: &str, bar: f64| {
-            let (seconds, peak) = transfer_in_child(kind, &cluster.task(), folder.path());
+            let (seconds, peak) = transfer_in_child(kind, &cluster.task(), folder.path().to_str().unwrap());
             let share = bar / seconds;
             println!("| {keys} × {size} B | {kind} | {seconds:.2} | {bar:.2} | {share:.2} | {peak} MiB |");
-            let counts = cluster.call_all("DBSIZE").into_iter();
-            let count: i64 =
-                counts.map(|count| if let Value::Number(count) = count { count } else { 0 }).sum();
-            assert_eq!(usize::try_from(count), Ok(keys));
+            assert_has_keys(&cluster, keys);
         };
         (0..3).for_each(|shard| write_sets(shard, keys, size, &file(shard.into(), "in")));
         pipe();
@@ -58,6 +60,50 @@ fn by_hand_transfers_are_compared_with_valkey_cli() {
         cluster.call_all("FLUSHALL SYNC");
         compare("restore", bar);
     }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
+fn by_hand_a_slow_and_failing_bucket_is_compared_with_a_perfect_one() {
+    let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
+    let (perfect, random) = (Bucket::start(|_| None), Mutex::new(StdRng::seed_from_u64(1)));
+    let poor = Bucket::start(move |_| {
+        std::thread::sleep(Duration::from_millis(100));
+        let percent = random.lock().unwrap().random_range(0..100);
+        [Fault::error(503, "SlowDown"), Fault::Reset].into_iter().nth(percent)
+    });
+    println!("| data | transfer | seconds | without faults | share of that speed | peak memory |");
+    for (keys, size) in [(250_000, 4000), (750_000, 4000)] {
+        let folder = tempfile::tempdir().unwrap();
+        let file = |shard: usize| folder.path().join(shard.to_string());
+        (0..3).for_each(|shard| write_sets(shard, keys, size, &file(shard.into())));
+        cluster.call_all("FLUSHALL SYNC");
+        run_clients(&cluster, |shard, cli| cli.arg("--pipe").stdin(File::open(file(shard)).unwrap()));
+        for kind in ["backup", "restore"] {
+            let [(bar, _), (seconds, peak)] = [&perfect, &poor].map(|bucket| {
+                cluster.wait_for_forks();
+                if kind == "restore" {
+                    cluster.call_all("FLUSHALL SYNC");
+                }
+                let figures = transfer_in_child(kind, &cluster.task(), &bucket.endpoint);
+                assert_has_keys(&cluster, keys);
+                figures
+            });
+            println!(
+                "| {keys} × {size} B | {kind} | {seconds:.2} | {bar:.2} | {:.2} | {peak} MiB |",
+                bar / seconds
+            );
+        }
+        perfect.clear();
+        poor.clear();
+    }
+}
+
+#[track_caller]
+fn assert_has_keys(cluster: &Cluster, keys: usize) {
+    let counts = cluster.call_all("DBSIZE").into_iter();
+    let count: i64 = counts.map(|count| if let Value::Number(count) = count { count } else { 0 }).sum();
+    assert_eq!(usize::try_from(count), Ok(keys));
 }
 
 /// Runs one `valkey-cli` for each shard at the same time, and returns the seconds.
@@ -74,19 +120,24 @@ fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Command) -> &mut 
     began.elapsed().as_secs_f64()
 }
 
-/// Returns the seconds of a transfer, and its peak of resident memory in MiB.
-fn transfer_in_child(kind: &str, task: &Task, folder: &Path) -> (f64, u64) {
+/// Returns the seconds of a transfer, and its peak of resident memory in MiB. `place` is a directory, or
+/// the URL of a bucket.
+fn transfer_in_child(kind: &str, task: &Task, place: &str) -> (f64, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
-    child.env("TRANSFER", serde_json::to_string(&(kind, task, folder)).unwrap());
+    child.env("TRANSFER", serde_json::to_string(&(kind, task, place)).unwrap());
     let output = child.args([NAME, "--ignored", "--nocapture"]).output().unwrap();
     let report = String::from_utf8_lossy(&output.stderr);
     serde_json::from_str(&report).unwrap_or_else(|_| panic!("{report}"))
 }
 
 fn transfer_and_report(order: &str) {
-    let (kind, task, folder): (String, Task, String) = serde_json::from_str(order).unwrap();
-    let storage = Box::new(ObjectStorage::on_volume(Path::new(&folder), "backups").unwrap());
-    let (archive, began) = (Archive { storage, keys: None }, Instant::now());
+    let (kind, task, place): (String, Task, String) = serde_json::from_str(order).unwrap();
+    let archive = if place.starts_with("http://") {
+        s3_login().open(&s3_storage(s3_bucket(&place))).unwrap()
+    } else {
+        Archive { memory_limit: 1 << 30, ..on_volume(Path::new(&place), "backups") }
+    };
+    let began = Instant::now();
     if kind == "backup" {
         back_up(&task, &archive, Consistency::Shard).unwrap();
     } else {

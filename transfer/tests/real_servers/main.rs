@@ -1,7 +1,7 @@
-//! Tests backups, restores and imports on real servers, with a directory as the storage.
+//! Tests backups, restores and imports on real servers, with a directory or a small server as the storage.
 //!
 //! `VALKEY_SERVERS=… cargo test --workspace --test real_servers -- --ignored --skip by_hand` runs
-//! what continuous integration runs. `just redis` and `just bench-transfer` run the rest.
+//! what continuous integration runs. `just redis`, `just emulators` and `just bench-transfer` run the rest.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -13,7 +13,10 @@
 
 mod backup_failures;
 mod benchmark;
+mod buckets;
+mod emulators;
 mod imports;
+mod lineages;
 mod modules;
 mod one_moment;
 mod open_slots;

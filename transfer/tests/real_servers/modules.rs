@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 use testkit::valkey::compile_note_module;
 use valkey_cluster_core::model::transfer::Consistency::Shard;
-use valkey_cluster_core::model::transfer::{Loaded, TransferPhase};
+use valkey_cluster_core::model::transfer::{Loaded, Task, TransferPhase};
 use valkey_cluster_core::resources::system_users::RESTORE_USER;
 use valkey_cluster_transfer::{Access, Progress, Result, import};
 
@@ -159,4 +159,22 @@ fn an_import_without_the_module_is_refused_at_its_first_write_or_key() {
         "has no command NOTE.SET (spec.modules lacks the module note)",
     );
     assert_refused(import_from(&source, &target, None), LACKS_NOTE);
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_value_beyond_the_limit_of_its_module_names_the_setting_of_the_backup() {
+    let (modules, folder) = (Modules::compile(), Folder::new());
+    let [cluster] =
+        clusters([Cluster::start(&valkey("9."), (1, 0), &format!("{} --limit-loads", modules.note))]);
+    cluster.client().run("NOTE.SET note a-long-text");
+    let module_limits = [("note.max-length".to_owned(), "200".to_owned())].into();
+    back_up(&Task { module_limits, ..cluster.task() }, &folder.plain(), Shard).unwrap();
+    cluster.call_all("CONFIG SET note.max-length 5");
+    assert_refused(
+        restore(&cluster.task(), &folder.plain()),
+        "the backup was made with note.max-length: 200",
+    );
+    cluster.call_all("CONFIG SET note.max-length 200");
+    assert_eq!(restore(&cluster.task(), &folder.plain()).unwrap().keys, 1);
 }

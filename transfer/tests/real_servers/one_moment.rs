@@ -5,7 +5,7 @@ use std::time::Duration;
 use testkit::suite::is_full_suite;
 use valkey_cluster_core::model::transfer::Consistency;
 
-use crate::support::{Cluster, Folder, back_up, beside, clusters, restore, valkey, wait_until};
+use crate::support::{Cluster, Folder, back_up_pausing, beside, clusters, restore, valkey, wait_until};
 
 /// One key in each of three shards, in their order.
 const COUNTERS: [&str; 3] = ["b", "c", "a"];
@@ -27,12 +27,12 @@ fn a_chain_of_counters_holds_in_every_backup() {
     let check = |_| {
         wait_until("more is written", || source.client().run("GET a").text().parse().unwrap_or(0) > last);
         source.wait_for_forks();
-        let made = back_up(&source.task(), &folder.plain(), Consistency::Cluster).unwrap();
+        let (_, pause) = back_up_pausing(&source.task(), &folder.plain(), Consistency::Cluster);
         restore(&target.task(), &folder.plain()).unwrap();
         let [a, b, c] = COUNTERS.map(|counter| reader.call(&["GET", counter]).text().parse::<u64>().unwrap());
         assert!(a >= b && b >= c && c + 1 >= a && c > last, "{a}, {b}, {c} after {last}");
         last = c;
-        made.pause.unwrap()
+        pause.unwrap()
     };
     let ((), mut pauses) = beside(write, || (0..50).map(check).collect::<Vec<_>>());
     pauses.sort();

@@ -3,7 +3,9 @@
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::transfer::{Consistency, Task};
 
-use crate::support::{Cluster, Folder, back_up, call, clusters, restore, valkey, wait_until};
+use crate::support::{
+    Cluster, Folder, back_up, back_up_pausing, call, clusters, restore, valkey, wait_until,
+};
 
 /// The slot of the hash tag `{b}`. It belongs to the first of two shards.
 const SLOT: u16 = 3300;
@@ -35,8 +37,8 @@ fn a_restore_and_a_refill_get_the_keys_of_both_ends() {
     let [source, target] = clusters([(2, 1), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
     let folder = Folder::new();
     open_slot(&source);
-    let made = back_up(&source.task(), &folder.plain(), Consistency::Shard).unwrap();
-    assert!(made.pause.is_some(), "the snapshots are not of one moment");
+    let (_, pause) = back_up_pausing(&source.task(), &folder.plain(), Consistency::Shard);
+    assert!(pause.is_some(), "the snapshots are not of one moment");
     for slots in [Slots::all(), Slots::share(0, 2)] {
         target.call_all("FLUSHALL");
         restore(&Task { slots, ..target.task() }, &folder.plain()).unwrap();

@@ -64,7 +64,7 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
         let salt = archive.keys.as_ref().map(|_| ("\"salt\":\"", "\"salt\":\"0", "is damaged"));
         let edits = [
             ("\"format\":1", "\"format\":3", "upgrade the operator"),
-            ("\"rdbVersion\":80", "\"rdbVersion\":81", "RDB version 81"),
+            ("\"rdbVersion\":80", "\"rdbVersion\":82", "RDB version 82"),
             ("\"parts\":7", "\"parts\":6", "is damaged"),
             ("0-8191", "0-8190", "every slot once"),
             ("\"shard\":1", "\"shard\":0", "is damaged"),
@@ -90,7 +90,7 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
 fn what_does_not_fit_is_refused_with_the_remedy() {
     let [source, target] = source_and_target((1, 0));
     let (folder, task, node) = (Folder::new(), target.task(), &target.primaries[0]);
-    assert_refused_at_once(&target, &task, &folder.plain(), "the storage has no backup");
+    assert_refused_at_once(&target, &task, &folder.plain(), "shop/cache on the volume backups has no backup");
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     let memory = Some(NodeMemory { limit: 64 << 20, data: 32 << 20, replica_buffer: 8 << 20 });
     assert_refused_at_once(

@@ -7,14 +7,13 @@ use testkit::suite::is_full_suite;
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::transfer::Consistency::Shard;
 use valkey_cluster_core::model::transfer::{BackupChoice, Retention, Task};
-use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER};
-use valkey_cluster_transfer::archive::{Archive, Keys, ObjectStorage};
-use valkey_cluster_transfer::{self as transfer, Error, Progress, Value};
+use valkey_cluster_transfer::archive::{Archive, Keys};
+use valkey_cluster_transfer::{Error, Value};
 
 use crate::open_slots::open_slot;
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, call, clusters, contents, count, fill,
-    fill_newer, restore, valkey, wait_until,
+    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, back_up_keeping, call, clusters, contents,
+    count, fill, fill_newer, on_volume, restore, restore_choosing, valkey, wait_until,
 };
 
 const DATABASES: &str = "cluster-databases 4";
@@ -92,9 +91,8 @@ fn retention_deletes_only_old_backups_and_leftovers_of_its_own_cluster() {
     other.cluster.uid = "ffffffff-0000".to_owned();
     let make = |task: &Task, archive: &Archive, last, days| {
         cluster.wait_for_forks();
-        let (access, settings) = (Cluster::access(BACKUP_USER), (Retention { last, days }, Shard));
         cluster.client().run("INCR backups");
-        transfer::back_up(task, &access, archive, settings, &Progress::default()).unwrap()
+        back_up_keeping(task, archive, (&Retention::new(last, days), Shard)).unwrap()
     };
     let name = |task: &Task, last, days| make(task, &folder.plain(), last, days).recent.remove(0).name;
     // A Pod that is killed leaves parts without a manifest.
@@ -112,12 +110,11 @@ fn retention_deletes_only_old_backups_and_leftovers_of_its_own_cluster() {
     assert_eq!((backup.recent.len(), backup.warning.as_deref()), (4, Some("locked")));
 
     let load = |task: &Task, choice: BackupChoice, may_be_missing| {
-        let (access, archive) = (Cluster::access(RESTORE_USER), folder.plain());
-        transfer::restore(task, &access, &archive, (&choice, may_be_missing), &Progress::default())
+        restore_choosing(task, &folder.plain(), (&choice, may_be_missing))
             .map(|_| cluster.client().run("GET backups").text())
     };
     assert_eq!(load(&other, BackupChoice::LatestOwn, false).unwrap(), "2");
-    assert_eq!(load(&other, BackupChoice::Latest, false).unwrap(), "6");
+    assert_refused(load(&other, BackupChoice::Latest, false), "latest is ambiguous");
     assert_eq!(load(&other, BackupChoice::Named(newest.clone()), false).unwrap(), "5");
     for may_be_missing in [false, true] {
         assert_refused(load(&own, BackupChoice::Named(all[0].clone()), may_be_missing), &newest);
@@ -133,10 +130,8 @@ fn the_backups_of_earlier_releases_are_restored() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (2, 0), DATABASES)]);
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups");
     let archives = |folder: &Path| {
-        [("plain", None), ("encrypted", Keys::new(KEY, &[]).ok())].map(|(path, keys)| Archive {
-            storage: Box::new(ObjectStorage::on_volume(folder, path).unwrap()),
-            keys,
-        })
+        [("plain", None), ("encrypted", Keys::new(KEY, &[]).ok())]
+            .map(|(path, keys)| Archive { keys, ..on_volume(folder, path) })
     };
     if let Some(folder) = std::env::var_os("KEEP_BACKUP").map(|name| kept.join(name)) {
         fs::create_dir(&folder).unwrap();

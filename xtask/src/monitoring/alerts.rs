@@ -40,7 +40,7 @@ const CLUSTERS: &[Alert] = &[
                      unless max_over_time(valkey_operator_shards_lost_total[60m] offset 15m))",
         summary: "A shard of @ has lost its data",
         description: "All copies of the shard were lost, and it has started again without keys; or its last \
-                      writes were lost in a failover. status.lastLoss says which. Load the missing data again.",
+                      writes were lost in a failover. status.lastLoss says which, and names the backup to restore.",
     },
     // While a large cluster is upgraded, some Pod is always pending, but others become ready.
     Alert {

@@ -1,5 +1,9 @@
 //! `backup`: requests a backup, and lists those that the status has.
 
+mod cluster;
+mod keep;
+mod verify;
+
 use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -8,37 +12,29 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::annotations::BACKUP;
 use valkey_cluster_core::api::transfer_status::BackupStatus;
 
+use self::cluster::{backup_status, cluster_with_backups};
 use super::follow::follow_until;
 use super::request::{annotation_patch, patch_cluster, refuse_if_paused};
 use super::status::print_document;
 use crate::args::{BackupCommand, Output, RequestArguments};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::render::backups::{describe_backup, render_backups};
+use crate::render::backups::{describe_backup, listed_backups, render_backups};
 use crate::terminal::{Screen, print_line, print_note};
 
 /// Runs the command.
 ///
 /// # Errors
-/// If the cluster cannot be read or changed, has no `spec.backup`, or the backup fails.
+/// If the cluster cannot be read or changed, has no `spec.backup`, or the backup fails or is damaged.
 pub async fn run(connection: &Connection, command: &BackupCommand) -> Result<bool> {
     match command {
         BackupCommand::Now(to) => request_backup(connection, to).await,
         BackupCommand::List { name, output } => list_backups(connection, name, *output).await,
+        BackupCommand::Verify { request, backup } => verify::verify_backup(connection, request, backup).await,
+        BackupCommand::Pin(which) => keep::pin(connection, which).await,
+        BackupCommand::Unpin(which) => keep::unpin(connection, which).await,
+        BackupCommand::Release { which, wait } => keep::release(connection, which, *wait).await,
     }
-}
-
-async fn cluster_with_backups(connection: &Connection, name: &str) -> Result<ValkeyCluster> {
-    let cluster = connection.cluster(name).await?;
-    if cluster.spec.backup.is_none() {
-        let why = format!("{name} makes no backups: set spec.backup.storage to a bucket or a volume");
-        return Err(Failure::Refused(why).into());
-    }
-    Ok(cluster)
-}
-
-fn backup_status(cluster: &ValkeyCluster) -> Option<&BackupStatus> {
-    cluster.status.as_ref()?.backup.as_ref()
 }
 
 async fn request_backup(connection: &Connection, to: &RequestArguments) -> Result<bool> {
@@ -88,12 +84,12 @@ async fn list_backups(connection: &Connection, name: &str, output: Output) -> Re
         print_note(format_args!("the last backup has failed: {error}"));
     }
     if output != Output::Text {
-        return print_document(&json!(status.recent), output);
+        return print_document(&json!(listed_backups(&status)), output);
     }
     if status.recent.is_empty() {
         print_note(format_args!("{name} has no complete backup yet"));
     } else {
-        print_line(&render_backups(&status.recent, &Screen::default().style()).join("\n"));
+        print_line(&render_backups(&cluster, &status, &Screen::default().style()).join("\n"));
     }
     Ok(true)
 }

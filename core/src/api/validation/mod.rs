@@ -3,32 +3,19 @@
 //! Pure: CEL rules as data. The API server evaluates them, so an invalid spec never reaches the
 //! operator.
 
+mod rule;
+mod transfers;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
+pub use self::rule::{MIN_MEMORY, Placed};
+use self::rule::{SPEC, memory_expressions, rule_at};
 use super::config_keys::{MANAGED, ManagedClass};
-use super::{
-    MAX_NAME, backup, external, failover, modules, pod_template, restore, unsupported_fields, users,
-};
-
-/// Smallest memory limit, as a Kubernetes quantity. A container with 2Mi does not even start. An
-/// empty node that is part of a cluster and copies to a replica needs several times the memory of
-/// an idle process.
-pub const MIN_MEMORY: &str = "32Mi";
+use super::{MAX_NAME, external, failover, modules, pod_template, unsupported_fields, users};
 
 /// Range of `cluster-node-timeout` in milliseconds. With less, a short overload looks like a crash.
 /// With more, the shards of a lost worker do not serve for minutes.
 pub const NODE_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 500..=60_000;
-
-/// A CEL rule and its place in the schema.
-#[derive(Clone, Debug)]
-pub struct Placed {
-    /// Unique name of the rule, for tests and documentation.
-    pub id: String,
-    /// Properties from the root of the object to the place of the rule; empty for the root.
-    pub path: &'static [&'static str],
-    /// The rule itself.
-    pub rule: ValidationRule,
-}
 
 /// Returns every rule, in the order in which the API server reports them.
 pub fn all() -> Vec<Placed> {
@@ -56,18 +43,9 @@ pub fn all() -> Vec<Placed> {
     rules.extend([replicas_once(), users_once()]);
     rules.extend(AMOUNTS.iter().map(|(id, path)| quantities_rule(id, path)));
     rules.extend([least_memory(), requests_within_limits()]);
-    rules.extend(STORAGES.iter().flat_map(|(id, path)| storage_rules(id, path)));
-    rules.extend(transfer_rules());
+    rules.extend(transfers::all());
     rules.extend(external_rules());
     rules
-}
-
-fn rule_with_message(rule: &str, sentence: &str) -> ValidationRule {
-    ValidationRule { rule: rule.to_owned(), message: Some(sentence.to_owned()), ..Default::default() }
-}
-
-fn rule_at(id: &str, path: &'static [&'static str], rule: &str, sentence: &str) -> Placed {
-    Placed { id: id.to_owned(), path, rule: rule_with_message(rule, sentence) }
 }
 
 const ROOT: &[&str] = &[];
@@ -77,7 +55,6 @@ const CLUSTER_DOMAIN: &[&str] = &["spec", "networking", "clusterDomain"];
 const SCHEDULING: &[&str] = &["spec", "scheduling"];
 const ZONE: &[&str] = &["spec", "scheduling", "zone"];
 const PINNING: &[&str] = &["spec", "scheduling", "zone", "pinning"];
-const SPEC: &[&str] = &["spec"];
 const CONTAINERS: &[&str] = &["spec", "containers"];
 const MODULES: &[&str] = &["spec", "modules"];
 const CONFIG: &[&str] = &["spec", "config"];
@@ -425,16 +402,6 @@ fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
     )
 }
 
-/// Returns the condition that `memory` in this field is a quantity, and its value. The condition
-/// guards the comparison; another rule refuses what is not a quantity.
-fn memory_expressions(field: &str) -> (String, String) {
-    let value = format!("string(self.{field}['memory'])");
-    (
-        format!("has(self.{field}) && 'memory' in self.{field} && isQuantity({value})"),
-        format!("quantity({value})"),
-    )
-}
-
 fn least_memory() -> Placed {
     let (given, limit) = memory_expressions("limits");
     rule_at(
@@ -456,73 +423,4 @@ fn requests_within_limits() -> Placed {
         &format!("!({limited} && {requested}) || {request}.compareTo({limit}) <= 0"),
         "resources: requests.memory must not be above limits.memory; lower the request or raise the limit",
     )
-}
-
-/// Storages of backups: id and path.
-const STORAGES: &[(&str, &[&str])] =
-    &[("backup", &["spec", "backup", "storage"]), ("restore", &["spec", "restore", "backup", "storage"])];
-
-fn storage_rules(id: &str, path: &'static [&'static str]) -> [Placed; 3] {
-    let folder = "[A-Za-z0-9_][-A-Za-z0-9_.]*";
-    [
-        rule_at(
-            &format!("{id}-place"),
-            path,
-            "has(self.s3) != has(self.persistentVolumeClaim)",
-            backup::ONE_PLACE,
-        ),
-        rule_at(
-            &format!("{id}-path"),
-            path,
-            &format!("!has(self.path) || self.path.matches('^{folder}(/{folder})*$')"),
-            "storage.path consists of folders with letters, digits, '-', '_' and '.', without a slash at either end, such as prod/demo",
-        ),
-        rule_at(
-            &format!("{id}-endpoint"),
-            path,
-            "!has(self.s3) || !has(self.s3.endpoint) || self.s3.endpoint.matches('^https?://[^@?# ]+$')",
-            "storage.s3.endpoint is a URL without a login, such as https://s3.example; put the access key into a Secret",
-        ),
-    ]
-}
-
-fn transfer_rules() -> [Placed; 6] {
-    [
-        rule_at(
-            "backup-schedule",
-            &["spec", "backup", "schedule"],
-            "self.matches('^(@[a-z]+|[^ ]+( +[^ ]+){4})$')",
-            "backup.schedule has five fields in UTC (minute, hour, day, month, weekday), such as \"0 */6 * * *\", or is @hourly, @daily or @weekly",
-        ),
-        rule_at(
-            "backup-identity",
-            &["spec", "backup"],
-            "!has(self.storage.s3) || has(self.storage.s3.secretName) || has(self.serviceAccountName)",
-            "backup needs credentials for the bucket: set storage.s3.secretName or serviceAccountName",
-        ),
-        rule_at(
-            "refill-without-purge",
-            SPEC,
-            "!has(self.backup) || !has(self.backup.onShardLoss) || self.backup.onShardLoss != 'Refill' || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance",
-            "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; remove one of them",
-        ),
-        rule_at(
-            "restore-source",
-            &["spec", "restore"],
-            "has(self.backup) != has(self.server)",
-            restore::ONE_SOURCE,
-        ),
-        rule_at(
-            "restore-storage",
-            SPEC,
-            "!has(self.restore) || !has(self.restore.backup) || has(self.restore.backup.storage) || has(self.backup)",
-            restore::NO_STORAGE,
-        ),
-        rule_at(
-            "restore-address",
-            &["spec", "restore", "server", "address"],
-            "self.matches('^[^@/ ]+:[0-9]{1,5}$')",
-            "restore.server.address is HOST:PORT without a scheme or a login, such as redis-master.old:6379; put the password into a Secret",
-        ),
-    ]
 }

@@ -225,7 +225,7 @@ users:
     ("shards: 1\nprobes: {liveness: {mode: Disabled}}", Sentence("remove spec.probes")),
     ("shards: 1\nfailover: {failback: {mode: Enabled}}", Sentence("remove spec.failover")),
     ("shards: 1\nexternalAccess: {enabled: true}", Sentence("remove spec.externalAccess")),
-    ("shards: 1\nbackup: {storage: {}}", Sentence("exactly one of s3 and persistentVolumeClaim")),
+    ("shards: 1\nbackup: {storage: {}}", Sentence("exactly one of s3, gcs, azure and persistentVolumeClaim")),
     ("shards: 1\nrestoreFrom: {path: a}", Sentence("remove spec.restoreFrom")),
     ("shards: 1\nvalkeyConf: 1", Sentence("unknown field spec.valkeyConf")),
     ("shards: 1\nvalkeyConfig: maxmemory 50mb", Sentence("an entry of spec.config")),

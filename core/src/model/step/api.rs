@@ -12,7 +12,7 @@ use crate::model::external::{KnownAddress, ServiceKind, ServiceTarget};
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
-use crate::model::transfer::{Task, TransferKind};
+use crate::model::transfer::{Task, TransferKind, Work};
 
 /// A step that writes to the Kubernetes API server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -283,6 +283,9 @@ impl fmt::Display for ApiStep {
             Self::RotatePasswords => write!(f, "rotate passwords"),
             Self::DropPreviousPassword => write!(f, "drop previous password"),
             Self::StartTransfer(task) => {
+                if let Work::Verify { name, .. } = &task.work {
+                    return write!(f, "verify backup {name}");
+                }
                 write!(f, "start {} of {}", task.work.kind(), task.slots)?;
                 task.reshard_to.map_or(Ok(()), |shards| write!(f, " for {shards} shards"))
             }

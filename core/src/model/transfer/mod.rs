@@ -1,22 +1,31 @@
 //! Transfers: backups, restores and imports. Each runs in a Pod of its own, which gets a [`Task`]
 //! and ends with a [`TransferResult`]. The operator never talks to a storage.
 
+pub mod catalog;
 mod division;
+mod origin;
 mod pod;
 mod records;
+mod result;
 mod schedule;
 mod settings;
+mod storage;
 mod task;
 
 pub use division::Division;
+pub use origin::{LineageCause, Origin};
 pub use pod::{TransferPod, TransferState, Transfers};
-pub use records::{BackupRecord, LastRun, RestoreReason, RestoreRecord};
+pub use records::{BackupRecord, LastRun, RestoreReason, RestoreRecord, VerificationRecord};
+pub use result::{BackedUp, BackupEntry, HeldBackup, HoldReason, Loaded, TransferResult, Verified};
 pub use schedule::next_scheduled;
 pub use settings::{
-    BackupChoice, BackupSettings, Bucket, Consistency, Place, PodSettings, RestoreSettings, Retention,
-    Server, Storage, TransferKind, Work,
+    BackupChoice, BackupSettings, Consistency, LATEST, PodSettings, RestoreSettings, Retention, Server,
+    TransferKind, Work,
+};
+pub use storage::{
+    AzureContainer, Bucket, GcsBucket, Place, Proxy, SecretNeed, SecretUse, ServerSideEncryption, Storage,
+    secret_keys,
 };
 pub use task::{
-    BackupEntry, Loaded, NodeMemory, Order, Task, TransferPhase, TransferProgress, TransferResult,
-    fingerprint_of, fingerprint_of_owners,
+    NodeMemory, Order, Task, TransferPhase, TransferProgress, fingerprint_of, fingerprint_of_owners,
 };

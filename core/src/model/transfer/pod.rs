@@ -2,14 +2,15 @@
 
 use std::net::IpAddr;
 
-use super::settings::TransferKind;
-use super::task::{Task, TransferProgress, TransferResult};
+use super::result::TransferResult;
+use super::settings::{TransferKind, Work};
+use super::task::{Task, TransferProgress};
 use crate::model::ids::{PodUid, WorkerName};
 
 /// The Pods of a cluster's transfers. Their names are fixed, so that each exists only once.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transfers {
-    /// The Pod that makes a backup.
+    /// The Pod that makes or verifies a backup.
     pub backup: Option<TransferPod>,
     /// The Pod that loads closed shards.
     pub restore: Option<TransferPod>,
@@ -26,7 +27,7 @@ impl Transfers {
 
     /// Whether a backup may fork nodes and pause writers now.
     pub fn is_backing_up(&self) -> bool {
-        self.backup.as_ref().is_some_and(|pod| pod.result().is_none())
+        self.backup.as_ref().is_some_and(|pod| pod.result().is_none() && !pod.is_verification())
     }
 }
 
@@ -50,6 +51,11 @@ pub struct TransferPod {
 }
 
 impl TransferPod {
+    /// Whether it only reads a backup, and leaves the nodes alone.
+    pub fn is_verification(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| matches!(task.work, Work::Verify { .. }))
+    }
+
     /// Returns its result if it has ended.
     pub fn result(&self) -> Option<&TransferResult> {
         if let TransferState::Ended(result) = &self.state { Some(result) } else { None }

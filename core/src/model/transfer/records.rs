@@ -48,6 +48,17 @@ pub struct BackupRecord {
     pub started: Moment,
     /// How it has ended.
     pub run: LastRun,
+    /// The names of the backups that were held after the last successful one.
+    pub held: BTreeSet<String>,
+}
+
+/// The last verification of a backup that has ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VerificationRecord {
+    /// The value of the annotation that has requested it.
+    pub request: String,
+    /// How it has ended.
+    pub run: LastRun,
 }
 
 /// The shards that are closed to users until they are loaded.

@@ -1,9 +1,15 @@
 //! What the spec says about backups and restores. It names Secrets, and never has their contents.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use serde::{Deserialize, Serialize};
+
+use super::storage::Storage;
+
+/// The name that stands for the newest backup.
+pub const LATEST: &str = "latest";
 
 /// `spec.backup`.
 #[derive(Clone, PartialEq, Debug)]
@@ -36,7 +42,7 @@ pub struct RestoreSettings {
 /// The two Pods that a cluster can have besides its members.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransferKind {
-    /// It reads the data.
+    /// It makes a backup, or verifies one.
     Backup,
     /// It loads data into closed shards, from a backup or from a server.
     Restore,
@@ -65,6 +71,13 @@ pub enum Work {
         /// What its shards have in common.
         consistency: Consistency,
     },
+    /// Reads a whole backup, and changes nothing.
+    Verify {
+        /// Where it is.
+        storage: Storage,
+        /// Its name, or [`LATEST`] for the newest one in the folder.
+        name: String,
+    },
     /// Loads a backup.
     Restore {
         /// Where from.
@@ -82,7 +95,7 @@ impl Work {
     /// Returns the Pod that does it.
     pub fn kind(&self) -> TransferKind {
         match self {
-            Self::Backup { .. } => TransferKind::Backup,
+            Self::Backup { .. } | Self::Verify { .. } => TransferKind::Backup,
             Self::Restore { .. } | Self::Import(_) => TransferKind::Restore,
         }
     }
@@ -90,7 +103,9 @@ impl Work {
     /// Returns the storage that it uses, if any.
     pub fn storage(&self) -> Option<&Storage> {
         match self {
-            Self::Backup { storage, .. } | Self::Restore { storage, .. } => Some(storage),
+            Self::Backup { storage, .. } | Self::Verify { storage, .. } | Self::Restore { storage, .. } => {
+                Some(storage)
+            }
             Self::Import(_) => None,
         }
     }
@@ -105,51 +120,26 @@ pub struct PodSettings {
     pub resources: Option<ResourceRequirements>,
 }
 
-/// Where the backups of a cluster are.
+/// Which backups stay. One is deleted when it is beyond both limits, unless it is pinned or held.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Storage {
-    /// The bucket or volume.
-    pub place: Place,
-    /// The folder in it, without a slash at either end.
-    pub path: String,
-    /// The Secret with the encryption keys; `None` means no encryption.
-    pub key_secret: Option<String>,
-}
-
-/// A bucket or a volume.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Place {
-    /// The `PersistentVolumeClaim` of this name.
-    Volume(String),
-    /// A bucket of an S3-compatible storage.
-    S3(Bucket),
-}
-
-/// A bucket of an S3-compatible storage.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Bucket {
-    /// Its name.
-    pub name: String,
-    /// Its region; `None` means `us-east-1`.
-    pub region: Option<String>,
-    /// The URL of the storage; `None` means AWS.
-    pub endpoint: Option<String>,
-    /// The Secret with the access key; `None` means the identity of the `ServiceAccount`.
-    pub secret: Option<String>,
-    /// The Secret with the CA of the endpoint; `None` means the public CAs.
-    pub ca_secret: Option<String>,
-}
-
-/// Which backups stay. One is deleted when it is beyond both limits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Retention {
     /// The number of the newest backups; at least 1.
     pub last: u32,
     /// The age in days up to which all stay.
     pub days: u32,
+    /// The names of backups that are never deleted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub pinned: BTreeSet<String>,
+    /// The names of held backups that a person has released.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub released: BTreeSet<String>,
+}
+
+impl Retention {
+    /// Returns these limits, without a pinned or released backup.
+    pub fn new(last: u32, days: u32) -> Self {
+        Self { last, days, pinned: BTreeSet::new(), released: BTreeSet::new() }
+    }
 }
 
 /// What the shards of a backup have in common.
@@ -167,9 +157,11 @@ pub enum Consistency {
 pub enum BackupChoice {
     /// The one of this name.
     Named(String),
-    /// The newest one in the folder.
+    /// The newest one, if there is no doubt about it and a cluster of this name has made it.
     Latest,
-    /// The newest one that this very cluster has made.
+    /// Like `Latest`, in a folder that the spec names only to read it. Any cluster may have made it.
+    LatestOfAny,
+    /// The newest intact one of this very cluster, or else the one that it was restored from.
     LatestOwn,
 }
 

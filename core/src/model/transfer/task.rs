@@ -1,11 +1,12 @@
-//! What the operator and the Pod of a transfer tell each other, as JSON.
+//! What the operator tells the Pod of a transfer, and the progress that the Pod shows, as JSON.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::division::Division;
+use super::origin::Origin;
 use super::records::LastRun;
 use super::settings::Work;
 use crate::model::ids::{ClusterKey, Fingerprint, Moment, NodeId};
@@ -29,9 +30,16 @@ pub struct Task {
     /// only chooses a layout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reshard_to: Option<u16>,
+    /// Where the present data of the cluster comes from.
+    #[serde(default)]
+    pub origin: Origin,
+    /// The settings of modules in `spec.config` that are numbers. Such a limit also applies to the values
+    /// that are loaded. Other values are left out, since they may be passwords.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub module_limits: BTreeMap<String, String>,
     /// What to do.
     pub work: Work,
-    /// Why the Pod was created. Only the operator reads it.
+    /// Why and when the Pod was created.
     pub order: Order,
 }
 
@@ -55,7 +63,7 @@ pub struct Order {
     pub settings: Fingerprint,
     /// The generation of the spec.
     pub generation: i64,
-    /// The value of the annotation that requests a backup.
+    /// The value of the annotation that requests this work: a backup, or a verification.
     pub request: Option<String>,
     /// The time of the pass.
     pub at: Moment,
@@ -69,70 +77,6 @@ impl Order {
         let failures = if has_failed { earlier.saturating_add(1) } else { 0 };
         LastRun { pod: pod.to_owned(), ended: now, failures, generation: self.generation }
     }
-}
-
-/// How a transfer has ended: the termination message of its container, below 4 KiB.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum TransferResult {
-    /// The backup is complete.
-    BackedUp {
-        /// The newest backups in the folder, this one first.
-        recent: Vec<BackupEntry>,
-        /// Why old backups could not be deleted.
-        warning: Option<String>,
-    },
-    /// The data is loaded.
-    Loaded(Loaded),
-    /// The shards are empty, and are to be loaded after the slots of the task are divided like this.
-    NeedsLayout(Division),
-    /// It has failed, as the sentence says.
-    Failed(String),
-}
-
-impl TransferResult {
-    /// Returns the termination message. Sentences are cut, because the kubelet keeps only 4 KiB.
-    pub fn into_message(mut self) -> String {
-        const LONGEST: usize = 600;
-        let sentence = match &mut self {
-            Self::BackedUp { warning, .. } | Self::Loaded(Loaded { warning, .. }) => warning.as_mut(),
-            Self::Failed(why) => Some(why),
-            Self::NeedsLayout(_) => None,
-        };
-        if let Some(sentence) = sentence {
-            *sentence = sentence.replace(char::is_control, " ");
-            sentence.truncate(sentence.floor_char_boundary(LONGEST));
-        }
-        serde_json::to_string(&self).unwrap_or_default()
-    }
-}
-
-/// A complete backup.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct BackupEntry {
-    /// The name of its folder.
-    pub name: String,
-    /// When it was complete.
-    pub finished_at: Moment,
-    /// The number of its keys.
-    pub keys: u64,
-    /// Its size in the storage.
-    pub bytes: u64,
-}
-
-/// A complete restore or import.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Loaded {
-    /// The name of the backup or the address of the server; empty if there was no backup.
-    pub source: String,
-    /// The number of keys that the shards have.
-    pub keys: u64,
-    /// The primaries that have the data; see [`fingerprint_of_owners`].
-    pub owners: Fingerprint,
-    /// Why the shards may have fewer keys than users expect.
-    pub warning: Option<String>,
 }
 
 /// How far a transfer is. No decision depends on it.
@@ -162,7 +106,7 @@ pub enum TransferPhase {
     /// It connects to the nodes and to the storage or server.
     #[default]
     Preparing,
-    /// It reads a whole backup once, before the first key is loaded.
+    /// It reads a whole backup to check it.
     Verifying,
     /// It copies keys.
     Copying,
@@ -180,5 +124,5 @@ pub fn fingerprint_of(value: &impl Serialize) -> Fingerprint {
 /// Identifies primaries with their slots, in any order. A process never comes back under its id, so
 /// that the same primaries still have what was loaded into them.
 pub fn fingerprint_of_owners<'a>(owners: impl Iterator<Item = (&'a NodeId, &'a Slots)>) -> Fingerprint {
-    fingerprint_of(&owners.collect::<std::collections::BTreeMap<_, _>>())
+    fingerprint_of(&owners.collect::<BTreeMap<_, _>>())
 }

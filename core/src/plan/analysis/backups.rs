@@ -1,7 +1,7 @@
-//! When the next backup is due.
+//! When the next backup is due, and where one is verified.
 
-use crate::model::transfer::{fingerprint_of, next_scheduled};
-use crate::model::{Moment, Snapshot};
+use crate::model::transfer::{BackupRecord, PodSettings, Storage, fingerprint_of, next_scheduled};
+use crate::model::{Desired, Moment, Snapshot};
 
 /// Returns when the next backup is due, which may be in the past, and why. `None` if there is no
 /// schedule and nothing is left to do.
@@ -14,7 +14,27 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if s.requests.backup.is_some() && s.requests.backup != last.request {
         return Some((s.now, "the annotation valkey.io/backup requests it"));
     }
-    let again = last.run.repeated_at(s.desired.generation).map(|at| (at, "the last one has failed"));
-    let scheduled = settings.schedule.as_ref().and_then(|text| next_scheduled(text, last.started).ok());
+    // Only a manifest can tell a later restore of the release.
+    if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
+        return Some((s.now, "a held backup was released"));
+    }
+    next_planned_backup(&s.desired, last)
+}
+
+/// Returns when the schedule or a failure calls for the backup after this one, and why.
+pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Option<(Moment, &'static str)> {
+    let schedule = desired.backup.as_ref()?.schedule.as_ref();
+    let again = last.run.repeated_at(desired.generation).map(|at| (at, "the last one has failed"));
+    let scheduled = schedule.and_then(|text| next_scheduled(text, last.started).ok());
     again.into_iter().chain(scheduled.map(|at| (at, "it is scheduled"))).min()
+}
+
+/// Returns the storage whose backups a cluster verifies, and the settings of that Pod: those of
+/// `spec.backup`, or else those of `spec.restore`.
+pub fn verified_storage(desired: &Desired) -> Option<(&Storage, &PodSettings)> {
+    match (&desired.backup, &desired.restore) {
+        (Some(backup), _) => Some((&backup.storage, &backup.pod)),
+        (None, Some(restore)) => Some((restore.work.storage()?, &restore.pod)),
+        (None, None) => None,
+    }
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use super::closed_layout::ClosedLayout;
 use super::{forks, tls};
+use crate::model::setting_values::{parse_bytes, without_quotes};
 use crate::model::transfer::{LastRun, NodeMemory, Order, Task, TransferKind, TransferPod, Work};
 use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Slots, Worker};
 use crate::resources::valkey_conf::CLIENT_PORT;
@@ -33,12 +34,17 @@ pub(crate) fn start_step(
         data: budget.data,
         replica_buffer: budget.replica_buffer,
     });
-    let order =
-        Order { settings, generation: s.desired.generation, request: s.requests.backup.clone(), at: s.now };
+    let request =
+        if matches!(work, Work::Verify { .. }) { &s.requests.verification } else { &s.requests.backup };
+    let order = Order { settings, generation: s.desired.generation, request: request.clone(), at: s.now };
     let tls = s.desired.template.tls.is_some();
     let loads = work.kind() == TransferKind::Restore;
     let reshard_to = loads.then(|| ClosedLayout::new(v)?.reshard_to()).flatten();
-    let task = Task { cluster: s.desired.key.clone(), seeds, tls, memory, slots, reshard_to, work, order };
+    let is_limit =
+        |(name, value): &(String, String)| name.contains('.') && parse_bytes(without_quotes(value)).is_some();
+    let module_limits = s.desired.config.clone().into_iter().filter(is_limit).collect();
+    let (cluster, origin) = (s.desired.key.clone(), s.recorded.origin.clone());
+    let task = Task { cluster, seeds, tls, memory, slots, reshard_to, origin, module_limits, work, order };
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
 }
 

@@ -1,47 +1,85 @@
-//! Backups: starts the Pod when one is due, and deletes it once the status has its result.
+//! Backups and their verifications: starts the Pod when one is due, and deletes it once the status has
+//! its result. Both use the same Pod, so that no backup is deleted while it is verified.
 //!
 //! A backup waits for nothing but a cluster whose slots are all served and at rest, and only a
 //! stalled migration waits for a backup. It gives way to full syncs by itself, and is stopped when
-//! slots move.
+//! slots move. A verification does not touch the nodes.
 
-use crate::model::transfer::{BackupSettings, TransferKind, Work, fingerprint_of};
-use crate::model::{Fingerprint, Plan, Slots};
-use crate::plan::analysis::backups::next_backup;
+use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
+use crate::model::{Fingerprint, Plan, Proposal, Slots};
+use crate::plan::analysis::backups::{next_backup, verified_storage};
 use crate::plan::analysis::members;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
 use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
 use crate::view::ClusterView;
 
+const NO_ROOM: &str = "a member may need its room";
+
 pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
-    let (s, mut plan) = (v.snapshot, Plan::default());
-    let settings = s.desired.backup.as_ref();
-    if let Some(pod) = &s.kubernetes.transfers.backup {
-        let obsolete = match settings {
-            None => Some("spec.backup was removed"),
-            Some(_) if pod.result().is_some() => None,
-            Some(settings) if has_other_settings(pod, &essentials_of(settings)) => {
-                Some("spec.backup has changed")
-            }
-            Some(_) => more_important_work(v),
-        };
-        let run = s.recorded.backup.as_ref().map(|last| &last.run);
-        plan.steps.extend(stop_step(v, TransferKind::Backup, run, obsolete));
-    } else if let (Some(settings), Some((due, why))) = (settings, next_backup(s))
-        && due <= s.now
-        && s.recorded.formation_complete
-        && v.owned_slots().is_all()
-        && more_important_work(v).is_none()
-    {
-        let BackupSettings { storage, keep, consistency, .. } = settings.clone();
-        let work = Work::Backup { storage, keep, consistency };
-        plan.steps.extend(start_step(v, work, Slots::all(), essentials_of(settings), why));
-    }
-    plan
+    let step = match &v.snapshot.kubernetes.transfers.backup {
+        Some(pod) if pod.is_verification() => stop_verification(v, pod),
+        Some(pod) => stop_backup(v, pod),
+        None => start_verification(v).or_else(|| start_backup(v)),
+    };
+    Plan { steps: step.into_iter().collect(), ..Plan::default() }
 }
 
-/// Identifies the settings that a Pod may be stuck on. Others count from the next backup on.
+fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
+    let s = v.snapshot;
+    let (settings, (due, why)) = (s.desired.backup.as_ref()?, next_backup(s)?);
+    let is_whole = s.recorded.formation_complete && v.owned_slots().is_all();
+    if due > s.now || !is_whole || more_important_work(v).is_some() {
+        return None;
+    }
+    let BackupSettings { storage, keep, consistency, .. } = settings.clone();
+    start_step(v, Work::Backup { storage, keep, consistency }, Slots::all(), essentials_of(settings), why)
+}
+
+fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
+    let s = v.snapshot;
+    let obsolete = match &s.desired.backup {
+        None => Some("spec.backup was removed"),
+        Some(_) if pod.result().is_some() => None,
+        Some(settings) if has_other_settings(pod, &essentials_of(settings)) => {
+            Some("spec.backup has changed")
+        }
+        // It would pass the damage off as a backup from before.
+        Some(_) if pod.task.as_ref().is_some_and(|task| task.origin.mark != s.recorded.origin.mark) => {
+            Some("data was lost since it began")
+        }
+        Some(_) => more_important_work(v),
+    };
+    stop_step(v, TransferKind::Backup, s.recorded.backup.as_ref().map(|last| &last.run), obsolete)
+}
+
+/// Identifies the settings that a Pod may be stuck on, and the backups that it must not delete. Other
+/// settings count from the next backup on.
 fn essentials_of(settings: &BackupSettings) -> Fingerprint {
-    fingerprint_of(&(&settings.storage, &settings.pod))
+    fingerprint_of(&(&settings.storage, &settings.pod, &settings.keep.pinned))
+}
+
+fn start_verification(v: &ClusterView<'_>) -> Option<Proposal> {
+    let s = v.snapshot;
+    let (request, (storage, pod)) = (s.requests.verification.as_ref()?, verified_storage(&s.desired)?);
+    let is_answered = s.recorded.verification.as_ref().is_some_and(|last| last.request == *request);
+    if is_answered || members::has_just_found_no_room(v) {
+        return None;
+    }
+    let name = request.split_whitespace().next().unwrap_or(LATEST).to_owned();
+    let (work, why) = (Work::Verify { storage: storage.clone(), name }, "an annotation requests it");
+    start_step(v, work, Slots::none(), fingerprint_of(&(storage, pod)), why)
+}
+
+fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
+    let s = v.snapshot;
+    let obsolete = match verified_storage(&s.desired) {
+        _ if pod.result().is_some() => None,
+        Some(settings) if !has_other_settings(pod, &fingerprint_of(&settings)) => {
+            members::has_just_found_no_room(v).then_some(NO_ROOM)
+        }
+        _ => Some("the storage has changed"),
+    };
+    stop_step(v, TransferKind::Backup, s.recorded.verification.as_ref().map(|last| &last.run), obsolete)
 }
 
 /// Returns why a backup would be wrong now.
@@ -50,7 +88,7 @@ fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
         return Some("shards are being loaded");
     }
     if members::has_just_found_no_room(v) {
-        return Some("a member may need its room");
+        return Some(NO_ROOM);
     }
     v.shards().any(|(shard, _)| is_migrating_slots(v, shard)).then_some("slots are moving")
 }

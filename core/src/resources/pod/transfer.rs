@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
     Affinity, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, ObjectFieldSelector,
-    PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, ResourceRequirements,
-    SecretVolumeSource, Volume, VolumeMount,
+    PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, ResourceFieldSelector,
+    ResourceRequirements, SecretVolumeSource, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -17,7 +17,7 @@ use super::ids::PodIds;
 use super::scheduling::{LINUX, OS};
 use super::{container_security, pod_security, unless_empty};
 use crate::model::Desired;
-use crate::model::transfer::{Place, PodSettings, Task, TransferKind, Work};
+use crate::model::transfer::{Place, PodSettings, SecretUse, Task, Work};
 use crate::resources::labels::{self, FOLLOW, TASK, TRANSFER_OF};
 use crate::resources::metadata::add_metadata;
 use crate::resources::system_users::{EXPORTER_USER, REPLICATION_USER};
@@ -33,12 +33,14 @@ pub const MOUNTS: &str = "/var/run/valkey-transfer";
 
 /// The folders in [`MOUNTS`], which are also the names of the volumes.
 pub mod folders {
-    /// The files [`TASK_FILE`] and [`FOLLOW_FILE`].
+    /// The files [`TASK_FILE`], [`FOLLOW_FILE`] and [`MEMORY_FILE`].
     pub const TASK: &str = "task";
     /// The task as JSON.
     pub const TASK_FILE: &str = "task.json";
     /// `true` while an import is to follow its source.
     pub const FOLLOW_FILE: &str = "follow";
+    /// The memory limit of the container in bytes, or the memory of the worker if it has none.
+    pub const MEMORY_FILE: &str = "memory";
     /// The two parts of the password for the members.
     pub const ACCESS: &str = "access";
     /// The certificates of the members.
@@ -51,7 +53,12 @@ pub mod folders {
     pub const AUTHORITY: &str = "authority";
     /// The Secret with the encryption keys.
     pub const KEYS: &str = "keys";
+    /// The Secret with the login for the proxy.
+    pub const PROXY: &str = "proxy";
 }
+
+/// The label with which a Pod asks the webhook of Microsoft Entra Workload ID for an identity.
+const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 
 /// Seconds that the Pod gets to end. It has nothing to save.
 const GRACE_SECONDS: i64 = 5;
@@ -71,7 +78,7 @@ pub fn build_transfer_pod(
     let mount = |volume: &Volume| VolumeMount {
         name: volume.name.clone(),
         mount_path: format!("{MOUNTS}/{}", volume.name),
-        read_only: Some(volume.name != folders::BACKUPS || task.work.kind() == TransferKind::Restore),
+        read_only: Some(volume.name != folders::BACKUPS || !matches!(task.work, Work::Backup { .. })),
         ..VolumeMount::default()
     };
     let container = Container {
@@ -113,6 +120,10 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
     let version = labels::image_version_label(image);
     let mut all = labels::recommended_labels("valkey-transfer", &key.name, &version, &kind.to_string());
     all.insert(TRANSFER_OF.to_owned(), key.uid.clone());
+    let place = task.work.storage().map(|storage| &storage.place);
+    if matches!(place, Some(Place::Azure(container)) if container.secret.is_none()) {
+        all.insert(AZURE_IDENTITY.to_owned(), "true".to_owned());
+    }
     let follows = matches!(task.work, Work::Import(_)) && desired.restore.as_ref().is_some_and(|r| r.follows);
     let annotations = BTreeMap::from([
         (TASK.to_owned(), serde_json::to_string(task).unwrap_or_default()),
@@ -130,9 +141,14 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
     metadata
 }
 
+/// A quota on `requests.cpu` refuses a Pod without that request. A CPU limit would prolong the forks.
 fn default_resources() -> ResourceRequirements {
-    let memory = |amount: &str| Some(BTreeMap::from([("memory".to_owned(), Quantity(amount.to_owned()))]));
-    ResourceRequirements { requests: memory("128Mi"), limits: memory("1Gi"), claims: None }
+    let amount = |resource: &str, amount: &str| (resource.to_owned(), Quantity(amount.to_owned()));
+    ResourceRequirements {
+        requests: Some([amount("cpu", "50m"), amount("memory", "128Mi")].into()),
+        limits: Some([amount("memory", "1Gi")].into()),
+        claims: None,
+    }
 }
 
 fn transfer_volumes(task: &Task) -> Vec<Volume> {
@@ -143,23 +159,31 @@ fn transfer_volumes(task: &Task) -> Vec<Volume> {
     let mut volumes = vec![task_volume(), access];
     volumes
         .extend(task.tls.then(|| secret_volume(folders::CERTIFICATES, &labels::certificates_name(cluster))));
-    let (login, authority, keys) = match &task.work {
-        Work::Import(server) => (&server.secret, &server.ca_secret, &None),
-        Work::Backup { storage, .. } | Work::Restore { storage, .. } => match &storage.place {
-            Place::S3(bucket) => (&bucket.secret, &bucket.ca_secret, &storage.key_secret),
-            Place::Volume(claim) => {
-                volumes.push(claim_volume(claim));
-                (&None, &None, &storage.key_secret)
-            }
-        },
-    };
-    let secrets = [(folders::LOGIN, login), (folders::AUTHORITY, authority), (folders::KEYS, keys)];
-    volumes
-        .extend(secrets.into_iter().filter_map(|(folder, name)| Some(secret_volume(folder, name.as_ref()?))));
+    if let Work::Import(server) = &task.work {
+        volumes.extend(server.secret.as_ref().map(|name| secret_volume(folders::LOGIN, name)));
+        volumes.extend(server.ca_secret.as_ref().map(|name| secret_volume(folders::AUTHORITY, name)));
+    }
+    if let Some(storage) = task.work.storage() {
+        if let Place::Volume(claim) = &storage.place {
+            volumes.push(claim_volume(claim));
+        }
+        volumes
+            .extend(storage.secrets().iter().map(|need| secret_volume(folder_of(need.purpose), need.name)));
+    }
     volumes
 }
 
-/// Returns the volume with two annotations of the Pod. The kubelet updates it within seconds.
+/// Returns the folder in which a Secret of a storage is mounted.
+pub fn folder_of(purpose: SecretUse) -> &'static str {
+    match purpose {
+        SecretUse::Login => folders::LOGIN,
+        SecretUse::Authority => folders::AUTHORITY,
+        SecretUse::Encryption => folders::KEYS,
+        SecretUse::Proxy => folders::PROXY,
+    }
+}
+
+/// Returns the volume with two annotations of the Pod and its memory limit. The kubelet updates it within seconds.
 fn task_volume() -> Volume {
     let file = |(path, annotation): (&str, &str)| DownwardAPIVolumeFile {
         path: path.to_owned(),
@@ -169,7 +193,17 @@ fn task_volume() -> Volume {
         }),
         ..DownwardAPIVolumeFile::default()
     };
-    let items = [(folders::TASK_FILE, TASK), (folders::FOLLOW_FILE, FOLLOW)].map(file).to_vec();
+    let mut items = [(folders::TASK_FILE, TASK), (folders::FOLLOW_FILE, FOLLOW)].map(file).to_vec();
+    let limit = ResourceFieldSelector {
+        container_name: Some(TRANSFER.to_owned()),
+        resource: "limits.memory".to_owned(),
+        divisor: None,
+    };
+    items.push(DownwardAPIVolumeFile {
+        path: folders::MEMORY_FILE.to_owned(),
+        resource_field_ref: Some(limit),
+        ..DownwardAPIVolumeFile::default()
+    });
     Volume {
         name: folders::TASK.to_owned(),
         downward_api: Some(DownwardAPIVolumeSource { items: Some(items), default_mode: None }),

@@ -8,7 +8,7 @@ spec:
   shards: 3
   backup:
     storage: {persistentVolumeClaim: {claimName: backups}}
-    schedule: "0 */6 * * *"
+    schedule: "@every 1h30m"
 ---
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster

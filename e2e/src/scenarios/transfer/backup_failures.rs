@@ -54,6 +54,9 @@ async fn wrong_storages(context: &TestContext, cluster: &Cluster, bucket: &Backu
     write_secret(context, namespace, "wrong", login).await?;
     write_secret(context, namespace, "other-ca", json!({ "ca.crt": Ca::new("other")?.pem })).await?;
     let full = BackupStorage::volume(context, namespace, "small", Some(8192)).await?;
+    // Kubernetes may bind a claim only at its next resync, which is no time of the operator.
+    let bound = "--for=jsonpath={.status.phase}=Bound";
+    context.kubectl(&["wait", "-n", namespace, bound, "pvc/small", "--timeout=60s"]).await?;
     let with = |field: &str, value: &str| -> Result<Value> {
         let mut spec = bucket.spec.clone();
         *spec.pointer_mut(&format!("/s3/{field}")).context("no such field")? = value.into();

@@ -1,5 +1,6 @@
 //! Backups, restores and imports.
 
+pub(crate) mod backup_after_loss;
 pub(crate) mod backup_and_restore;
 pub(crate) mod backup_failures;
 pub(crate) mod backup_when_full;

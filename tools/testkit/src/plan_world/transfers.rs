@@ -2,9 +2,9 @@
 
 use valkey_cluster_core::model::balance::Layout;
 use valkey_cluster_core::model::transfer::{
-    BackupChoice, BackupEntry, BackupSettings, Consistency, Division, LastRun, Loaded, Place, PodSettings,
+    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, Division, LastRun, Loaded, PodSettings,
     RestoreReason, RestoreRecord, RestoreSettings, Retention, Server, Storage, TransferKind, TransferPhase,
-    TransferPod, TransferProgress, TransferResult, TransferState, Work, fingerprint_of_owners,
+    TransferPod, TransferProgress, TransferResult, TransferState, Verified, Work, fingerprint_of_owners,
 };
 use valkey_cluster_core::model::{
     ApiStep, FailureBackoff, NodeReport, NodeStep, Observed, PodUid, Role, Shard, Snapshot, Step, Target,
@@ -69,14 +69,14 @@ pub(super) fn layout_of(entries: &[&str]) -> Result<Layout, String> {
 }
 
 fn storage(claim: &str) -> Storage {
-    Storage { place: Place::Volume(claim.to_owned()), path: "default/c".to_owned(), key_secret: None }
+    Storage::on_volume(claim, "default/c")
 }
 
 fn backup(s: &mut Snapshot, words: &[&str]) -> Done {
     let settings = s.desired.backup.get_or_insert_with(|| BackupSettings {
         storage: storage("backups"),
         schedule: None,
-        keep: Retention { last: 7, days: 0 },
+        keep: Retention::new(7, 0),
         consistency: Consistency::Shard,
         refills: false,
         pod: PodSettings::default(),
@@ -86,6 +86,9 @@ fn backup(s: &mut Snapshot, words: &[&str]) -> Done {
             ("refill", "") => settings.refills = true,
             ("schedule", text) => settings.schedule = Some(text.to_owned()),
             ("claim", name) => settings.storage = storage(name),
+            ("verify", name) => s.requests.verification = Some(name.to_owned()),
+            ("pin", name) => drop(settings.keep.pinned.insert(name.to_owned())),
+            ("release", name) => drop(settings.keep.released.insert(name.to_owned())),
             ("request", value) => s.requests.backup = Some(value.to_owned()),
             _ => return Err(format!("unknown word {word:?}")),
         }
@@ -131,14 +134,29 @@ fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
 /// Returns the result of a Pod that has read or loaded the present primaries of its slots.
 fn success(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
     let task = pod.task.as_ref().ok_or("it has no task")?;
+    if let Work::Verify { name, .. } = &task.work {
+        return Ok(TransferResult::Verified(Verified { name: name.clone(), keys: 30, damage: None }));
+    }
     if task.work.kind() == TransferKind::Backup {
-        let entry = BackupEntry { name: pod.uid.to_string(), finished_at: s.now, keys: 30, bytes: 900 };
-        return Ok(TransferResult::BackedUp { recent: vec![entry], warning: None });
+        let entry = BackupEntry {
+            name: pod.uid.to_string(),
+            finished_at: s.now,
+            keys: 30,
+            bytes: 900,
+            cluster: None,
+        };
+        return Ok(TransferResult::BackedUp(BackedUp { recent: vec![entry], ..BackedUp::default() }));
     }
     let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
     let owners = nodes.filter(|node| node.slots().overlaps(&task.slots)).map(|node| (&node.id, node.slots()));
     let owners = fingerprint_of_owners(owners);
-    Ok(TransferResult::Loaded(Loaded { source: "source".to_owned(), keys: 30, owners, warning: None }))
+    Ok(TransferResult::Loaded(Loaded {
+        source: "source".to_owned(),
+        keys: 30,
+        owners,
+        is_complete: true,
+        ..Loaded::default()
+    }))
 }
 
 fn execute_planned(s: &mut Snapshot, is_chosen: impl Fn(&Step) -> bool) -> Done {

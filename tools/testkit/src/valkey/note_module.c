@@ -8,6 +8,7 @@
  *   --label TEXT       INFO reports the text as note_label
  *   --async-load       also declares that it can be loaded beside the former data
  *   --no-io-errors     declares nothing
+ *   --limit-loads      note.max-length also refuses a note that is loaded
  *   --search           is a stand-in for the module "search" instead; see load_search
  *   --use-coordinator  has no effect
  *
@@ -89,6 +90,7 @@ typedef struct {
 
 static Type *note_type;
 static long long max_length;
+static int limits_loads;
 static const char *label = "";
 static unsigned long long indexes;
 
@@ -107,7 +109,10 @@ static void free_note(void *note) {
 static void *load_note(Io *io, int version) {
     size_t length;
     char *text = LoadStringBuffer(io, &length);
-    return IsIOError(io) ? 0 : new_note(text, length);
+    if (IsIOError(io)) return 0;
+    if (!limits_loads || length <= (size_t)max_length) return new_note(text, length);
+    Free(text);
+    return 0;
 }
 
 static void save_note(Io *io, void *note) {
@@ -223,6 +228,7 @@ int ValkeyModule_OnLoad(Context *context, String **words, int count) {
     for (int at = 0; at < count; at++) {
         if (is_word(words[at], "--label") && ++at < count) label = Strdup(StringPtrLen(words[at], 0));
         else if (is_word(words[at], "--async-load")) options |= HANDLE_ASYNC_LOAD;
+        else if (is_word(words[at], "--limit-loads")) limits_loads = 1;
         else if (is_word(words[at], "--no-io-errors")) options = 0;
         else if (is_word(words[at], "--search")) is_search = 1;
         else if (!is_word(words[at], "--use-coordinator")) return FAILED;

@@ -1,10 +1,11 @@
 //! Forms clusters without an operator. A transfer logs in with the rights that it has in a Pod.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Command;
 
 use testkit::valkey::{Config, PORT, Server, Subnet, programs_by_version};
-use valkey_cluster_core::model::transfer::{self, Order, Task, Work};
+use valkey_cluster_core::model::transfer::{self, Order, Origin, Task, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER, transfer_rights};
 use valkey_cluster_transfer::{Access, Connection, Login, Value};
@@ -160,6 +161,8 @@ impl Cluster {
             memory: None,
             slots: Slots::all(),
             reshard_to: None,
+            origin: Origin::default(),
+            module_limits: BTreeMap::new(),
             work: Work::Import(transfer::Server::default()),
             order: Order::default(),
         }

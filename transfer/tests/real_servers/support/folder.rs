@@ -1,14 +1,19 @@
 //! A directory with backups, whose requests a test can refuse or hold.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Mutex, mpsc};
+use std::time::Duration;
 
 use tempfile::TempDir;
-use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, Loaded, Retention, Task};
+use valkey_cluster_core::model::transfer::{
+    self, BackedUp, BackupChoice, Consistency, Loaded, Retention, Task,
+};
+use valkey_cluster_core::resources::pod::transfer::folders;
 use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER};
-use valkey_cluster_transfer::archive::{Archive, Keys, ObjectStorage, Storage};
-use valkey_cluster_transfer::{BackedUp, Progress, Result};
+use valkey_cluster_transfer::archive::{Archive, Keys};
+use valkey_cluster_transfer::{Mounts, Progress, Result, Storage, StoredFile};
 
 use super::Cluster;
 
@@ -17,31 +22,103 @@ pub(crate) const KEY: &[u8] = b"a key that is only used by these tests";
 
 /// Makes a backup, and keeps two.
 pub(crate) fn back_up(task: &Task, archive: &Archive, consistency: Consistency) -> Result<BackedUp> {
-    let settings = (Retention { last: 2, days: 0 }, consistency);
-    valkey_cluster_transfer::back_up(
-        task,
-        &Cluster::access(BACKUP_USER),
-        archive,
-        settings,
-        &Progress::default(),
-    )
+    back_up_keeping(task, archive, (&Retention::new(2, 0), consistency))
+}
+
+pub(crate) fn back_up_keeping(
+    task: &Task,
+    archive: &Archive,
+    settings: (&Retention, Consistency),
+) -> Result<BackedUp> {
+    let access = Cluster::access(BACKUP_USER);
+    Ok(valkey_cluster_transfer::back_up(task, &access, archive, settings, &Progress::default())?.0)
+}
+
+/// Makes a backup, and also returns for how long writes were paused.
+pub(crate) fn back_up_pausing(
+    task: &Task,
+    archive: &Archive,
+    consistency: Consistency,
+) -> (BackedUp, Option<Duration>) {
+    let (access, settings) = (Cluster::access(BACKUP_USER), (&Retention::new(2, 0), consistency));
+    valkey_cluster_transfer::back_up(task, &access, archive, settings, &Progress::default()).unwrap()
 }
 
 /// Restores the newest backup.
 pub(crate) fn restore(task: &Task, archive: &Archive) -> Result<Loaded> {
-    let (access, choice) = (Cluster::access(RESTORE_USER), (&BackupChoice::Latest, false));
-    valkey_cluster_transfer::restore(task, &access, archive, choice, &Progress::default())
+    restore_choosing(task, archive, (&BackupChoice::Latest, false))
 }
 
-pub(crate) struct Folder(TempDir);
+pub(crate) fn restore_choosing(
+    task: &Task,
+    archive: &Archive,
+    choice: (&BackupChoice, bool),
+) -> Result<Loaded> {
+    valkey_cluster_transfer::restore(
+        task,
+        &Cluster::access(RESTORE_USER),
+        archive,
+        choice,
+        &Progress::default(),
+    )
+}
+
+/// The files and variables that a Pod is given.
+pub(crate) struct Secrets {
+    mounts: Mounts,
+    _directory: TempDir,
+}
+
+impl Secrets {
+    pub(crate) fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let mounts = Mounts { directory: directory.path().to_owned(), variables: BTreeMap::new() };
+        Self { mounts, _directory: directory }
+    }
+
+    pub(crate) fn with_file(self, folder: &str, name: &str, content: &str) -> Self {
+        std::fs::create_dir_all(self.path(folder)).unwrap();
+        std::fs::write(self.path(folder).join(name), content).unwrap();
+        self
+    }
+
+    pub(crate) fn with_variable(mut self, name: &str, value: &str) -> Self {
+        self.mounts.variables.insert(name.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Adds the memory limit that a Pod has by default.
+    pub(crate) fn with_default_memory(self) -> Self {
+        self.with_file(folders::TASK, folders::MEMORY_FILE, "1073741824")
+    }
+
+    pub(crate) fn path(&self, folder: &str) -> PathBuf {
+        self.mounts.directory.join(folder)
+    }
+
+    pub(crate) fn open(&self, storage: &transfer::Storage) -> Result<Archive> {
+        self.mounts.archive(storage)
+    }
+}
+
+/// Opens a folder below `root`, in which nothing is deleted.
+pub(crate) fn on_volume(root: &Path, path: &str) -> Archive {
+    let pod = Secrets::new();
+    std::os::unix::fs::symlink(root, pod.path(folders::BACKUPS)).unwrap();
+    pod.open(&transfer::Storage::on_volume("backups", path)).unwrap()
+}
+
+pub(crate) struct Folder(Secrets);
 
 impl Folder {
     pub(crate) fn new() -> Self {
-        Self(tempfile::tempdir().unwrap())
+        let pod = Secrets::new();
+        std::fs::create_dir(pod.path(folders::BACKUPS)).unwrap();
+        Self(pod)
     }
 
     pub(crate) fn path(&self) -> PathBuf {
-        self.0.path().join("shop/cache")
+        self.0.path(folders::BACKUPS).join("shop/cache")
     }
 
     /// Returns the names of all backups, complete or not, the oldest first.
@@ -63,8 +140,9 @@ impl Folder {
 
     /// Calls `hook` before each request with a text such as "put NAME/0/000000.zst".
     pub(crate) fn with_hook(&self, hook: impl Fn(&str) -> Result<()> + Send + Sync + 'static) -> Archive {
-        let files = ObjectStorage::on_volume(self.0.path(), "shop/cache").unwrap();
-        Archive { storage: Box::new(Hooked { files, hook }), keys: None }
+        // Without a memory limit it has one part in flight, so that a held request holds its snapshot.
+        let archive = self.0.open(&transfer::Storage::on_volume("backups", "shop/cache")).unwrap();
+        Archive { storage: Box::new(Hooked { files: archive.storage, hook }), ..archive }
     }
 
     /// Runs `transfer`, and holds the `nth` request for a file with this end while `fault` runs.
@@ -94,7 +172,7 @@ impl Folder {
 }
 
 struct Hooked<H> {
-    files: ObjectStorage,
+    files: Box<dyn Storage>,
     hook: H,
 }
 
@@ -103,7 +181,7 @@ impl<H: Fn(&str) -> Result<()> + Send + Sync> Storage for Hooked<H> {
         (self.hook)(&format!("put {path}")).and_then(|()| self.files.put(path, bytes))
     }
 
-    fn get(&self, path: &str) -> Result<Option<Vec<u8>>> {
+    fn get(&self, path: &str) -> Result<Option<StoredFile>> {
         (self.hook)(&format!("get {path}")).and_then(|()| self.files.get(path))
     }
 
@@ -113,10 +191,6 @@ impl<H: Fn(&str) -> Result<()> + Send + Sync> Storage for Hooked<H> {
 
     fn folders(&self) -> Result<Vec<String>> {
         self.files.folders()
-    }
-
-    fn size_of_folder(&self, path: &str) -> Result<u64> {
-        self.files.size_of_folder(path)
     }
 
     fn delete_folder(&self, path: &str) -> Result<()> {

@@ -1,5 +1,6 @@
 //! Clusters, their data, and a storage with faults.
 
+pub(crate) mod bucket;
 mod cluster;
 mod data;
 mod folder;
@@ -11,7 +12,9 @@ use valkey_cluster_transfer::Result;
 
 pub(crate) use cluster::{Client, Cluster, call, clusters, count, valkey};
 pub(crate) use data::{assert_equal, contents, fill, fill_newer, fill_parts};
-pub(crate) use folder::{Folder, KEY, back_up, restore};
+pub(crate) use folder::{
+    Folder, KEY, Secrets, back_up, back_up_keeping, back_up_pausing, on_volume, restore, restore_choosing,
+};
 
 /// Limit for every wait, whatever else the machine does.
 const LIMIT: Duration = Duration::from_mins(1);

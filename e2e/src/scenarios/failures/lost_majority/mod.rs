@@ -121,7 +121,7 @@ async fn shards_without_a_copy(context: &TestContext) -> Result<()> {
     let (_, survivor, _) = primary_on(&store, |worker| worker == kept).await?;
     let (given_up, ..) = primary_on(&cache, |worker| worker == lost).await?;
     let mut survivor = Server::of_pod(&store, &survivor).await?;
-    let (writes, pods) = (BothSides::start(context, &store).await?, store.uids().await?);
+    let (writes, pods) = (Box::pin(BothSides::start(context, &store)).await?, store.uids().await?);
 
     let (cable, cut_at) = (cut_worker(context.sandbox("takes cables from workers")?, &lost)?, Instant::now());
     let has_lost_shard = |cr: &ValkeyCluster| {
@@ -166,7 +166,7 @@ async fn silent_operator_and_dead_replica(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec_on([&first, &second], 1, 1, &json!({}))).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     wait_for_fences(&cluster).await?;
-    let writes = BothSides::start(context, &cluster).await?;
+    let writes = Box::pin(BothSides::start(context, &cluster)).await?;
 
     let pod = operator_install::leader_pod(&context.client).await?;
     let leader =

@@ -208,7 +208,7 @@ struct Clients {
 
 impl Clients {
     async fn start(context: &TestContext, cluster: &Cluster, data: Option<&BulkData>) -> Result<Self> {
-        let both_sides = BothSides::start(context, cluster).await?;
+        let both_sides = Box::pin(BothSides::start(context, cluster)).await?;
         let checker = WriteChecker::start(light_options(cluster, 0).await?).await?;
         checker.wait_flowing().await?;
         let overwrites = match data {

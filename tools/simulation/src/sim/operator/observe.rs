@@ -80,6 +80,7 @@ impl World {
             },
             requests: UserRequests {
                 backup: self.transfers.request.clone(),
+                verification: self.transfers.verification.clone(),
                 declared_dead: self.resource.declared_dead.clone(),
                 hand_over: self
                     .resource

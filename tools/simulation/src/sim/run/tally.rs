@@ -60,6 +60,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Purge(true) => "spec: keys are dropped",
         Action::Purge(false) => "spec: keys are kept",
         Action::Transfer(TransferAction::BackUp) => "backup requested",
+        Action::Transfer(TransferAction::Verify) => "verification requested",
         Action::Transfer(TransferAction::Restore(_)) => "cluster created from a backup",
         Action::Transfer(TransferAction::Kill) => "Pods of transfers killed",
         Action::Memory(_) => "spec: memory limit",

@@ -4,7 +4,7 @@
 use valkey_cluster_operator::model::acl::is_on;
 use valkey_cluster_operator::model::balance::part_of;
 use valkey_cluster_operator::model::transfer::{
-    BackupChoice, BackupEntry, Loaded, Task, TransferResult, fingerprint_of_owners,
+    BackupChoice, Loaded, Retention, Task, TransferResult, fingerprint_of_owners,
 };
 use valkey_cluster_operator::model::valkey_config::MAXMEMORY;
 use valkey_cluster_operator::model::{NodeId, Slots};
@@ -58,7 +58,7 @@ impl World {
         Ok(counters)
     }
 
-    pub(super) fn back_up(&mut self, task: &Task) -> Result<TransferResult, String> {
+    pub(super) fn back_up(&mut self, task: &Task, keep: &Retention) -> Result<TransferResult, String> {
         let (primaries, load) = (self.primaries_for(task)?, self.valkey.load.unwrap_or_default());
         let mut counters = self.migrated_counters(&primaries)?;
         counters.extend(primaries.iter().flat_map(|node| node.data.clone()));
@@ -69,21 +69,12 @@ impl World {
                 .map(move |slot| (slot, part_of(node.memory.data, load.data_share_of_slot(slot), all)))
         });
         let backup = Backup {
-            name: format!("backup-{}", self.now),
-            is_own: true,
             counters: counters.into_iter().collect(),
             bytes: sizes.collect(),
             shards: primaries.iter().map(|node| node.slots.clone()).collect(),
         };
-        let entry = BackupEntry {
-            name: backup.name.clone(),
-            finished_at: self.moment(),
-            keys: backup.counters.len() as u64,
-            bytes: backup.bytes.sum(&task.slots),
-        };
-        self.transfers.latest = Some(backup);
         self.tally.one(tally::BACKUPS);
-        Ok(TransferResult::BackedUp { recent: vec![entry], warning: None })
+        Ok(TransferResult::BackedUp(self.store_backup(task, keep, backup)))
     }
 
     pub(super) fn restore(
@@ -96,13 +87,13 @@ impl World {
         if !primaries.iter().all(|node| node.users.get(RESTORE_USER).is_some_and(|line| is_on(line))) {
             return Err(format!("a primary refuses the user {RESTORE_USER}"));
         }
-        let backup = self.transfers.latest.clone().filter(|b| b.is_own || *choice != BackupChoice::LatestOwn);
+        let backup = self.chosen_backup(task, choice)?;
         if backup.is_none() && !may_be_missing {
             return Err("the storage has no backup".to_owned());
         }
         let ids: Vec<NodeId> = primaries.iter().map(|node| node.id.clone()).collect();
         let owners = fingerprint_of_owners(primaries.iter().map(|node| (&node.id, &node.slots)));
-        let Some(backup) = backup else {
+        let Some((source, backup)) = backup else {
             self.empty(&ids);
             let warning = Some("the storage has no backup".to_owned());
             return Ok(TransferResult::Loaded(Loaded { owners, warning, ..Loaded::default() }));
@@ -122,7 +113,7 @@ impl World {
         let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
         self.transfers.is_restore_owed = false;
         self.tally.one(tally::RESTORES);
-        Ok(TransferResult::Loaded(Loaded { source: backup.name, keys, owners, warning: None }))
+        Ok(TransferResult::Loaded(Loaded { source, keys, owners, is_complete: true, ..Loaded::default() }))
     }
 
     /// `FLUSHALL` on these primaries. It is a violation if a client has written to one of them.

@@ -2,6 +2,7 @@
 //! for a while, and ends with a result.
 
 mod data;
+mod folder;
 mod requests;
 
 use valkey_cluster_operator::model::PodUid;
@@ -60,7 +61,8 @@ impl World {
             }
             if let (TransferState::Running(_), Some(task)) = (&pod.state, pod.task.clone()) {
                 let result = match &task.work {
-                    Work::Backup { .. } => self.back_up(&task),
+                    Work::Backup { keep, .. } => self.back_up(&task, keep),
+                    Work::Verify { name, .. } => self.verify_backup(name).map(TransferResult::Verified),
                     Work::Restore { choice, may_be_missing, .. } => {
                         self.restore(&task, choice, *may_be_missing)
                     }
@@ -86,10 +88,17 @@ impl World {
         self.wake();
     }
 
-    /// Returns an error if a cluster at rest has a Pod of a restore, or lacks its backup.
+    fn has_verified(&self, request: &str) -> bool {
+        let last = self.resource.status.as_ref().and_then(|status| status.last_verification.as_ref());
+        last.is_some_and(|last| last.request == request)
+    }
+
+    /// Returns an error if a cluster at rest has a Pod of a restore, or lacks its backup or a verification.
     pub(crate) fn unfinished_restore(&self) -> Option<String> {
         let why = if self.transfers.is_restore_owed {
             "the backup was never loaded"
+        } else if self.transfers.verification.as_ref().is_some_and(|request| !self.has_verified(request)) {
+            "the backup was never verified"
         } else if self.transfers.pods.restore.is_some() {
             "the Pod of the restore is left"
         } else if self.valkey.nodes.values().any(|node| node.leads() && node.is_closed()) {

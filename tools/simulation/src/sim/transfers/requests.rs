@@ -1,8 +1,8 @@
 //! What a user or the environment does about backups and restores.
 
 use valkey_cluster_operator::model::transfer::{
-    BackupChoice, BackupSettings, Consistency, Place, PodSettings, RestoreSettings, Retention, Storage,
-    TransferKind, TransferResult, Work,
+    BackupSettings, Consistency, LATEST, PodSettings, RestoreSettings, Retention, Storage, TransferKind,
+    TransferResult, Work,
 };
 
 use crate::sim::run::script::TransferAction;
@@ -10,7 +10,7 @@ use crate::sim::state::transfers::TransferWorld;
 use crate::sim::world::World;
 
 fn storage() -> Storage {
-    Storage { place: Place::Volume("backups".to_owned()), path: "default/c".to_owned(), key_secret: None }
+    Storage::on_volume("backups", "default/c")
 }
 
 impl World {
@@ -22,13 +22,14 @@ impl World {
                 desired.backup = Some(BackupSettings {
                     storage: storage(),
                     schedule: None,
-                    keep: Retention { last: 1, days: 0 },
+                    keep: Retention::new(1, 0),
                     consistency: Consistency::Shard,
                     refills: true,
                     pod: PodSettings::default(),
                 });
                 self.transfers.request = Some(self.now.to_string());
             }
+            TransferAction::Verify => self.transfers.verification = Some(format!("{LATEST} {}", self.now)),
             TransferAction::Restore(shards) => self.create_from_backup(shards),
             TransferAction::Kill => {
                 for kind in [TransferKind::Backup, TransferKind::Restore] {
@@ -41,6 +42,7 @@ impl World {
     /// Deletes the cluster, and creates it again with `spec.restore` and this number of shards. The
     /// new one gets healthy workers.
     fn create_from_backup(&mut self, shards: u16) {
+        let choice = self.choice_of_user();
         let fresh = World::new(&self.start, std::mem::take(&mut self.trace));
         let old = std::mem::replace(self, fresh);
         (self.now, self.rng, self.tally, self.mutant) = (old.now, old.rng, old.tally, old.mutant);
@@ -49,13 +51,12 @@ impl World {
         self.valkey.clock_ms = old.valkey.clock_ms;
         self.resource.desired = old.resource.desired;
         self.resource.desired.shards = shards;
-        let work = Work::Restore { storage: storage(), choice: BackupChoice::Latest, may_be_missing: false };
+        let work = Work::Restore { storage: storage(), choice, may_be_missing: false };
         self.resource.desired.restore =
             Some(RestoreSettings { work, follows: false, pod: PodSettings::default() });
-        let mut latest = old.transfers.latest;
-        if let Some(backup) = &mut latest {
-            backup.is_own = false;
-        }
-        self.transfers = TransferWorld { latest, is_restore_owed: true, ..TransferWorld::default() };
+        let mut folder = old.transfers.folder;
+        folder.deleted_clusters += 1;
+        folder.made.clear();
+        self.transfers = TransferWorld { folder, is_restore_owed: true, ..TransferWorld::default() };
     }
 }

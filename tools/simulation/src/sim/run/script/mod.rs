@@ -81,6 +81,8 @@ pub(crate) fn short_window(by: Measure, is_automatic: bool) -> BalanceSettings {
 pub enum TransferAction {
     /// Sets `spec.backup` with `onShardLoss: Refill`, and requests a backup.
     BackUp,
+    /// Requests the verification of the newest backup.
+    Verify,
     /// Deletes the cluster, and creates it with this many shards from the newest backup.
     Restore(u16),
     /// Kills the Pods of transfers.
@@ -263,7 +265,7 @@ impl Action {
                 | Action::Disrupted(_)
                 | Action::User(..)
                 | Action::Rotate
-                | Action::Transfer(TransferAction::BackUp)
+                | Action::Transfer(TransferAction::BackUp | TransferAction::Verify)
                 | Action::Memory(_)
                 | Action::AddWorker
                 | Action::FollowAdvice(_)
@@ -394,6 +396,7 @@ impl fmt::Display for Action {
                 write!(f, "certificate {leaf} {}", authorities.join(" "))
             }
             Action::Transfer(TransferAction::BackUp) => write!(f, "back up"),
+            Action::Transfer(TransferAction::Verify) => write!(f, "verify backup"),
             Action::Transfer(TransferAction::Restore(shards)) => write!(f, "restore into {shards}"),
             Action::Transfer(TransferAction::Kill) => write!(f, "kill transfers"),
             Action::Memory(mib) => write!(f, "memory {mib}"),

@@ -1,0 +1,74 @@
+//! Judges the backups and the last restore of a cluster. Pure.
+
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::transfer_status::LastRestore;
+use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
+
+use super::facts::ClusterFacts;
+use super::{Finding, Level};
+use crate::render::backups::{
+    describe_last_backup, describe_next_backup, describe_restore, failure_of_backups,
+};
+use crate::render::status::remedy_for;
+use crate::trials::Trial;
+
+/// Time for which the warning of a restore is a warning here, in seconds. It is still shown afterwards.
+const RECENT_RESTORE_S: i64 = 7 * 86_400;
+
+/// Returns the findings besides those of the conditions.
+pub(super) fn check_backups(
+    found: &ClusterFacts,
+    status: &ValkeyClusterStatus,
+    now: Timestamp,
+) -> Vec<Finding> {
+    let name = found.cluster.name_any();
+    let mut all = Vec::new();
+    all.extend(status.last_restore.as_ref().map(|restore| check_restore(&found.cluster, restore, now)));
+    if let Some(backups) = &status.backup {
+        let level = if backups.recent.is_empty() { Level::Warning } else { Level::Ok };
+        let (last, next) = (describe_last_backup(backups, now), describe_next_backup(backups, now));
+        let wait = if backups.recent.is_empty() {
+            "see what the first one waits for: kubectl valkey status"
+        } else {
+            ""
+        };
+        all.push(
+            Finding::new(&name, level, format!("last backup: {last}; next backup: {next}"))
+                .with_next_step(wait),
+        );
+    }
+    let reported = failure_of_backups(status).unwrap_or_default();
+    for trial in &found.backup_needs {
+        match trial {
+            Trial::Refused(why) if !reported.contains(why.as_str()) => all.push(
+                Finding::new(&name, Level::Failure, format!("the next backup will fail: {why}"))
+                    .with_next_step(
+                        remedy_for(&found.cluster, StatusReason::BackupFailed.as_str()).unwrap_or_default(),
+                    ),
+            ),
+            Trial::NotTried(why) => all.push(Finding::new(&name, Level::Unchecked, why.as_str())),
+            Trial::Refused(_) | Trial::Allowed => {}
+        }
+    }
+    if !found.backup_needs.is_empty() && found.backup_needs.iter().all(|trial| *trial == Trial::Allowed) {
+        all.push(Finding::new(
+            &name,
+            Level::Ok,
+            "what the next backup needs exists, and its Pod is admitted",
+        ));
+    }
+    all
+}
+
+fn check_restore(cluster: &ValkeyCluster, restore: &LastRestore, now: Timestamp) -> Finding {
+    let (name, text) = (cluster.name_any(), format!("last restore: {}", describe_restore(restore, now)));
+    let is_recent = now.as_second() - restore.finished_at.0.as_second() < RECENT_RESTORE_S;
+    if restore.warning.is_none() || !is_recent {
+        return Finding::new(&name, Level::Ok, text);
+    }
+    let reason =
+        if restore.complete { StatusReason::OlderBackupRestored } else { StatusReason::RestoreIncomplete };
+    Finding::new(&name, Level::Warning, text)
+        .with_next_step(remedy_for(cluster, reason.as_str()).unwrap_or_default())
+}

@@ -1,0 +1,120 @@
+//! `backup pin`, `unpin` and `release`: change the lists in `spec.backup.keep`.
+
+use anyhow::Result;
+use kube::ResourceExt as _;
+use serde_json::json;
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::backup::KeepSpec;
+
+use super::cluster::{backup_status, cluster_with_backups};
+use crate::args::{BackupArguments, Wait};
+use crate::commands::follow::follow_until;
+use crate::commands::request::refuse_if_paused;
+use crate::connection::{Connection, describe_error};
+use crate::failure::Failure;
+use crate::render::backups::listed_backups;
+use crate::terminal::{print_line, print_note};
+
+/// How often a list is written. Each write of the status is a conflict.
+const ATTEMPTS: usize = 10;
+
+fn keep_of(cluster: &ValkeyCluster) -> KeepSpec {
+    cluster.spec.backup.as_ref().map(|backup| backup.keep.clone()).unwrap_or_default()
+}
+
+fn is_held(cluster: &ValkeyCluster, backup: &str) -> bool {
+    backup_status(cluster).is_some_and(|status| status.held.iter().any(|held| held.name == backup))
+}
+
+/// Replaces a list of `spec.backup.keep` with what `change` makes of the present cluster, and returns that
+/// cluster. It begins again if the object has changed meanwhile, so that no other name gets lost.
+async fn change_list(
+    connection: &Connection,
+    name: &str,
+    list: &str,
+    change: impl Fn(&ValkeyCluster) -> Result<Vec<String>>,
+) -> Result<ValkeyCluster> {
+    for _ in 0..ATTEMPTS {
+        let cluster = cluster_with_backups(connection, name).await?;
+        let names = Some(change(&cluster)?).filter(|names| !names.is_empty());
+        let version = json!({ "resourceVersion": cluster.resource_version() });
+        let patch = json!({ "metadata": version, "spec": { "backup": { "keep": { list: names } } } });
+        match connection.patch(name, &patch, false).await {
+            Ok(_) => return Ok(cluster),
+            Err(kube::Error::Api(status)) if status.is_conflict() => {}
+            Err(error) => {
+                return Err(Failure::Refused(describe_error(&error, "patch valkeyclusters.valkey.io")).into());
+            }
+        }
+    }
+    Err(Failure::Refused(format!("{name} keeps changing; run the command again")).into())
+}
+
+pub(super) async fn pin(
+    connection: &Connection,
+    BackupArguments { name, backup }: &BackupArguments,
+) -> Result<bool> {
+    let add = |cluster: &ValkeyCluster| {
+        let others = keep_of(cluster).pinned.into_iter().filter(|pinned| pinned != backup);
+        Ok(others.chain([backup.clone()]).collect())
+    };
+    let cluster = change_list(connection, name, "pinned", add).await?;
+    let listed = backup_status(&cluster).map(listed_backups).unwrap_or_default();
+    if listed.iter().all(|listed| listed.name != *backup) {
+        print_note(format_args!(
+            "{backup} is not among the newest backups; the next backup warns if it does not exist"
+        ));
+    }
+    print_line(&format!("backup {backup} is pinned"));
+    Ok(true)
+}
+
+pub(super) async fn unpin(
+    connection: &Connection,
+    BackupArguments { name, backup }: &BackupArguments,
+) -> Result<bool> {
+    let remove = |cluster: &ValkeyCluster| {
+        let pinned = keep_of(cluster).pinned;
+        if !pinned.contains(backup) {
+            let why =
+                format!("backup {backup} is not pinned; kubectl valkey backup list shows those that are");
+            return Err(Failure::Refused(why).into());
+        }
+        Ok(pinned.into_iter().filter(|other| other != backup).collect())
+    };
+    change_list(connection, name, "pinned", remove).await?;
+    print_line(&format!("backup {backup} is no longer pinned"));
+    Ok(true)
+}
+
+pub(super) async fn release(
+    connection: &Connection,
+    BackupArguments { name, backup }: &BackupArguments,
+    wait: Wait,
+) -> Result<bool> {
+    let add = |cluster: &ValkeyCluster| {
+        refuse_if_paused(cluster)?;
+        if !is_held(cluster, backup) {
+            let why = format!(
+                "backup {backup} is not held; kubectl valkey backup list shows those that are, once a later backup exists"
+            );
+            return Err(Failure::Refused(why).into());
+        }
+        // The storage has recorded the earlier releases that are not held any more.
+        let pending =
+            keep_of(cluster).released.into_iter().filter(|other| other != backup && is_held(cluster, other));
+        Ok(pending.chain([backup.clone()]).collect())
+    };
+    change_list(connection, name, "released", add).await?;
+    if wait.no_wait {
+        return Ok(true);
+    }
+    let reached = |cluster: &ValkeyCluster| (!is_held(cluster, backup)).then_some(true);
+    let is_recorded =
+        follow_until(connection, name, "a new backup records the release", Some(wait.timeout), reached)
+            .await?;
+    if is_recorded {
+        print_line(&format!("backup {backup} is released"));
+    }
+    Ok(is_recorded)
+}

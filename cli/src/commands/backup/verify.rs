@@ -1,0 +1,56 @@
+//! `backup verify`: has a Pod read a whole backup, and prints the result.
+
+use anyhow::Result;
+use k8s_openapi::jiff::Timestamp;
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::annotations::VERIFY_BACKUP;
+use valkey_cluster_core::api::transfer_status::VerificationResult;
+
+use crate::args::RequestArguments;
+use crate::commands::follow::follow_until;
+use crate::commands::request::{annotation_patch, patch_cluster, refuse_if_paused};
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::terminal::print_line;
+
+/// The characters of the longest name that `spec.restore.backup.name` takes.
+const LONGEST_NAME: usize = 64;
+
+pub(super) async fn verify_backup(
+    connection: &Connection,
+    to: &RequestArguments,
+    backup: &str,
+) -> Result<bool> {
+    if backup.is_empty() || backup.len() > LONGEST_NAME || backup.contains(char::is_whitespace) {
+        return Err(Failure::Usage(
+            "that is no name of a backup; kubectl valkey backup list shows them".to_owned(),
+        )
+        .into());
+    }
+    let cluster = connection.cluster(&to.name).await?;
+    let restores = cluster.spec.restore.as_ref().is_some_and(|restore| restore.backup.is_some());
+    if cluster.spec.backup.is_none() && !restores {
+        let why = format!("{} has no backups: set spec.backup.storage to a bucket or a volume", to.name);
+        return Err(Failure::Refused(why).into());
+    }
+    refuse_if_paused(&cluster)?;
+    let request = format!("{backup} {:.6}", Timestamp::now());
+    patch_cluster(connection, &to.name, annotation_patch(VERIFY_BACKUP, Some(&request))).await?;
+    if to.wait.no_wait {
+        return Ok(true);
+    }
+    let mut ended = None;
+    let reached = |cluster: &ValkeyCluster| {
+        ended = cluster.status.as_ref()?.last_verification.clone().filter(|last| last.request == request);
+        ended.as_ref().map(|_| true)
+    };
+    follow_until(connection, &to.name, "the backup is verified", Some(to.wait.timeout), reached).await?;
+    match ended {
+        Some(last) if last.result == VerificationResult::Intact => {
+            print_line(&last.message);
+            Ok(true)
+        }
+        Some(last) => Err(Failure::Refused(last.message).into()),
+        None => Ok(false),
+    }
+}

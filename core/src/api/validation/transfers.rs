@@ -1,0 +1,172 @@
+//! The validation rules of `spec.backup` and `spec.restore`.
+
+use super::rule::{MIN_MEMORY, Placed, SPEC, memory_expressions, rule_at};
+use crate::api::{restore, storage};
+
+type Path = &'static [&'static str];
+
+/// Storages of backups: id and path.
+const STORAGES: [(&str, Path); 2] =
+    [("backup", &["spec", "backup", "storage"]), ("restore", &["spec", "restore", "backup", "storage"])];
+
+/// Resources of the Pods of transfers: id and path.
+const RESOURCES: [(&str, Path); 2] =
+    [("backup", &["spec", "backup", "resources"]), ("restore", &["spec", "restore", "resources"])];
+
+pub(super) fn all() -> Vec<Placed> {
+    let storages = STORAGES.into_iter().flat_map(|(id, path)| storage_rules(id, path));
+    let resources = RESOURCES.into_iter().flat_map(|(id, path)| resource_rules(id, path));
+    storages.chain(resources).chain(backup_rules()).chain(restore_rules()).collect()
+}
+
+/// Returns the rule that a field of an object of the storage matches a pattern, if both are given.
+fn matches(object: &str, field: &str, pattern: &str) -> String {
+    format!(
+        "(!has(self.{object}) || !has(self.{object}.{field}) || self.{object}.{field}.matches('^{pattern}$'))"
+    )
+}
+
+fn storage_rules(id: &str, path: Path) -> [Placed; 10] {
+    let rule = |name: &str, rule: &str, sentence| rule_at(&format!("{id}-{name}"), path, rule, sentence);
+    let (folder, url) = ("[A-Za-z0-9_][-A-Za-z0-9_.]*", r"https?://[^@?#\\s]+");
+    let places =
+        ["s3", "gcs", "azure", "persistentVolumeClaim"].map(|place| format!("(has(self.{place}) ? 1 : 0)"));
+    [
+        rule("place", &format!("{} == 1", places.join(" + ")), storage::ONE_PLACE),
+        rule(
+            "path",
+            &format!("!has(self.path) || self.path.matches('^{folder}(/{folder})*$')"),
+            "storage.path consists of folders with letters, digits, '-', '_' and '.', without a slash at either end, such as prod/demo",
+        ),
+        rule(
+            "endpoint",
+            &["s3", "gcs", "azure"].map(|place| matches(place, "endpoint", url)).join(" && "),
+            "the endpoint of a storage is a URL without a login, such as https://s3.example; put the access key into a Secret",
+        ),
+        rule(
+            "bucket",
+            &["s3", "gcs"].map(|place| matches(place, "bucket", "[A-Za-z0-9][-A-Za-z0-9_.]*")).join(" && "),
+            "bucket is only the name of the bucket, such as backups, without s3:// or a slash; put a folder into storage.path",
+        ),
+        rule(
+            "region",
+            &matches("s3", "region", "[A-Za-z0-9][-A-Za-z0-9_]*"),
+            "storage.s3.region is a name with letters, digits and '-', such as eu-central-1; put a host name into endpoint",
+        ),
+        rule(
+            "kms-key",
+            "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || \
+             (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))",
+            "storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key, without spaces, and needs the algorithm aws:kms",
+        ),
+        rule(
+            "gcs-identity",
+            "!has(self.gcs) || has(self.gcs.secretName) != (has(self.gcs.workloadIdentity) && self.gcs.workloadIdentity)",
+            storage::ONE_GCS_IDENTITY,
+        ),
+        rule(
+            "azure-account",
+            &matches("azure", "account", "[a-z0-9]{3,24}"),
+            "storage.azure.account is the name of the storage account, with 3 to 24 lower-case letters and digits; put a URL into endpoint",
+        ),
+        rule(
+            "azure-container",
+            &matches("azure", "container", "[a-z0-9][-a-z0-9]+[a-z0-9]"),
+            "storage.azure.container is only the name of the container, with 3 to 63 lower-case letters, digits and '-'; put a folder into storage.path",
+        ),
+        rule(
+            "proxy",
+            &matches("proxy", "url", url),
+            "storage.proxy.url is a URL without a login, such as http://proxy.example:3128; put the login into a Secret",
+        ),
+    ]
+}
+
+fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
+    let (is_limited, limit) = memory_expressions("limits");
+    let within_limit = |resource: &str| {
+        let [request, limit] =
+            ["requests", "limits"].map(|field| format!("string(self.{field}['{resource}'])"));
+        format!(
+            "(!has(self.requests) || !has(self.limits) || !('{resource}' in self.requests) || !('{resource}' in self.limits) || \
+             !isQuantity({request}) || !isQuantity({limit}) || quantity({request}).compareTo(quantity({limit})) <= 0)"
+        )
+    };
+    [
+        rule_at(
+            &format!("{id}-least-memory"),
+            path,
+            &format!("!({is_limited}) || {limit}.compareTo(quantity('{MIN_MEMORY}')) >= 0"),
+            &format!(
+                "{id}.resources: limits.memory must be at least {MIN_MEMORY}, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
+            ),
+        ),
+        rule_at(
+            &format!("{id}-requests-within-limits"),
+            path,
+            &["memory", "cpu"].map(within_limit).join(" && "),
+            &format!(
+                "{id}.resources: a request must not be above its limit; lower the request or raise the limit"
+            ),
+        ),
+    ]
+}
+
+fn backup_rules() -> [Placed; 4] {
+    let are_names = |list: &str| {
+        format!(
+            "(!has(self.{list}) || self.{list}.all(n, n.matches('^[0-9]{{8}}T[0-9]{{6}}Z-[-0-9A-Za-z]{{1,8}}$')))"
+        )
+    };
+    let has_login =
+        |place: &str| format!("(!has(self.storage.{place}) || has(self.storage.{place}.secretName))");
+    [
+        rule_at(
+            "backup-schedule",
+            &["spec", "backup", "schedule"],
+            r"self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every \\S+|\\s*\\S+(\\s+\\S+){4}\\s*)$')",
+            "backup.schedule has five fields in UTC (minute, hour, day, month, weekday), such as \"0 */6 * * *\", or is like @hourly, @daily, @weekly or \"@every 90m\"",
+        ),
+        rule_at(
+            "backup-identity",
+            &["spec", "backup"],
+            &format!("has(self.serviceAccountName) || ({} && {})", has_login("s3"), has_login("azure")),
+            "backup needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or serviceAccountName",
+        ),
+        rule_at(
+            "backup-names",
+            &["spec", "backup", "keep"],
+            &["pinned", "released"].map(are_names).join(" && "),
+            "backup.keep.pinned and released list the names of backups, such as 20261225T060000Z-3f2a9c1e; kubectl valkey backup list shows them",
+        ),
+        rule_at(
+            "refill-without-purge",
+            SPEC,
+            "!has(self.backup) || !has(self.backup.onShardLoss) || self.backup.onShardLoss != 'Refill' || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance",
+            "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; remove one of them",
+        ),
+    ]
+}
+
+fn restore_rules() -> [Placed; 3] {
+    [
+        rule_at(
+            "restore-source",
+            &["spec", "restore"],
+            "has(self.backup) != has(self.server)",
+            restore::ONE_SOURCE,
+        ),
+        rule_at(
+            "restore-storage",
+            SPEC,
+            "!has(self.restore) || !has(self.restore.backup) || has(self.restore.backup.storage) || has(self.backup)",
+            restore::NO_STORAGE,
+        ),
+        rule_at(
+            "restore-address",
+            &["spec", "restore", "server", "address"],
+            "self.matches('^[^@/ ]+:[0-9]{1,5}$')",
+            "restore.server.address is HOST:PORT without a scheme or a login, such as redis-master.old:6379; put the password into a Secret",
+        ),
+    ]
+}

@@ -1,0 +1,91 @@
+//! Decides which backup is restored.
+
+use super::{Backup, Catalog};
+use crate::model::ids::ClusterKey;
+use crate::model::transfer::origin::{LineageCause, Origin};
+
+/// How many backups a sentence names.
+const NAMED: usize = 4;
+/// What a user does when `latest` has stopped.
+const NAME_ONE: &str = "set spec.restore.backup.name to the backup that you want";
+
+impl Catalog {
+    /// Returns the backup that `latest` stands for; `None` if the folder has none. Unless
+    /// `may_be_foreign`, a cluster with the name of this one must have made it.
+    ///
+    /// # Errors
+    /// A sentence with the candidates, if a person has to choose.
+    pub fn latest(&self, cluster: &ClusterKey, may_be_foreign: bool) -> Result<Option<&Backup>, String> {
+        let mut candidates = self.open_ends();
+        if candidates.is_empty() {
+            candidates = self.ends();
+        }
+        let list = || self.describe_candidates(&candidates, cluster);
+        let may_matter = |name: &str| candidates.first().is_none_or(|newest| may_be_better(name, newest));
+        if let Some((name, why)) = self.unreadable.iter().rfind(|(name, _)| may_matter(name)) {
+            let others = if candidates.is_empty() { String::new() } else { format!(", such as {}", list()) };
+            return Err(format!(
+                "backup {name} cannot be read ({why}); delete its folder, or {NAME_ONE}{others}"
+            ));
+        }
+        match candidates[..] {
+            [] => Ok(None),
+            [only] if may_be_foreign || only.has_name_of(cluster) => Ok(Some(only)),
+            [_] => Err(format!(
+                "the newest backup is of another cluster; {NAME_ONE}, or correct storage.path: {}",
+                list()
+            )),
+            _ => Err(format!(
+                "latest is ambiguous, because the folder has several lineages; {NAME_ONE}: {}",
+                list()
+            )),
+        }
+    }
+
+    fn describe_candidates(&self, candidates: &[&Backup], cluster: &ClusterKey) -> String {
+        let describe = |end: &&Backup| {
+            let maker = if end.has_name_of(cluster) { String::new() } else { format!(" of {}", end.maker()) };
+            let place = match self.cause_after(end) {
+                Some(cause) => format!("the last before {}", cause.event()),
+                None => "the newest".to_owned(),
+            };
+            format!("{} ({} keys, {place}{maker})", end.name, end.keys)
+        };
+        let mut texts: Vec<String> = candidates.iter().take(NAMED).map(describe).collect();
+        if candidates.len() > NAMED {
+            texts.push(format!("and {} older ones", candidates.len() - NAMED));
+        }
+        texts.join(", ")
+    }
+
+    /// Returns a warning if the folder has newer backups of the same cluster than the one that a spec
+    /// names. The name may have stayed in the manifest since an earlier disaster.
+    pub fn passed_over(&self, chosen: &Backup) -> Option<String> {
+        let mut later = self.newest_first().take_while(|backup| backup.name != chosen.name);
+        let newest = &later.find(|backup| backup.has_name_of(&chosen.cluster))?.name;
+        Some(format!(
+            "newer backups up to {newest} were passed over, because spec.restore.backup.name names this one; set that \
+             field back to latest for the next restore"
+        ))
+    }
+
+    /// Returns the backups from which a lost shard of this cluster can be refilled, the best first: its
+    /// own, and then the one that it was restored from with the earlier ones of that lineage.
+    pub fn refill_candidates(&self, cluster: &ClusterKey, origin: &Origin) -> Vec<&Backup> {
+        let mut candidates: Vec<&Backup> =
+            self.newest_first().filter(|backup| backup.is_made_by(cluster)).collect();
+        let source = origin.source.as_ref().and_then(|name| self.find(name));
+        if let Some(source) = source.filter(|source| !source.is_made_by(cluster)) {
+            let up_to_source = self.newest_first().skip_while(|backup| backup.name != source.name);
+            candidates.extend(up_to_source.filter(|backup| backup.lineage.id == source.lineage.id));
+        }
+        candidates
+    }
+}
+
+/// Whether a backup of which only the name is known may be newer than this one, or from before a loss
+/// with which its lineage has begun.
+fn may_be_better(name: &str, newest: &Backup) -> bool {
+    let may_follow_loss = !matches!(newest.lineage.cause, LineageCause::Restored | LineageCause::Unknown);
+    name > newest.name.as_str() || (may_follow_loss && name < newest.lineage.id.as_str())
+}

@@ -1,0 +1,130 @@
+//! Decides whether a new backup continues a lineage or begins one.
+
+use std::collections::BTreeSet;
+
+use super::{Backup, Catalog, Ledger, Lineage};
+use crate::model::balance::PerSlot;
+use crate::model::ids::ClusterKey;
+use crate::model::slots::Slots;
+use crate::model::transfer::origin::{LineageCause, Origin};
+
+/// A shard with fewer keys may run empty in normal use, as one with a few queues does.
+const FEWEST_TELLING_KEYS: u64 = 100;
+
+/// What a backup has, as far as a comparison needs it.
+#[derive(Clone, Debug)]
+pub struct Contents {
+    /// The slots of each shard, and the number of its keys.
+    pub shards: Vec<(Slots, u64)>,
+    /// The size of the names and values in each slot, in bytes.
+    pub bytes: PerSlot,
+}
+
+impl Contents {
+    /// Whether the slots of some shard have lost more than nine tenths of their data since an earlier
+    /// backup.
+    ///
+    /// This finds what the operator cannot know, such as a `FLUSHALL`, or a loss that it had no time to
+    /// record. The number of keys has to agree, so that the deletion of one large key does not count.
+    pub fn has_lost_keys_of(&self, before: &Self) -> bool {
+        before.shards.iter().filter(|(_, keys)| *keys >= FEWEST_TELLING_KEYS).any(|(slots, keys)| {
+            let missing_keys = match self.shards.iter().find(|(same, _)| same == slots) {
+                Some((_, left)) => keys.saturating_sub(*left),
+                None => before.keys().saturating_sub(self.keys()),
+            };
+            self.bytes.sum(slots) < before.bytes.sum(slots) / 10 && missing_keys > keys / 2
+        })
+    }
+
+    fn keys(&self) -> u64 {
+        self.shards.iter().map(|(_, keys)| *keys).fold(0, u64::saturating_add)
+    }
+}
+
+/// Like [`Contents::has_lost_keys_of`], for the numbers of keys of two whole backups.
+pub(super) fn is_vanishing(before: u64, after: u64) -> bool {
+    before >= FEWEST_TELLING_KEYS && after < before / 10
+}
+
+impl Catalog {
+    /// Returns the backup from which the present data of a cluster descends without a known loss.
+    pub fn predecessor(&self, cluster: &ClusterKey, origin: &Origin) -> Option<&Backup> {
+        match self.newest_of(cluster) {
+            Some(own) if own.is_recorded() => Some(own).filter(|own| own.lineage.origin == origin.mark),
+            Some(own) => Some(own).filter(|own| self.is_after_loss(own, origin)),
+            None if origin.cause == LineageCause::Restored => {
+                self.find(origin.source.as_ref()?).filter(|source| source.has_name_of(cluster))
+            }
+            None => None,
+        }
+    }
+
+    /// Adds a new backup, and returns what its manifest has to record.
+    ///
+    /// `has_lost_keys` is the comparison with its [predecessor](Self::predecessor). `released` has the
+    /// names of the backups that the spec releases.
+    pub fn add(
+        &mut self,
+        mut backup: Backup,
+        origin: &Origin,
+        has_lost_keys: bool,
+        released: &BTreeSet<String>,
+    ) -> (Lineage, Ledger) {
+        self.split_at_loss(&backup.cluster, origin);
+        let sequence =
+            self.newest_first().next().map_or(0, |newest| newest.lineage.sequence).saturating_add(1);
+        let mut lineage =
+            Lineage { id: backup.name.clone(), cause: origin.cause, origin: origin.mark.clone(), sequence };
+        match self.predecessor(&backup.cluster, origin).cloned() {
+            Some(_) if has_lost_keys => lineage.cause = LineageCause::KeysVanished,
+            Some(own) if own.is_made_by(&backup.cluster) => {
+                lineage.cause = own.lineage.cause;
+                lineage.id = own.lineage.id;
+            }
+            Some(source) => self.ledger.mark_continued(&source.lineage.id, source.position()),
+            None => {}
+        }
+        for old in self.backups.iter().filter(|old| released.contains(&old.name)) {
+            self.ledger.mark_released(&old.lineage.id, old.position());
+        }
+        self.forget_deleted_backups();
+        backup.lineage = lineage.clone();
+        self.backups.push(backup);
+        (lineage, self.ledger.clone())
+    }
+
+    /// Moves the backups that may already have the damage of a new loss into a lineage of their own.
+    /// Such a backup was running at the time, or an earlier release has made it.
+    fn split_at_loss(&mut self, cluster: &ClusterKey, origin: &Origin) {
+        let Some(newest) = self.newest_of(cluster) else { return };
+        if newest.is_recorded() && newest.lineage.origin == origin.mark {
+            return;
+        }
+        let members = || self.backups.iter().filter(|backup| backup.lineage.id == newest.lineage.id);
+        let Some(last_good) = members().rfind(|backup| !self.is_after_loss(backup, origin)) else { return };
+        let late = members().filter(|backup| backup.position() > last_good.position());
+        let late: Vec<String> = late.map(|backup| backup.name.clone()).collect();
+        let Some(id) = late.first() else { return };
+        for backup in self.backups.iter_mut().filter(|backup| late.contains(&backup.name)) {
+            (backup.lineage.id, backup.lineage.cause) = (id.clone(), origin.cause);
+            self.ledger.assigned.insert(backup.name.clone(), id.clone());
+        }
+    }
+
+    /// Whether a backup of the cluster is later than its last loss, or there was none. Clocks count only
+    /// if the status names no backup from before the loss.
+    fn is_after_loss(&self, backup: &Backup, origin: &Origin) -> bool {
+        match origin.last_good.as_ref().and_then(|name| self.find(name)) {
+            Some(last_good) => backup.position() > last_good.position(),
+            None => origin.lost_at.is_none_or(|lost_at| backup.finished_at > lost_at),
+        }
+    }
+
+    fn forget_deleted_backups(&mut self) {
+        let names: BTreeSet<&String> = self.backups.iter().map(|backup| &backup.name).collect();
+        let lineages: BTreeSet<&String> = self.backups.iter().map(|backup| &backup.lineage.id).collect();
+        self.ledger.assigned.retain(|name, _| names.contains(name));
+        self.ledger.continued.retain(|id, _| lineages.contains(id));
+        self.ledger.released.retain(|id, _| lineages.contains(id));
+    }
+}

@@ -1,0 +1,33 @@
+//! Gives lineages to the backups of the first releases, whose manifests have none.
+//!
+//! Their names are in order, and their numbers of keys are the only evidence of what has happened
+//! between them. The next manifest records the result, so that it outlasts deletions.
+
+use super::succession::is_vanishing;
+use super::{Backup, Catalog};
+
+impl Catalog {
+    pub(super) fn assign_unrecorded_backups(&mut self) {
+        for at in 0..self.backups.len() {
+            let (earlier, rest) = self.backups.split_at_mut(at);
+            let Some(backup) = rest.first_mut().filter(|backup| backup.lineage.id.is_empty()) else {
+                continue;
+            };
+            let own = earlier.iter().rev().find(|before| before.is_made_by(&backup.cluster));
+            backup.lineage.id = match own {
+                Some(before) if !is_vanishing(before.keys, backup.keys) => before.lineage.id.clone(),
+                _ => backup.name.clone(),
+            };
+            self.ledger.assigned.insert(backup.name.clone(), backup.lineage.id.clone());
+            let namesake = earlier.iter().rev().find(|before| before.has_name_of(&backup.cluster));
+            if let Some(source) = namesake.filter(|source| own.is_none() && looks_restored(backup, source)) {
+                self.ledger.mark_continued(&source.lineage.id, source.position());
+            }
+        }
+    }
+}
+
+/// Whether the first backup of a cluster has at least nine tenths of the keys of its predecessor.
+fn looks_restored(first: &Backup, source: &Backup) -> bool {
+    first.keys >= source.keys - source.keys / 10
+}

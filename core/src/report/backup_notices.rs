@@ -1,0 +1,55 @@
+//! Conditions about backups that succeed, but that a user should look at before a disaster.
+
+use std::collections::BTreeSet;
+
+use super::types::Problem;
+use crate::api::StatusReason;
+use crate::api::transfer_status::{BackupStatus, LastVerification, OTHER_CLUSTER, VerificationResult};
+use crate::model::{Version, known_faults};
+use crate::protocol::rdb::unknown_release_warning;
+use crate::view::ClusterView;
+
+/// How many held backups a message names.
+const NAMED: usize = 3;
+
+/// Returns the notices of a cluster with backups.
+pub(super) fn backup_notices(
+    v: &ClusterView<'_>,
+    status: &BackupStatus,
+    verification: Option<&LastVerification>,
+) -> Vec<Problem> {
+    let held = |of_others: bool| {
+        let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == of_others);
+        joined(chosen.take(NAMED).map(|held| held.message.clone()))
+    };
+    let kept = held(false)
+        .map(|text| format!("{text}. Until you release it, it is kept, and a restore of latest stops"));
+    let shared =
+        held(true).map(|text| format!("{text}, which shares the folder. A restore of latest would stop"));
+    let damage = verification
+        .filter(|last| last.result == VerificationResult::Damaged && is_listed(status, &last.backup));
+    let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version(v));
+    let all = [
+        (StatusReason::BackupHeld, kept),
+        (StatusReason::BackupFolderShared, shared),
+        (StatusReason::BackupWarning, joined(warnings.chain(status.warnings.iter().cloned()))),
+    ];
+    all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?))).collect()
+}
+
+/// Whether a restore may take this backup without being given its name.
+fn is_listed(status: &BackupStatus, name: &str) -> bool {
+    status.recent.first().is_some_and(|newest| newest.name == name)
+        || status.held.iter().any(|held| held.name == name)
+}
+
+/// Returns a warning if a version runs, or is about to, whose snapshots may not be readable.
+fn unknown_version(v: &ClusterView<'_>) -> Option<String> {
+    let wanted = known_faults::oldest_version_of_image(&v.snapshot.desired.template.image);
+    let all: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).chain(wanted).collect();
+    unknown_release_warning(*all.last()?)
+}
+
+fn joined(sentences: impl Iterator<Item = String>) -> Option<String> {
+    sentences.reduce(|all, next| format!("{all}; {next}"))
+}

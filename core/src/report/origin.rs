@@ -1,0 +1,33 @@
+//! Reads from the status where the data of a cluster comes from.
+
+use super::types::moment_of;
+use crate::api::StatusReason;
+use crate::api::status::DataLoss;
+use crate::api::transfer_status::LastRestore;
+use crate::model::transfer::{LineageCause, Origin, fingerprint_of};
+
+/// Returns the origin of the data after this loss and this restore.
+///
+/// Manifests have the mark. If it is ever computed differently, each cluster that has had a loss or a
+/// restore begins a new lineage.
+pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Origin {
+    let cause = match (loss, restore) {
+        (None, None) => return Origin::default(),
+        (Some(loss), _) => match StatusReason::from(loss.reason.as_str()) {
+            StatusReason::WritesLost => LineageCause::WritesLost,
+            StatusReason::KeysPurged => LineageCause::KeysPurged,
+            _ => LineageCause::ShardLost,
+        },
+        (None, Some(restore)) if restore.is_complete() => LineageCause::Restored,
+        (None, Some(_)) => LineageCause::RestoreIncomplete,
+    };
+    let lost_at = loss.map(|loss| moment_of(&loss.time));
+    let restored_at = restore.map(|restore| moment_of(&restore.finished_at));
+    Origin {
+        mark: fingerprint_of(&(lost_at, restored_at)),
+        cause,
+        lost_at,
+        last_good: loss.and_then(|loss| loss.backup.clone()),
+        source: restore.map(|restore| restore.source.clone()).filter(|source| !source.is_empty()),
+    }
+}

@@ -1,0 +1,62 @@
+//! The result of the verification of a backup.
+
+use super::transfer_runs::{EndedRun, ended_run, recorded_run};
+use crate::api::transfer_status::{LastVerification, VerificationResult};
+use crate::api::{StatusReason, ValkeyClusterStatus};
+use crate::model::event::EventNote;
+use crate::model::transfer::{TransferResult, VerificationRecord, Verified, Work};
+use crate::model::{Snapshot, StepResult};
+
+/// Returns `status.lastVerification` after this pass.
+pub(super) fn last_verification(
+    s: &Snapshot,
+    done: &[StepResult],
+    previous: Option<&ValkeyClusterStatus>,
+) -> Option<LastVerification> {
+    let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
+    let ended = ended_run(s, done, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
+    ended.and_then(outcome_of).or_else(|| previous?.last_verification.clone())
+}
+
+fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerification> {
+    let Work::Verify { name: wanted, .. } = &task.work else { return None };
+    let (backup, result, message) = match result {
+        TransferResult::Verified(Verified { name, keys, damage: None }) => {
+            let message = format!("Backup {name} is intact, and has {keys} keys");
+            (name, VerificationResult::Intact, message)
+        }
+        TransferResult::Verified(Verified { name, damage: Some(why), .. }) => {
+            let message = format!("Backup {name} is damaged: {why}");
+            (name, VerificationResult::Damaged, message)
+        }
+        TransferResult::Failed(why) => (
+            wanted.clone(),
+            VerificationResult::Failed,
+            format!("Backup {wanted} could not be checked: {why}"),
+        ),
+        TransferResult::BackedUp(_) | TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {
+            return None;
+        }
+    };
+    Some(LastVerification { request: task.order.request.clone()?, backup, result, message, run })
+}
+
+/// Reads back the last verification.
+pub(super) fn recorded_verification(last: &LastVerification) -> VerificationRecord {
+    VerificationRecord { request: last.request.clone(), run: recorded_run(&last.run) }
+}
+
+/// Returns the event of a verification that has ended in this pass.
+pub(super) fn verification_event(
+    status: &ValkeyClusterStatus,
+    previous: Option<&ValkeyClusterStatus>,
+) -> Option<EventNote> {
+    let before = previous.and_then(|previous| previous.last_verification.as_ref());
+    let last = status.last_verification.as_ref().filter(|now| before != Some(now))?;
+    let (warning, reason) = match last.result {
+        VerificationResult::Intact => (false, "BackupVerified".to_owned()),
+        VerificationResult::Damaged => (true, StatusReason::BackupDamaged.to_string()),
+        VerificationResult::Failed => (true, StatusReason::VerificationFailed.to_string()),
+    };
+    Some(EventNote { warning, reason, note: last.message.clone(), pod: None })
+}

@@ -1,0 +1,20 @@
+# refused with: put a folder into storage.path
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: accepted
+  namespace: default
+spec:
+  shards: 3
+  backup:
+    storage: {s3: {secretName: s, bucket: Old_backups.1}}
+---
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: refused
+  namespace: default
+spec:
+  shards: 3
+  backup:
+    storage: {s3: {secretName: s, bucket: "s3://backups"}}

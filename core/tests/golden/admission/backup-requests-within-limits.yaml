@@ -1,0 +1,22 @@
+# refused with: a request must not be above its limit
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: accepted
+  namespace: default
+spec:
+  shards: 3
+  backup:
+    storage: {persistentVolumeClaim: {claimName: backups}}
+    resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {cpu: 1, memory: 1Gi}}
+---
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: refused
+  namespace: default
+spec:
+  shards: 3
+  backup:
+    storage: {persistentVolumeClaim: {claimName: backups}}
+    resources: {requests: {cpu: 2}, limits: {cpu: 1}}

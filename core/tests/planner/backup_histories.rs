@@ -1,0 +1,335 @@
+//! Random histories of a folder with two writers: backups, losses, restores, releases and clock jumps.
+//!
+//! The test knows from which backup the data of each one really descends. As in a Pod, the catalog is
+//! read from the manifests for each decision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::rngs::StdRng;
+use rand::seq::IteratorRandom as _;
+use rand::{Rng, SeedableRng};
+use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog, Clocks, Contents, Ledger, Lineage};
+use valkey_cluster_core::model::transfer::{LineageCause, Origin, Retention};
+use valkey_cluster_core::model::{ClusterKey, Fingerprint, Moment, Slots};
+
+const HOUR: i64 = 3_600_000;
+const YEAR: i64 = 365 * 24 * HOUR;
+
+struct Cluster {
+    key: ClusterKey,
+    keep: Retention,
+    origin: Origin,
+    /// The backup from which its data descends without a loss.
+    parent: Option<String>,
+    /// The newest backup in its status.
+    listed: Option<String>,
+    /// Whether it has lost keys since then of which the operator knows nothing.
+    is_flushed: bool,
+}
+
+struct World {
+    rng: StdRng,
+    now: Moment,
+    /// How far the clocks of the Pod, the operator and the storage are ahead. Only one is ever wrong.
+    skews: [i64; 3],
+    wrong_clock: usize,
+    clusters: Vec<Cluster>,
+    manifests: BTreeMap<String, (Backup, Ledger)>,
+    /// The parent and the true time of each backup that was ever made.
+    truth: BTreeMap<String, (Option<String>, Moment)>,
+    /// The last backups from before a loss.
+    guarded: BTreeSet<String>,
+    released: BTreeSet<String>,
+}
+
+/// How often each outcome has occurred.
+type Counts = BTreeMap<&'static str, usize>;
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut world = Self {
+            wrong_clock: rng.random_range(0..3),
+            rng,
+            now: Moment(10 * YEAR),
+            skews: [0; 3],
+            clusters: Vec::new(),
+            manifests: BTreeMap::new(),
+            truth: BTreeMap::new(),
+            guarded: BTreeSet::new(),
+            released: BTreeSet::new(),
+        };
+        for name in ["shop", ["shop", "staging"][world.rng.random_range(0..2)]] {
+            let cluster = world.new_cluster(name);
+            world.clusters.push(cluster);
+        }
+        world
+    }
+
+    fn new_cluster(&mut self, name: &str) -> Cluster {
+        let uid = format!("{:08x}", self.rng.random::<u32>());
+        Cluster {
+            key: ClusterKey { namespace: "ns".to_owned(), name: name.to_owned(), uid },
+            keep: Retention::new(self.rng.random_range(1..4), self.rng.random_range(0..2)),
+            origin: Origin::default(),
+            parent: None,
+            listed: None,
+            is_flushed: false,
+        }
+    }
+
+    fn catalog(&self) -> Catalog {
+        let (mut backups, mut ledger) = (Vec::new(), Ledger::default());
+        for (backup, known) in self.manifests.values().cloned() {
+            backups.push(backup);
+            ledger.merge(known);
+        }
+        Catalog::new(backups, ledger, BTreeMap::new())
+    }
+
+    fn clocks(&self) -> Clocks {
+        let [pod, operator, storage] = self.skews.map(|skew| self.now.plus_ms(skew));
+        Clocks { pod, operator, storage }
+    }
+
+    /// Returns a backup without a lineage, and notes its parent.
+    fn snapshot(&mut self, at: usize) -> Backup {
+        self.now = self.now.plus_ms(self.rng.random_range(HOUR..12 * HOUR));
+        let (clocks, cluster) = (self.clocks(), &mut self.clusters[at]);
+        let name = format!("{:015}-{}", clocks.pod.0, cluster.key.uid);
+        self.truth.insert(name.clone(), (cluster.parent.replace(name.clone()), self.now));
+        cluster.listed = Some(name.clone());
+        Backup {
+            name,
+            cluster: cluster.key.clone(),
+            started_at: clocks.pod,
+            finished_at: clocks.pod,
+            stored_at: clocks.storage,
+            keys: 50,
+            bytes: 1,
+            key_id: None,
+            lineage: Lineage::default(),
+        }
+    }
+
+    fn back_up(&mut self, at: usize, counts: &mut Counts) {
+        let (mut backup, mut catalog, now) = (self.snapshot(at), self.catalog(), self.clocks());
+        let cluster = &mut self.clusters[at];
+        let has_lost_keys = std::mem::take(&mut cluster.is_flushed);
+        let ledger;
+        (backup.lineage, ledger) =
+            catalog.add(backup.clone(), &cluster.origin, has_lost_keys, &cluster.keep.released);
+        self.manifests.insert(backup.name.clone(), (backup, ledger));
+        for name in catalog.expired(&cluster.key, &cluster.keep, now) {
+            assert!(
+                !self.guarded.contains(&name) || self.released.contains(&name),
+                "{name} is from before a loss"
+            );
+            assert!(!cluster.keep.pinned.contains(&name), "{name} is pinned");
+            assert!(
+                self.now.since(self.truth[&name].1) > i64::from(cluster.keep.days) * 24 * HOUR,
+                "{name} is young"
+            );
+            assert_eq!(self.manifests.remove(&name).unwrap().0.cluster, cluster.key);
+            *counts
+                .entry(if self.released.contains(&name) { "released and deleted" } else { "deleted" })
+                .or_default() += 1;
+        }
+        let own = self.manifests.values().filter(|(backup, _)| backup.cluster == cluster.key).count();
+        let allowed =
+            cluster.keep.last as usize + cluster.keep.pinned.len() + catalog.held(&cluster.key).len();
+        assert!(cluster.keep.days > 0 || own <= allowed, "{own} backups are left");
+    }
+
+    fn break_history(&mut self, at: usize) {
+        let cluster = &mut self.clusters[at];
+        self.guarded.extend(cluster.parent.take().filter(|_| cluster.listed.is_some()));
+    }
+
+    fn record_loss(&mut self, at: usize, last_good: Option<String>) {
+        let (lost_at, mark) =
+            (Some(self.clocks().operator.plus_ms(1)), Fingerprint::new(self.rng.random::<u64>().to_string()));
+        let origin = &mut self.clusters[at].origin;
+        *origin =
+            Origin { mark, cause: LineageCause::ShardLost, lost_at, last_good, source: origin.source.take() };
+    }
+
+    fn lose_shard(&mut self, at: usize) {
+        self.break_history(at);
+        self.record_loss(at, self.clusters[at].listed.clone());
+    }
+
+    /// A backup has the damage, and ends before the operator can stop it. With `keep.last: 1`, only the
+    /// comparison of its keys keeps it from deleting its predecessor.
+    fn lose_shard_during_backup(&mut self, at: usize, counts: &mut Counts) {
+        let cluster = &mut self.clusters[at];
+        let last_good = cluster.listed.clone();
+        self.guarded.extend(cluster.parent.clone().filter(|_| last_good.is_some()));
+        cluster.is_flushed |= cluster.keep.last == 1;
+        self.back_up(at, counts);
+        self.clusters[at].parent = None;
+        self.record_loss(at, last_good);
+        self.back_up(at, counts);
+    }
+
+    /// Creates the cluster again: empty, or from a part or all of the newest backup or of any other.
+    fn recreate(&mut self, at: usize) {
+        let name = self.clusters[at].key.name.clone();
+        let (mut cluster, catalog) = (self.new_cluster(&name), self.catalog());
+        let source = match self.rng.random_range(0..5) {
+            0 => None,
+            1 => catalog.newest_first().choose(&mut self.rng),
+            _ => catalog.newest_first().next(),
+        };
+        if let Some(source) = source {
+            let is_complete = self.rng.random_bool(0.8);
+            let cause = if is_complete { LineageCause::Restored } else { LineageCause::RestoreIncomplete };
+            let mark = Fingerprint::new(cluster.key.uid.clone());
+            cluster.origin = Origin { mark, cause, source: Some(source.name.clone()), ..Origin::default() };
+            cluster.parent = is_complete.then(|| source.name.clone());
+        }
+        self.clusters[at] = cluster;
+    }
+
+    fn release_all(&mut self, at: usize, counts: &mut Counts) {
+        self.back_up(at, counts);
+        let held = self.catalog().held(&self.clusters[at].key).into_iter().map(|held| held.backup.name);
+        self.clusters[at].keep.released = held.collect();
+        self.released.extend(self.clusters[at].keep.released.clone());
+        self.back_up(at, counts);
+        assert_eq!(self.catalog().held(&self.clusters[at].key), []);
+    }
+
+    fn ancestry<'a>(&'a self, name: &'a String) -> impl Iterator<Item = &'a String> {
+        std::iter::successors(Some(name), |name| self.truth[*name].0.as_ref())
+    }
+
+    /// If `latest` takes a backup, all others are its ancestors, or a person has given up their data.
+    fn check_latest(&self, counts: &mut Counts) {
+        let (catalog, key) = (self.catalog(), &self.clusters[0].key);
+        let outcome = match catalog.latest(key, false) {
+            Ok(Some(chosen)) => {
+                assert_eq!(chosen.cluster.name, key.name);
+                let covered: BTreeSet<&String> =
+                    self.released.iter().chain([&chosen.name]).flat_map(|name| self.ancestry(name)).collect();
+                let passed_over = self.manifests.keys().find(|name| !covered.contains(name));
+                assert_eq!(passed_over, None, "latest has taken {}", chosen.name);
+                let is_of_several =
+                    self.ancestry(&chosen.name).any(|name| !name.ends_with(&chosen.cluster.uid));
+                if is_of_several { "taken after a restore" } else { "taken" }
+            }
+            Ok(None) => return assert!(self.manifests.is_empty()),
+            Err(why) => {
+                assert!(self.manifests.keys().any(|name| why.contains(name)), "{why}");
+                "stopped"
+            }
+        };
+        *counts.entry(outcome).or_default() += 1;
+    }
+
+    /// Begins with backups of a release without lineages, between which a shard may be lost.
+    fn upgrade_from_earlier_release(&mut self, counts: &mut Counts) {
+        let lost_before = self.rng.random_range(1..8);
+        for number in 0..4 {
+            if number == lost_before {
+                self.break_history(0);
+                self.record_loss(0, None);
+            }
+            let backup = self.snapshot(0);
+            self.manifests.insert(backup.name.clone(), (backup, Ledger::default()));
+        }
+        self.back_up(0, counts);
+    }
+
+    fn step(&mut self, writers: usize, counts: &mut Counts) {
+        let at = self.rng.random_range(0..writers);
+        match self.rng.random_range(0..20) {
+            0 => self.lose_shard(at),
+            1 => {
+                self.break_history(at);
+                self.clusters[at].is_flushed = true;
+            }
+            2 => self.lose_shard_during_backup(at, counts),
+            3 | 4 => self.recreate(at),
+            5 | 6 => self.release_all(at, counts),
+            7 => self.clusters[at].keep.pinned.extend(self.manifests.keys().choose(&mut self.rng).cloned()),
+            8 | 9 => self.skews[self.wrong_clock] = self.rng.random_range(-1..=1) * YEAR,
+            _ => self.back_up(at, counts),
+        }
+    }
+}
+
+#[test]
+fn retention_keeps_the_backup_before_a_loss_and_latest_never_changes_lineage_silently() {
+    let mut counts = Counts::new();
+    for seed in 0..600 {
+        println!("seed {seed}");
+        let mut world = World::new(seed);
+        if seed % 3 == 0 {
+            world.upgrade_from_earlier_release(&mut counts);
+        }
+        for _ in 0..50 {
+            world.step(if seed % 2 == 0 { 1 } else { 2 }, &mut counts);
+            world.check_latest(&mut counts);
+        }
+    }
+    assert!(counts.len() == 5 && counts.values().all(|count| *count > 500), "{counts:?}");
+}
+
+/// Returns what `latest` makes of backups without lineages, given the UID and the keys of each.
+fn latest_of_earlier_release(history: &[(&str, u64)]) -> Result<u64, String> {
+    let mut world = World::new(0);
+    for (uid, keys) in history {
+        (*uid).clone_into(&mut world.clusters[0].key.uid);
+        let backup = Backup { keys: *keys, ..world.snapshot(0) };
+        world.manifests.insert(backup.name.clone(), (backup, Ledger::default()));
+    }
+    world.catalog().latest(&world.clusters[0].key, false).map(|chosen| chosen.unwrap().keys)
+}
+
+#[test]
+fn the_backups_of_an_earlier_release_are_judged_by_their_keys() {
+    assert_eq!(latest_of_earlier_release(&[("a", 1000), ("a", 500)]), Ok(500));
+    assert_eq!(
+        latest_of_earlier_release(&[("a", 1000), ("b", 990), ("c", 2000)]),
+        Ok(2000),
+        "restored twice"
+    );
+    for doubtful in [
+        &[("a", 1000), ("a", 0), ("a", 0)][..],
+        &[("a", 30_000), ("b", 8159)],
+        &[("a", 1000), ("b", 1000), ("a", 1000)],
+    ] {
+        assert!(
+            latest_of_earlier_release(doubtful).unwrap_err().starts_with("latest is ambiguous"),
+            "{doubtful:?}"
+        );
+    }
+}
+
+#[test]
+fn keys_have_vanished_only_if_a_shard_has_lost_most_of_its_keys_and_nearly_all_of_its_bytes() {
+    // The keys of each shard, and the bytes in each of its slots.
+    let contents = |shards: &[(u64, u64)]| {
+        let slots = |at: usize| Slots::share(at.try_into().unwrap(), shards.len().try_into().unwrap());
+        let sizes = |(at, (_, bytes)): (usize, &(u64, u64))| {
+            slots(at).iter().map(|slot| (slot, *bytes)).collect::<Vec<_>>()
+        };
+        Contents {
+            shards: shards.iter().enumerate().map(|(at, (keys, _))| (slots(at), *keys)).collect(),
+            bytes: shards.iter().enumerate().flat_map(sizes).collect(),
+        }
+    };
+    let before = contents(&[(1000, 100), (1000, 100)]);
+    for (after, expected, why) in [
+        (&[(1000, 100), (50, 5)][..], true, "one shard is lost"),
+        (&[(9000, 900), (0, 0)], true, "the other one has grown meanwhile"),
+        (&[(0, 0), (0, 0), (0, 0)], true, "flushed and scaled"),
+        (&[(700, 100), (700, 100), (600, 100)], false, "scaled"),
+        (&[(300, 30), (300, 30)], false, "many keys have expired"),
+        (&[(1000, 100), (999, 1)], false, "one large key is deleted"),
+    ] {
+        assert_eq!(contents(after).has_lost_keys_of(&before), expected, "{why}");
+    }
+    assert!(!contents(&[(0, 0)]).has_lost_keys_of(&contents(&[(5, 100)])), "a few queues have run empty");
+}

@@ -1,0 +1,91 @@
+//! A user loses the only copy of a shard at night, and finds the way back with the plugin alone.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use super::steps::{LIMIT, back_up, condition, contents_when_ready, delete_cluster, filled_cluster, patch};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::kill_server;
+use crate::harness::load::every_type::Contents;
+use crate::harness::valkey_cluster::Cluster;
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "the backup from before a loss stays, stops a restore of latest, and brings the keys back",
+    run: |context| run(context).boxed_local(),
+};
+
+async fn run(context: &TestContext) -> Result<()> {
+    let namespace = context.namespace().await?;
+    let bucket = BackupStorage::bucket(context, &namespace).await?;
+    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?;
+    let spec = json!({ "shards": 1, "backup": { "storage": bucket.spec, "keep": { "last": 1 } },
+        "restore": { "backup": { "name": "latest", "ifMissing": "StartEmpty" } } });
+    let cluster = filled_cluster(context, &namespace, spec.clone()).await?;
+    expect(&plugin, &["status", "demo"], "s3://backups/demo has no backup")?;
+    let before = Contents::of(&cluster).await?;
+    back_up(&cluster).await?;
+    let good = lose_the_shard(context, &cluster).await?;
+    back_up(&cluster).await?;
+    back_up(&cluster).await?;
+    let damaged = bucket.backups()?.pop().context("there is no backup")?;
+    ensure!(bucket.backups()? == [&*good, &damaged], "the storage has {:?}", bucket.backups()?);
+    expect(&plugin, &["backup", "list", "demo"], "held (ShardLost)")?;
+    expect(&plugin, &["backup", "verify", "demo", &good], "is intact")?;
+    context.say(plugin.run(&["status", "demo"])?);
+
+    delete_cluster(context, &cluster).await?;
+    let cluster = context.apply(&namespace, "demo", spec).await?;
+    let names_both = |cr: &ValkeyCluster| {
+        condition(cr, "Degraded").is_some_and(|c| c.message.contains(&good) && c.message.contains(&damaged))
+    };
+    cluster.says("latest to stop", LIMIT, names_both).await?;
+    context.say(plugin.run(&["status", "demo"])?);
+    patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
+    before.equal(&contents_when_ready(&cluster).await?)?;
+    back_up(&cluster).await?;
+    expect(&plugin, &["check", "demo"], &format!("newer backups up to {damaged} were passed over"))?;
+    expect(&plugin, &["backup", "release", "demo", &damaged], "is released")?;
+    ensure!(condition(&cluster.get().await?, "BackupHeld").is_none(), "a backup is still held");
+
+    let newest = bucket.backups()?.pop().context("there is no backup")?;
+    std::fs::write(bucket.last_part(&newest)?, "other bytes")?;
+    expect_failure(&plugin, &["backup", "verify", "demo"], &format!("Backup {newest} is damaged"))?;
+    context.kubectl(&["delete", "secret", "backup-key", "-n", &namespace]).await?;
+    let is_named =
+        |cr: &ValkeyCluster| condition(cr, "BackupReady").is_some_and(|c| c.message.contains("backup-key"));
+    cluster.says("the deleted key to be named", LIMIT, is_named).await?;
+    expect_failure(&plugin, &["check", "demo"], "no encrypted backup can be made or read")
+}
+
+/// Returns the backup that the status names for the loss.
+async fn lose_the_shard(context: &TestContext, cluster: &Cluster) -> Result<String> {
+    kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
+    let named = |cr: &ValkeyCluster| cr.status.as_ref()?.last_loss.as_ref()?.backup.clone();
+    cluster.says("the loss to name a backup", LIMIT, |cr| named(cr).is_some()).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    named(&cluster.get().await?).context("the loss is gone from the status")
+}
+
+fn expect(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
+    let output = plugin.run(words)?;
+    ensure!(output.contains(text), "{words:?} does not say {text:?}:\n{output}");
+    Ok(())
+}
+
+fn expect_failure(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
+    let output = plugin.output(words)?;
+    let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+    ensure!(
+        output.status.code() == Some(1) && said.contains(text),
+        "{words:?} does not fail with {text:?}:\n{said}"
+    );
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! Enters a new backup into its folder: gives it a lineage, deletes what has expired, and reports what
+//! is left.
+
+use jiff::Timestamp;
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog, Clocks};
+use valkey_cluster_core::model::transfer::{BackedUp, Retention, Task};
+
+use crate::archive::{Archive, BackupName, Manifest};
+use crate::error::Result;
+
+/// How many backups the status lists. Their entries have to fit into a termination message.
+const LISTED: usize = 20;
+/// How far a name may be ahead of the clocks before it is reported, in milliseconds.
+const FUTURE_MS: i64 = 3_600_000;
+
+/// A folder whose newest backup is that of the task.
+pub(super) struct Folder<'a> {
+    archive: &'a Archive,
+    task: &'a Task,
+    keep: &'a Retention,
+    catalog: Catalog,
+    now: Clocks,
+}
+
+impl<'a> Folder<'a> {
+    /// Writes the manifest of a backup whose parts are stored. The folder is read only now, because another
+    /// cluster may have written to it meanwhile.
+    pub(super) fn with_new_backup(
+        archive: &'a Archive,
+        task: &'a Task,
+        keep: &'a Retention,
+        name: &str,
+        mut manifest: Manifest,
+    ) -> Result<Self> {
+        let mut catalog = archive.catalog()?;
+        let before =
+            catalog.predecessor(&task.cluster, &task.origin).map(|before| archive.manifest(&before.name));
+        let before = before.transpose()?.flatten();
+        let has_lost_keys =
+            before.is_some_and(|before| manifest.contents().has_lost_keys_of(&before.contents()));
+        manifest.finished_at = Timestamp::now();
+        let pod = Moment(manifest.finished_at.as_millisecond());
+        let backup = manifest.as_backup(name.to_owned(), pod);
+        let (lineage, ledger) = catalog.add(backup, &task.origin, has_lost_keys, &keep.released);
+        tracing::info!(lineage = lineage.id, cause = %lineage.cause, "writing the manifest");
+        (manifest.lineage, manifest.ledger) = (Some(lineage), ledger);
+        let storage = archive.write_manifest(name, &manifest)?;
+        Ok(Self { archive, task, keep, catalog, now: Clocks { pod, operator: task.order.at, storage } })
+    }
+
+    /// Deletes the backups that have expired, and returns the state of the folder.
+    pub(super) fn clean_up(mut self) -> BackedUp {
+        let warning = self.delete_expired().err().map(|error| error.to_string());
+        let (cluster, catalog) = (&self.task.cluster, &self.catalog);
+        let findings =
+            [self.missing_pin(), self.missing_key(), self.unreadable_manifest(), self.name_from_future()];
+        BackedUp {
+            recent: catalog.newest_first().take(LISTED).map(|backup| backup.entry(cluster)).collect(),
+            warning,
+            lineage: catalog
+                .newest_first()
+                .next()
+                .map(|newest| newest.lineage.id.clone())
+                .unwrap_or_default(),
+            held: catalog.held(cluster),
+            findings: findings.into_iter().flatten().collect(),
+        }
+    }
+
+    /// Stops at the first refusal. The oldest go first, and a lock on them ends first.
+    fn delete_expired(&mut self) -> Result<()> {
+        for name in self.catalog.expired(&self.task.cluster, self.keep, self.now) {
+            self.archive.delete(&name)?;
+            self.catalog.remove(&name);
+        }
+        Ok(())
+    }
+
+    fn missing_pin(&self) -> Option<String> {
+        let name = self.keep.pinned.iter().find(|name| self.catalog.find(name).is_none())?;
+        Some(format!(
+            "the pinned backup {name} is not in {}; correct spec.backup.keep.pinned",
+            self.archive.folder
+        ))
+    }
+
+    fn missing_key(&self) -> Option<String> {
+        let has_key = |id: &str| self.archive.keys.as_ref().is_some_and(|keys| keys.has(id));
+        let lacks_key = |backup: &&Backup| backup.key_id.as_deref().is_some_and(|id| !has_key(id));
+        let mut own = self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
+        let name = &own.find(lacks_key)?.name;
+        Some(format!(
+            "backup {name} is encrypted with a key that the Secret of storage.encryption does not have; add the former \
+             key under another name"
+        ))
+    }
+
+    fn unreadable_manifest(&self) -> Option<String> {
+        let (name, why) = self.catalog.unreadable().last_key_value()?;
+        Some(format!(
+            "backup {name} cannot be read, and is not deleted ({why}); repair it or delete its folder"
+        ))
+    }
+
+    fn name_from_future(&self) -> Option<String> {
+        let names = self.archive.names().ok()?;
+        let present = self.now.pod.min(self.now.storage);
+        let is_ahead = |name: &&BackupName| Moment(name.time().as_millisecond()).since(present) > FUTURE_MS;
+        let name = names.last().filter(is_ahead)?;
+        Some(format!(
+            "backup {name} has a name from the future; check the clocks of the workers and of the storage"
+        ))
+    }
+}

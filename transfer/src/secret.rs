@@ -1,0 +1,58 @@
+//! A Secret that the Pod has mounted.
+
+use std::collections::BTreeMap;
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use valkey_cluster_core::model::transfer::secret_keys::CA;
+
+use crate::error::{Error, Result};
+
+/// The entries of a Secret. One that does not exist has none.
+pub(crate) struct Secret<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) entries: BTreeMap<String, Vec<u8>>,
+}
+
+impl Secret<'_> {
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.bytes(key).is_ok()
+    }
+
+    pub(crate) fn bytes(&self, key: &str) -> Result<&[u8]> {
+        let entry = self.entries.get(key).filter(|bytes| !bytes.trim_ascii().is_empty());
+        entry.map(Vec::as_slice).ok_or_else(|| {
+            Error::Refused(format!("the Secret {} does not exist or has no key {key}; create it", self.name))
+        })
+    }
+
+    /// Returns an entry without the newline that editors and `echo` add.
+    pub(crate) fn text(&self, key: &str) -> Result<String> {
+        Ok(String::from_utf8_lossy(self.bytes(key)?).trim_end_matches(['\r', '\n']).to_owned())
+    }
+
+    /// Returns an entry that has to fit into an HTTP header.
+    pub(crate) fn word(&self, key: &str) -> Result<String> {
+        let text = self.text(key)?;
+        if text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Ok(text);
+        }
+        Err(Error::Refused(format!("{key} of the Secret {} is not one word; correct it", self.name)))
+    }
+
+    /// Returns all entries that are not empty.
+    pub(crate) fn values(&self) -> Vec<String> {
+        self.entries.keys().filter_map(|key| self.text(key).ok()).collect()
+    }
+
+    pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>> {
+        let all: Vec<_> = CertificateDer::pem_slice_iter(self.bytes(CA)?).flatten().collect();
+        if all.is_empty() {
+            return Err(Error::Refused(format!(
+                "{CA} of the Secret {} has no certificate in PEM; correct it",
+                self.name
+            )));
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,322 @@
+//! Opens a bucket of S3, Google Cloud Storage or Azure with the identity that the spec names.
+//!
+//! Without credentials, the library would ask the metadata address of the cloud for those of the worker.
+//! That happens only for Workload Identity on GKE, which works in this way and has its own field.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::prefix::PrefixStore;
+use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
+use reqwest::Url;
+use valkey_cluster_core::model::transfer::{
+    AzureContainer, Bucket, GcsBucket, Place, Proxy, ServerSideEncryption, Storage, secret_keys,
+};
+
+use super::ObjectStorage;
+use super::answers::Connector;
+use super::failure::Failure;
+use super::retry::Contact;
+use crate::error::{Error, Result};
+use crate::secret::Secret;
+
+/// Time limit for one request. It is above the 20 s after which a node drops a reader that stalls,
+/// so that a storage that hangs for a while costs only the snapshot.
+const REQUEST: Duration = Duration::from_mins(2);
+/// The token services on the worker itself, which no proxy can reach.
+const LOCAL_HOSTS: &str = "169.254.0.0/16,fd00:ec2::23,metadata.google.internal";
+
+/// What a Pod has been given to log in with.
+pub(crate) struct Logins<'a> {
+    /// The Secret with the credentials.
+    pub(crate) storage: Option<Secret<'a>>,
+    /// The Secret with the CA.
+    pub(crate) authority: Option<Secret<'a>>,
+    /// The Secret with the login at the proxy.
+    pub(crate) proxy: Option<Secret<'a>>,
+    /// The environment, in which webhooks describe the identity of the `ServiceAccount`.
+    pub(crate) variables: &'a BTreeMap<String, String>,
+}
+
+impl Logins<'_> {
+    fn variable(&self, name: &str) -> Option<String> {
+        self.variables.get(name).filter(|value| !value.is_empty()).cloned()
+    }
+}
+
+/// Opens the folder of a storage that is no volume. It makes no request yet.
+///
+/// # Errors
+/// If a name, a URL or a Secret cannot be used.
+pub(crate) fn open_bucket(storage: &Storage, logins: &Logins<'_>) -> Result<ObjectStorage> {
+    // It fails only if a provider is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let mut client = Client {
+        options: client_options(storage.proxy.as_ref(), logins)?,
+        contact: Arc::new(Contact::default()),
+        path: &storage.path,
+        secrets: logins.storage.iter().flat_map(Secret::values).collect(),
+    };
+    let (store, with_checksums) = match &storage.place {
+        Place::S3(bucket) => {
+            let builder = s3_builder(bucket, logins, &mut client)?;
+            let with_checksums = builder.clone().with_checksum_algorithm(Checksum::SHA256);
+            (client.folder_in(builder.build())?, Some(client.folder_in(with_checksums.build())?))
+        }
+        Place::Gcs(bucket) => (client.folder_in(gcs_builder(bucket, logins, &client)?.build())?, None),
+        Place::Azure(container) => {
+            (client.folder_in(azure_builder(container, logins, &client)?.build())?, None)
+        }
+        Place::Volume(claim) => return Err(Error::Refused(format!("{claim} is a volume, and no bucket"))),
+    };
+    Ok(ObjectStorage {
+        with_checksums,
+        secrets: client.secrets,
+        ..ObjectStorage::new(store, client.contact)?
+    })
+}
+
+/// What the clients of all kinds of buckets have in common.
+struct Client<'a> {
+    options: ClientOptions,
+    contact: Arc<Contact>,
+    path: &'a str,
+    secrets: Vec<String>,
+}
+
+impl Client<'_> {
+    /// Returns the options and the connector for a storage at this URL.
+    fn for_endpoint(&self, url: &Url) -> (ClientOptions, Connector) {
+        let connector = Connector { base_url: text_of(url), contact: Arc::clone(&self.contact) };
+        (self.options.clone().with_allow_http(url.scheme() == "http"), connector)
+    }
+
+    fn folder_in(&self, bucket: object_store::Result<impl ObjectStore>) -> Result<Box<dyn ObjectStore>> {
+        let bucket =
+            bucket.map_err(|error| Failure::of(&error).into_error("open", "the storage", &self.secrets))?;
+        Ok(Box::new(PrefixStore::new(bucket, self.path)))
+    }
+}
+
+/// [`Contact`] repeats requests instead, because only it knows whether the storage has answered.
+fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+/// Returns the options of the HTTP client. The image has no file with CAs.
+fn client_options(proxy: Option<&Proxy>, logins: &Logins<'_>) -> Result<ClientOptions> {
+    let own = logins.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
+    let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST);
+    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().chain(&own) {
+        let root = Certificate::from_der(root)
+            .map_err(|error| Failure::of(&error).into_error("read", "a CA", &[]))?;
+        options = options.with_root_certificate(root);
+    }
+    let Some(proxy) = proxy else { return Ok(options) };
+    let mut url = parse_url("storage.proxy.url", &proxy.url)?;
+    if let Some(login) = &logins.proxy {
+        // A URL keeps a percent sign as it is, and the client decodes it.
+        let escaped = |key| login.text(key).map(|text| text.replace('%', "%25"));
+        let (user, password) = (escaped(secret_keys::PROXY_USER)?, escaped(secret_keys::PROXY_PASSWORD)?);
+        url.set_username(&user)
+            .and_then(|()| url.set_password(Some(&password)))
+            .map_err(|()| Error::Refused("storage.proxy.url cannot have a login; correct it".to_owned()))?;
+    }
+    Ok(options.with_proxy_url(url).with_proxy_excludes(LOCAL_HOSTS))
+}
+
+fn parse_url(field: &str, text: &str) -> Result<Url> {
+    Url::parse(text).map_err(|why| Error::Refused(format!("{field} {text:?} is no URL ({why}); correct it")))
+}
+
+fn text_of(url: &Url) -> String {
+    url.as_str().trim_end_matches('/').to_owned()
+}
+
+/// Returns a name that becomes part of a URL or a header. An object may be older than the rules of the
+/// API that refuse other characters.
+fn plain_name<'a>(field: &str, name: &'a str) -> Result<&'a str> {
+    if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte)) {
+        return Ok(name);
+    }
+    Err(Error::Refused(format!(
+        "{field} {name:?} has other characters than letters, digits, '-', '_' and '.'; correct it"
+    )))
+}
+
+fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> Result<AmazonS3Builder> {
+    let name = plain_name("storage.s3.bucket", &bucket.name)?;
+    let own_region = logins.variable("AWS_REGION");
+    // No identity in China or GovCloud can reach the default region.
+    let partition =
+        own_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
+    let region =
+        plain_name("storage.s3.region", bucket.region.as_deref().or(partition).unwrap_or("us-east-1"))?;
+    let endpoint = bucket.endpoint.clone().unwrap_or_else(|| aws_service_url("s3", region));
+    let mut url = parse_url("storage.s3.endpoint", &endpoint)?;
+    if bucket.is_virtual_hosted {
+        let host = format!("{name}.{}", url.host_str().unwrap_or_default());
+        url.set_host(Some(&host)).map_err(|_| {
+            Error::Refused(format!("{host} is no host name; set storage.s3.addressingStyle to Path"))
+        })?;
+    }
+    let (options, connector) = client.for_endpoint(&url);
+    let mut builder = AmazonS3Builder::new()
+        .with_bucket_name(name)
+        .with_region(region)
+        .with_endpoint(text_of(&url))
+        .with_virtual_hosted_style_request(bucket.is_virtual_hosted)
+        .with_client_options(options)
+        .with_http_connector(connector)
+        .with_retry(no_retries())
+        // Not every storage can delete many objects with one request.
+        .with_disable_bulk_delete(true);
+    for (key, value) in s3_identity(logins, own_region.as_deref().unwrap_or(region), &mut client.secrets)? {
+        builder = builder.with_config(key, value);
+    }
+    Ok(match &bucket.server_side_encryption {
+        None => builder,
+        Some(ServerSideEncryption::Kms(Some(key))) => builder.with_sse_kms_encryption(key),
+        Some(ServerSideEncryption::Kms(None)) => builder.with_config(encryption_setting()?, "aws:kms"),
+        Some(ServerSideEncryption::StorageKey) => builder.with_config(encryption_setting()?, "AES256"),
+    })
+}
+
+/// The library does not export the type of this key.
+fn encryption_setting() -> Result<AmazonS3ConfigKey> {
+    "aws_server_side_encryption"
+        .parse()
+        .map_err(|error| Failure::of(&error).into_error("open", "the storage", &[]))
+}
+
+fn aws_service_url(service: &str, region: &str) -> String {
+    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+    format!("https://{service}.{region}.{domain}")
+}
+
+/// Returns the settings for an access key, IAM roles for service accounts, or EKS Pod Identity.
+fn s3_identity(
+    logins: &Logins<'_>,
+    own_region: &str,
+    secrets: &mut Vec<String>,
+) -> Result<Vec<(AmazonS3ConfigKey, String)>> {
+    use AmazonS3ConfigKey as Key;
+    if let Some(login) = &logins.storage {
+        let mut settings = vec![
+            (Key::AccessKeyId, login.word(secret_keys::S3_KEY_ID)?),
+            (Key::SecretAccessKey, login.text(secret_keys::S3_SECRET)?),
+        ];
+        if login.has(secret_keys::S3_TOKEN) {
+            settings.push((Key::Token, login.word(secret_keys::S3_TOKEN)?));
+        }
+        return Ok(settings);
+    }
+    let pair = |first, second| logins.variable(first).zip(logins.variable(second));
+    if let Some((token_file, role)) = pair("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN") {
+        secrets.extend(std::fs::read_to_string(&token_file).ok().filter(|token| !token.is_empty()));
+        let service =
+            logins.variable("AWS_ENDPOINT_URL_STS").unwrap_or_else(|| aws_service_url("sts", own_region));
+        return Ok(vec![
+            (Key::WebIdentityTokenFile, token_file),
+            (Key::RoleArn, role),
+            (Key::StsEndpoint, service),
+        ]);
+    }
+    let (token_file, agent) =
+        pair("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI")
+            .ok_or_else(|| no_credentials("storage.s3.secretName, or a serviceAccountName with a role"))?;
+    Ok(vec![(Key::ContainerAuthorizationTokenFile, token_file), (Key::ContainerCredentialsFullUri, agent)])
+}
+
+fn no_credentials(remedy: &str) -> Error {
+    Error::Refused(format!("there are no credentials for the bucket; set {remedy}"))
+}
+
+fn gcs_builder(
+    bucket: &GcsBucket,
+    logins: &Logins<'_>,
+    client: &Client<'_>,
+) -> Result<GoogleCloudStorageBuilder> {
+    let url = parse_url(
+        "storage.gcs.endpoint",
+        bucket.endpoint.as_deref().unwrap_or("https://storage.googleapis.com"),
+    )?;
+    let (options, connector) = client.for_endpoint(&url);
+    let builder = GoogleCloudStorageBuilder::new()
+        .with_bucket_name(plain_name("storage.gcs.bucket", &bucket.name)?)
+        .with_base_url(&text_of(&url))
+        .with_client_options(options)
+        .with_http_connector(connector)
+        .with_retry(no_retries());
+    Ok(match &logins.storage {
+        Some(login) => builder.with_service_account_key(login.text(secret_keys::GCS_KEY_FILE)?),
+        None => builder,
+    })
+}
+
+fn azure_builder(
+    container: &AzureContainer,
+    logins: &Logins<'_>,
+    client: &Client<'_>,
+) -> Result<MicrosoftAzureBuilder> {
+    let account = plain_name("storage.azure.account", &container.account)?;
+    let endpoint =
+        container.endpoint.clone().unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
+    let url = parse_url("storage.azure.endpoint", &endpoint)?;
+    let (options, connector) = client.for_endpoint(&url);
+    let builder = MicrosoftAzureBuilder::new()
+        .with_account(account)
+        .with_container_name(plain_name("storage.azure.container", &container.name)?)
+        .with_endpoint(text_of(&url))
+        .with_client_options(options)
+        .with_http_connector(connector)
+        .with_retry(no_retries());
+    match &logins.storage {
+        Some(login) if login.has(secret_keys::AZURE_SAS) && !login.has(secret_keys::AZURE_KEY) => Ok(builder
+            .with_credential_type("sas_token")
+            .with_config(AzureConfigKey::SasKey, login.word(secret_keys::AZURE_SAS)?)),
+        Some(login) => Ok(builder
+            .with_credential_type("access_key")
+            .with_access_key(login.word(secret_keys::AZURE_KEY)?)),
+        None => with_workload_identity(builder, logins).ok_or_else(|| {
+            no_credentials(
+                "storage.azure.secretName, or a serviceAccountName with Microsoft Entra Workload ID",
+            )
+        }),
+    }
+}
+
+fn with_workload_identity(
+    builder: MicrosoftAzureBuilder,
+    logins: &Logins<'_>,
+) -> Option<MicrosoftAzureBuilder> {
+    let builder = builder
+        .with_credential_type("workload_identity")
+        .with_client_id(logins.variable("AZURE_CLIENT_ID")?)
+        .with_tenant_id(logins.variable("AZURE_TENANT_ID")?)
+        .with_federated_token_file(logins.variable("AZURE_FEDERATED_TOKEN_FILE")?);
+    // The webhook ends it with a slash, and the library adds one.
+    Some(match logins.variable("AZURE_AUTHORITY_HOST") {
+        Some(authority) => builder.with_authority_host(authority.trim_end_matches('/')),
+        None => builder,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_token_service_is_that_of_the_region_of_the_pod() {
+        let variables = [("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), ("AWS_ROLE_ARN", "role")];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let logins = Logins { storage: None, authority: None, proxy: None, variables: &variables };
+        let service = |region| s3_identity(&logins, region, &mut Vec::new()).unwrap().pop().unwrap().1;
+        assert_eq!(service("eu-central-1"), "https://sts.eu-central-1.amazonaws.com");
+        assert_eq!(service("cn-north-1"), "https://sts.cn-north-1.amazonaws.com.cn");
+    }
+}

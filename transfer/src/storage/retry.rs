@@ -1,0 +1,106 @@
+//! Repeats requests: briefly while the address may be wrong, and for minutes once the storage has
+//! answered.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::failure::Failure;
+
+/// How long the first answer may take. With the start of the Pod, a wrong address is named within 15 s.
+const FIRST_CONTACT: Duration = Duration::from_secs(9);
+/// How long one request is repeated after that.
+const PATIENCE: Duration = Duration::from_mins(5);
+/// The pause after the first failure. It doubles with each further one.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// The longest pause. A node waits only 20 s for the reader of its snapshot.
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// Whether the storage has answered.
+#[derive(Debug, Default)]
+pub(super) struct Contact(AtomicBool);
+
+impl Contact {
+    pub(super) fn established() -> Self {
+        Self(AtomicBool::new(true))
+    }
+
+    pub(super) fn establish(&self) {
+        self.0.store(true, Relaxed);
+    }
+
+    fn is_established(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+
+    /// Makes a request until it succeeds, fails for good, or has run out of time.
+    pub(super) async fn repeat<T>(
+        &self,
+        request: impl AsyncFn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (began, mut pause, mut last) = (Instant::now(), FIRST_PAUSE, Failure::silence());
+        loop {
+            let failure = tokio::select! {
+                biased;
+                () = self.miss(began + FIRST_CONTACT) => return Err(last),
+                result = request() => match result {
+                    Ok(result) => return Ok(result),
+                    Err(failure) => failure,
+                },
+            };
+            if !failure.may_pass(self.is_established()) {
+                return Err(failure);
+            }
+            if began.elapsed() >= PATIENCE {
+                // The requests that clean up afterwards do not wait as long again.
+                self.0.store(false, Relaxed);
+                return Err(failure);
+            }
+            tracing::warn!(failure = failure.summary(), ?pause, "repeating a request to the storage");
+            sleep(pause).await;
+            (pause, last) = (LONGEST_PAUSE.min(pause * 2), failure);
+        }
+    }
+
+    /// Returns at this time if the storage has not answered by then, and otherwise never.
+    async fn miss(&self, deadline: Instant) {
+        sleep_until(deadline).await;
+        if self.is_established() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Makes a request that takes so long, and fails until that time. Returns whether it has succeeded, and
+    /// after how many seconds.
+    async fn outcome(contact: &Contact, takes: Duration, fails_for: Duration) -> (bool, u64) {
+        let began = Instant::now();
+        let request = async || {
+            let fails = began.elapsed() < fails_for;
+            sleep(takes).await;
+            if fails { Err(Failure::silence()) } else { Ok(()) }
+        };
+        (contact.repeat(request).await.is_ok(), began.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wrong_address_is_given_up_within_seconds_even_if_it_hangs() {
+        for takes in [Duration::ZERO, Duration::from_mins(2)] {
+            assert_eq!(outcome(&Contact::default(), takes, Duration::MAX).await, (false, 9));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_storage_that_has_answered_may_fail_for_minutes_and_slowly() {
+        let contact = Contact::established();
+        assert_eq!(outcome(&contact, Duration::ZERO, Duration::from_mins(4)).await, (true, 241));
+        assert_eq!(outcome(&contact, Duration::from_secs(6), Duration::from_secs(1)).await, (true, 12));
+        assert_eq!(outcome(&contact, Duration::ZERO, Duration::MAX).await, (false, 301));
+        assert_eq!(outcome(&contact, Duration::ZERO, Duration::MAX).await, (false, 9));
+    }
+}

@@ -1,0 +1,256 @@
+//! Buckets as they really are: slow, failing now and then, and with rules of their own.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+
+use valkey_cluster_core::model::transfer::Consistency::Shard;
+use valkey_cluster_core::model::transfer::{
+    self, AzureContainer, GcsBucket, Place, Proxy, ServerSideEncryption, Storage, secret_keys,
+};
+use valkey_cluster_core::resources::pod::transfer::folders;
+use valkey_cluster_transfer::archive::Archive;
+
+use crate::support::bucket::{
+    BUCKET, Bucket, Fault, Request, SECRET_KEY, s3_bucket, s3_login, s3_storage, storage_in,
+};
+use crate::support::{
+    Cluster, Secrets, assert_equal, assert_refused, back_up, clusters, contents, count, fill_parts, restore,
+    valkey, wait_until,
+};
+
+/// Writes, lists, reads and deletes a file.
+#[track_caller]
+pub(crate) fn assert_usable(archive: &Archive) {
+    let storage = &archive.storage;
+    storage.put("a/0/file", b"content".to_vec()).unwrap();
+    assert!(storage.folders().unwrap().contains(&"a".to_owned()));
+    assert_eq!(storage.get("a/0/file").unwrap().unwrap().bytes, b"content");
+    storage.delete("a/other").unwrap();
+    storage.delete_folder("a").unwrap();
+    assert_eq!(storage.get("a/0/file").unwrap(), None);
+}
+
+/// Returns a bucket without faults, and the requests that it has had.
+fn recording() -> (Bucket, Arc<Mutex<Vec<Request>>>) {
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&requests);
+    let bucket = Bucket::start(move |request| {
+        seen.lock().unwrap().push(request.clone());
+        None
+    });
+    (bucket, requests)
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_backup_and_a_restore_outlast_a_failure_of_each_request() {
+    let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
+    fill_parts(&source);
+    let (attempts, failures) = (Mutex::new(BTreeMap::new()), AtomicUsize::new(0));
+    let bucket = Bucket::start(move |request| {
+        let mut attempts = attempts.lock().unwrap();
+        let has_failed = attempts.entry(format!("{} {}", request.method, request.url)).or_insert(false);
+        *has_failed = !*has_failed;
+        let kinds = [
+            Fault::error(503, "SlowDown"),
+            Fault::Reset,
+            Fault::Reply(502, "<html>".to_owned()),
+            Fault::BrokenBody,
+        ];
+        let usable = if request.is("GET", ".zst") { 4 } else { 3 };
+        has_failed.then(|| kinds[failures.fetch_add(1, SeqCst) % usable].clone())
+    });
+    back_up(&source.task(), &bucket.archive(), Shard).unwrap();
+    assert!(source.primaries.iter().all(|primary| count(primary, "total_forks") == 1));
+    restore(&target.task(), &bucket.archive()).unwrap();
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn later_parts_do_not_wait_for_a_slow_one() {
+    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    fill_parts(&source);
+    let (is_uploaded, is_downloaded) = (AtomicBool::new(false), AtomicBool::new(false));
+    let bucket = Bucket::start(move |request| {
+        for (method, later, has_come) in
+            [("PUT", "000005.zst", &is_uploaded), ("GET", "000003.zst", &is_downloaded)]
+        {
+            has_come.fetch_or(request.is(method, later), SeqCst);
+            if request.is(method, "000000.zst") {
+                wait_until("a later part is requested", || has_come.load(SeqCst));
+            }
+        }
+        None
+    });
+    assert_eq!(back_up(&source.task(), &bucket.archive(), Shard).unwrap().recent[0].keys, 48);
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_storage_that_changes_a_byte_fails_the_backup_and_loses_no_older_one() {
+    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let changed = Arc::new(Mutex::new("nothing"));
+    let of_rule = Arc::clone(&changed);
+    let bucket = Bucket::start(move |request| {
+        request.is("PUT", *of_rule.lock().unwrap()).then_some(Fault::ChangedByte)
+    });
+    let make = || {
+        source.wait_for_forks();
+        back_up(&source.task(), &bucket.archive(), Shard)
+    };
+    let (_, good) = (make().unwrap(), make().unwrap().recent);
+    for file in [".zst", "manifest.json"] {
+        *changed.lock().unwrap() = file;
+        assert_refused(make(), "could not be read back as it was written");
+        let catalog = bucket.archive().catalog().unwrap();
+        assert!(catalog.newest_first().map(|backup| &backup.name).eq(good.iter().map(|backup| &backup.name)));
+        assert_eq!(bucket.count_objects(), 4);
+    }
+}
+
+#[test]
+fn uploads_have_a_checksum_for_object_lock_unless_the_storage_rejects_it() {
+    let has_checksum = |request: &Request| request.headers.contains_key("x-amz-checksum-sha256");
+    let locked = Bucket::start(move |r| {
+        (r.method == "PUT" && !has_checksum(r)).then(|| Fault::error(400, "InvalidRequest"))
+    });
+    assert_usable(&locked.archive());
+    let rejections = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&rejections);
+    let simple = Bucket::start(move |request| {
+        has_checksum(request)
+            .then(|| counter.fetch_add(1, SeqCst))
+            .map(|_| Fault::error(501, "NotImplemented"))
+    });
+    let archive = simple.archive();
+    assert_usable(&archive);
+    assert_usable(&archive);
+    assert_eq!(rejections.load(SeqCst), 1);
+}
+
+#[test]
+fn uploads_request_the_server_side_encryption_of_the_spec() {
+    for (encryption, algorithm, key) in [
+        (ServerSideEncryption::Kms(Some("alias/backups".to_owned())), "aws:kms", Some("alias/backups")),
+        (ServerSideEncryption::Kms(None), "aws:kms", None),
+        (ServerSideEncryption::StorageKey, "AES256", None),
+    ] {
+        let (bucket, requests) = recording();
+        let settings =
+            transfer::Bucket { server_side_encryption: Some(encryption), ..s3_bucket(&bucket.endpoint) };
+        assert_usable(&s3_login().open(&s3_storage(settings)).unwrap());
+        let upload = &requests.lock().unwrap()[0].headers;
+        assert_eq!(upload["x-amz-server-side-encryption"], algorithm);
+        assert_eq!(upload.get("x-amz-server-side-encryption-aws-kms-key-id").map(String::as_str), key);
+    }
+}
+
+/// Only the proxy, which is on loopback, is given the host name.
+#[test]
+fn a_virtual_hosted_bucket_is_reached_through_a_proxy_with_a_login() {
+    let (proxy, requests) = recording();
+    let bucket = transfer::Bucket { is_virtual_hosted: true, ..s3_bucket("http://s3.localhost:9") };
+    let proxy = Some(Proxy { url: proxy.endpoint.clone(), secret: Some("proxy".to_owned()) });
+    let pod = s3_login().with_file(folders::PROXY, secret_keys::PROXY_USER, "me\n");
+    let pod = pod.with_file(folders::PROXY, secret_keys::PROXY_PASSWORD, "p@ss/%41");
+    assert_usable(&pod.open(&Storage { proxy, ..s3_storage(bucket) }).unwrap());
+    let upload = &requests.lock().unwrap()[0];
+    assert_eq!(upload.url.as_str(), "http://backups.s3.localhost:9/shop/cache/a/0/file");
+    assert_eq!(upload.headers["proxy-authorization"], "Basic bWU6cEBzcy8lNDE=");
+}
+
+#[test]
+fn a_bucket_of_google_is_used_with_a_key_file() {
+    let (server, _) = recording();
+    let key = r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
+    let (name, endpoint, secret) = (BUCKET.to_owned(), Some(server.endpoint), Some("key".to_owned()));
+    let storage = storage_in(Place::Gcs(GcsBucket { name, endpoint, secret, ca_secret: None }));
+    assert_usable(
+        &Secrets::new().with_file(folders::LOGIN, secret_keys::GCS_KEY_FILE, key).open(&storage).unwrap(),
+    );
+    assert_refused(
+        Secrets::new().open(&storage).map(drop),
+        "the Secret key does not exist or has no key key.json",
+    );
+}
+
+#[test]
+fn a_container_of_azure_is_used_with_the_token_of_the_service_account() {
+    let server = Bucket::start(|request| {
+        if request.is("POST", "/tenant/oauth2/v2.0/token") {
+            return Some(Fault::Reply(200, r#"{"access_token": "granted", "expires_in": 3600}"#.to_owned()));
+        }
+        (request.headers["authorization"] != "Bearer granted")
+            .then(|| Fault::error(403, "AuthenticationFailed"))
+    });
+    let (account, name, endpoint) = ("account".to_owned(), BUCKET.to_owned(), Some(server.endpoint.clone()));
+    let storage =
+        storage_in(Place::Azure(AzureContainer { account, name, endpoint, ..AzureContainer::default() }));
+    let pod = Secrets::new().with_file("identity", "token", "federated");
+    assert_refused(pod.open(&storage).map(drop), "there are no credentials");
+    let file = pod.path("identity").join("token");
+    let pod = pod
+        .with_variable("AZURE_FEDERATED_TOKEN_FILE", file.to_str().unwrap())
+        .with_variable("AZURE_AUTHORITY_HOST", &format!("{}/", server.endpoint))
+        .with_variable("AZURE_TENANT_ID", "tenant")
+        .with_variable("AZURE_CLIENT_ID", "client");
+    pod.open(&storage).unwrap().storage.put("file", b"content".to_vec()).unwrap();
+    assert_eq!(server.count_objects(), 1);
+}
+
+#[test]
+fn each_refusal_is_one_sentence_with_a_remedy_and_without_a_secret() {
+    let echo = format!(
+        "<Error><Code>SignatureDoesNotMatch</Code><Message>No {SECRET_KEY}\nhere</Message><Body>x</Body></Error>"
+    );
+    for (fault, sentence) in [
+        (
+            Fault::error(404, "NoSuchBucket"),
+            "(404 Not Found, NoSuchBucket, It says why); create the bucket or container, or correct its name",
+        ),
+        (
+            Fault::Reply(403, echo),
+            "(403 Forbidden, SignatureDoesNotMatch, No …); check the credentials in the Secret",
+        ),
+        (
+            Fault::error(403, "AccessDenied"),
+            "(403 Forbidden, AccessDenied, It says why); allow the credentials to read objects",
+        ),
+        (
+            Fault::error(301, "PermanentRedirect"),
+            "(301 Moved Permanently, PermanentRedirect, It says why); check storage.s3.region",
+        ),
+        (
+            Fault::Reply(405, "<html><body>No</body></html>".to_owned()),
+            "(405 Method Not Allowed); check the endpoint and the settings of the bucket",
+        ),
+    ] {
+        let bucket = Bucket::start(move |_| Some(fault.clone()));
+        let host = bucket.endpoint.trim_start_matches("http://");
+        let error = bucket.archive().storage.get("file").unwrap_err().to_string();
+        assert_eq!(error, format!("{host} has refused to read file {sentence}"));
+    }
+}
+
+#[test]
+fn a_name_or_a_secret_that_cannot_be_sent_is_refused_before_any_request() {
+    let (server, requests) = recording();
+    let usual = || s3_bucket(&server.endpoint);
+    for (bucket, words) in [
+        (transfer::Bucket { name: "my bucket".to_owned(), ..usual() }, "storage.s3.bucket \"my bucket\""),
+        (transfer::Bucket { name: "s3://b".to_owned(), ..usual() }, "storage.s3.bucket"),
+        (transfer::Bucket { region: Some("eu\n".to_owned()), ..usual() }, "storage.s3.region"),
+        (transfer::Bucket { is_virtual_hosted: true, ..usual() }, "set storage.s3.addressingStyle to Path"),
+        (s3_bucket("http://127.0.0.1:99999"), "is no URL"),
+    ] {
+        assert_refused(s3_login().open(&s3_storage(bucket)).map(drop), words);
+    }
+    let pod = s3_login().with_file(folders::LOGIN, secret_keys::S3_TOKEN, "two\nlines");
+    assert_refused(
+        pod.open(&s3_storage(usual())).map(drop),
+        "AWS_SESSION_TOKEN of the Secret key is not one word",
+    );
+    assert!(requests.lock().unwrap().is_empty());
+}

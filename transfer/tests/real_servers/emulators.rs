@@ -1,0 +1,180 @@
+//! Backups in the emulators of Azure Blob Storage and Google Cloud Storage. `just emulators` installs
+//! them and runs these tests.
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+
+use valkey_cluster_core::model::transfer::Consistency::Shard;
+use valkey_cluster_core::model::transfer::{AzureContainer, GcsBucket, Place, secret_keys};
+use valkey_cluster_core::resources::pod::transfer::folders;
+use valkey_cluster_transfer::archive::Archive;
+
+use crate::buckets::assert_usable;
+use crate::support::bucket::{BUCKET, read_request, storage_in};
+use crate::support::{
+    Cluster, Secrets, assert_equal, assert_refused, back_up, clusters, contents, fill, fill_parts, restore,
+    valkey, wait_until,
+};
+
+/// Creates the container, and prints a shared access signature for it.
+const PREPARE_CONTAINER: &str = "
+const {BlobServiceClient, StorageSharedKeyCredential, ContainerSASPermissions} = require('@azure/storage-blob');
+const [url, key, name] = process.argv.slice(1);
+const container = new BlobServiceClient(url, new StorageSharedKeyCredential('account', key)).getContainerClient(name);
+const terms = {permissions: ContainerSASPermissions.parse('rwdl'), expiresOn: new Date(Date.now() + 3600e3)};
+container.create().then(() => container.generateSasUrl(terms)).then(url => console.log(url.split('?')[1]));";
+
+struct Emulator(Child);
+
+impl Emulator {
+    /// Starts a program of the folder `EMULATORS` with the arguments for a free port. Also returns its URL.
+    fn start(program: &str, prepare: impl FnOnce(&mut Command, u16) -> &mut Command) -> (Self, String) {
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let mut command = Command::new(format!("{}/{program}", installed()));
+        let child = prepare(&mut command, address.port()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let emulator = Self(child.unwrap());
+        wait_until("the emulator listens", || TcpStream::connect(address).is_ok());
+        (emulator, format!("http://{address}"))
+    }
+}
+
+impl Drop for Emulator {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+/// Returns the URL of a relay to fake-gcs-server. That emulator takes an upload by the XML API only from a
+/// signed URL, and answers it without an `ETag`. The relay adds both, and changes nothing else.
+fn relay_to(emulator: &str) -> String {
+    let (listener, host) = (TcpListener::bind("127.0.0.1:0").unwrap(), emulator.replace("http://", ""));
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let pass_on = move |client: TcpStream| -> io::Result<u64> {
+        let mut client = BufReader::new(client);
+        let (mut request, body) = read_request(&mut client)?;
+        if request.method == "PUT" {
+            request.url.set_query(Some("X-Goog-Algorithm=GOOG4-RSA-SHA256"));
+        }
+        request
+            .headers
+            .extend([("host", &*host), ("connection", "close")].map(|(k, v)| (k.to_owned(), v.to_owned())));
+        let mut server = TcpStream::connect(&host)?;
+        write!(
+            server,
+            "{} {}?{} HTTP/1.1\r\n",
+            request.method,
+            request.url.path(),
+            request.url.query().unwrap_or("")
+        )?;
+        for (name, value) in &request.headers {
+            write!(server, "{name}: {value}\r\n")?;
+        }
+        server.write_all(&[b"\r\n", &body[..]].concat())?;
+        let (mut server, mut status) = (BufReader::new(server), String::new());
+        server.read_line(&mut status)?;
+        let tag = if request.method == "PUT" { "ETag: \"0\"\r\n" } else { "" };
+        write!(client.get_mut(), "{status}{tag}")?;
+        io::copy(&mut server, client.get_mut())
+    };
+    std::thread::spawn(move || listener.incoming().flatten().for_each(|client| drop(pass_on(client))));
+    url
+}
+
+fn installed() -> String {
+    std::env::var("EMULATORS").expect("EMULATORS must name the folder that `just emulators` fills")
+}
+
+fn output_of(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Makes three backups, of which one expires, and restores the newest.
+fn assert_round_trip(archive: &Archive) {
+    assert_usable(archive);
+    let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
+    fill(&source);
+    fill_parts(&source);
+    for listed in [1, 2, 2] {
+        source.wait_for_forks();
+        let made = back_up(&source.task(), archive, Shard).unwrap();
+        assert_eq!((made.recent.len(), made.warning, made.findings), (listed, None, Vec::new()));
+    }
+    assert_eq!(archive.storage.folders().unwrap().len(), 2);
+    restore(&target.task(), archive).unwrap();
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and EMULATORS"]
+fn by_hand_emulator_of_azure() {
+    let key = "YSBrZXkgb2YgdGhlc2UgdGVzdHM=";
+    let (_azurite, url) = Emulator::start("node_modules/.bin/azurite-blob", |command, port| {
+        command.env("AZURITE_ACCOUNTS", format!("account:{key}"));
+        command.args(["--inMemoryPersistence", "--disableTelemetry", "--skipApiVersionCheck", "--silent"]);
+        command.args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()])
+    });
+    let endpoint = format!("{url}/account");
+    let open = |container: &str, entry, value: &str| {
+        let (account, name, secret) = ("account".to_owned(), container.to_owned(), Some("key".to_owned()));
+        let place =
+            AzureContainer { account, name, endpoint: Some(endpoint.clone()), secret, ca_secret: None };
+        let pod = Secrets::new().with_default_memory().with_file(folders::LOGIN, entry, value);
+        pod.open(&storage_in(Place::Azure(place))).unwrap()
+    };
+    let prepare = |container| {
+        output_of(Command::new("node").current_dir(installed()).args([
+            "-e",
+            PREPARE_CONTAINER,
+            &endpoint,
+            key,
+            container,
+        ]))
+    };
+    assert_refused(
+        open(BUCKET, secret_keys::AZURE_KEY, key).storage.folders(),
+        "create the bucket or container",
+    );
+    prepare(BUCKET);
+    assert_refused(open(BUCKET, secret_keys::AZURE_KEY, "d3Jvbmc=").storage.folders(), "403 Forbidden");
+    assert_round_trip(&open(BUCKET, secret_keys::AZURE_KEY, key));
+    assert_round_trip(&open("signed", secret_keys::AZURE_SAS, &prepare("signed")));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and EMULATORS"]
+fn by_hand_emulator_of_google() {
+    let data = tempfile::tempdir().unwrap();
+    std::fs::create_dir(data.path().join(BUCKET)).unwrap();
+    let (_server, url) = Emulator::start("fake-gcs-server", |command, port| {
+        command.args([
+            "-scheme",
+            "http",
+            "-backend",
+            "memory",
+            "-host",
+            "127.0.0.1",
+            "-port",
+            &port.to_string(),
+        ]);
+        command.args(["-public-host", &format!("127.0.0.1:{port}"), "-data"]).arg(data.path())
+    });
+    // The client signs its own token with this key, and asks no token service.
+    let private_key = output_of(Command::new("openssl").args(["genpkey", "-algorithm", "RSA"]));
+    let key = serde_json::json!({ "private_key": private_key, "private_key_id": "id", "client_email": "me@example.com" });
+    let place = GcsBucket {
+        name: BUCKET.to_owned(),
+        endpoint: Some(relay_to(&url)),
+        secret: Some("key".to_owned()),
+        ca_secret: None,
+    };
+    let pod = Secrets::new().with_default_memory().with_file(
+        folders::LOGIN,
+        secret_keys::GCS_KEY_FILE,
+        &key.to_string(),
+    );
+    assert_round_trip(&pod.open(&storage_in(Place::Gcs(place))).unwrap());
+}

@@ -1,0 +1,208 @@
+//! A bucket in memory, behind the part of the XML API that S3 and Google Cloud Storage share. It also
+//! acts as its own HTTP proxy. A rule of the test sees each request, and may make it fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use jiff::Timestamp;
+use reqwest::Url;
+use valkey_cluster_core::model::transfer::{self, Place, Storage, secret_keys};
+use valkey_cluster_core::resources::pod::transfer::folders;
+use valkey_cluster_transfer::archive::Archive;
+
+use super::Secrets;
+
+/// The name of the bucket.
+pub(crate) const BUCKET: &str = "backups";
+/// The secret of the access key.
+pub(crate) const SECRET_KEY: &str = "secret-of-the-test";
+
+/// A request without its body.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(crate) method: String,
+    pub(crate) url: Url,
+    /// By their names in lower case.
+    pub(crate) headers: BTreeMap<String, String>,
+}
+
+impl Request {
+    pub(crate) fn is(&self, method: &str, end_of_path: &str) -> bool {
+        self.method == method && self.url.path().ends_with(end_of_path)
+    }
+
+    fn key(&self) -> String {
+        let path = self.url.path().replace("%2F", "/").replace("%2D", "-").replace("%2E", ".");
+        path.strip_prefix(&format!("/{BUCKET}")).unwrap_or(&path).trim_start_matches('/').to_owned()
+    }
+}
+
+/// What happens to a request instead of the usual.
+#[derive(Clone, Debug)]
+pub(crate) enum Fault {
+    /// This status with this body.
+    Reply(u16, String),
+    /// The connection is closed without a response.
+    Reset,
+    /// The connection is closed in the middle of the response.
+    BrokenBody,
+    /// An upload is stored with one other byte.
+    ChangedByte,
+}
+
+impl Fault {
+    /// Returns an error as S3 sends it.
+    pub(crate) fn error(status: u16, code: &str) -> Self {
+        Self::Reply(
+            status,
+            format!(
+                "<?xml version=\"1.0\"?>\n<Error><Code>{code}</Code><Message>It says why.</Message></Error>"
+            ),
+        )
+    }
+}
+
+type Objects = BTreeMap<String, (Arc<Vec<u8>>, Timestamp)>;
+type Rule = dyn Fn(&Request) -> Option<Fault> + Send + Sync;
+
+/// A server on loopback. It runs until the tests end.
+pub(crate) struct Bucket {
+    pub(crate) endpoint: String,
+    objects: Arc<Mutex<Objects>>,
+}
+
+impl Bucket {
+    pub(crate) fn start(rule: impl Fn(&Request) -> Option<Fault> + Send + Sync + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let this =
+            Self { endpoint: format!("http://{}", listener.local_addr().unwrap()), objects: Arc::default() };
+        let (objects, rule) = (Arc::clone(&this.objects), Arc::new(rule));
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let (objects, rule) = (Arc::clone(&objects), Arc::clone(&rule));
+                std::thread::spawn(move || serve(stream, &objects, &*rule));
+            }
+        });
+        this
+    }
+
+    /// Opens its folder as a Pod with the default memory does.
+    pub(crate) fn archive(&self) -> Archive {
+        s3_login().open(&s3_storage(s3_bucket(&self.endpoint))).unwrap()
+    }
+
+    pub(crate) fn count_objects(&self) -> usize {
+        self.objects.lock().unwrap().len()
+    }
+
+    pub(crate) fn clear(&self) {
+        self.objects.lock().unwrap().clear();
+    }
+}
+
+pub(crate) fn s3_bucket(endpoint: &str) -> transfer::Bucket {
+    let (name, endpoint, secret) = (BUCKET.to_owned(), Some(endpoint.to_owned()), Some("key".to_owned()));
+    transfer::Bucket { name, endpoint, secret, ..transfer::Bucket::default() }
+}
+
+pub(crate) fn s3_storage(bucket: transfer::Bucket) -> Storage {
+    storage_in(Place::S3(bucket))
+}
+
+pub(crate) fn storage_in(place: Place) -> Storage {
+    Storage { place, path: "shop/cache".to_owned(), key_secret: None, proxy: None }
+}
+
+pub(crate) fn s3_login() -> Secrets {
+    let pod = Secrets::new().with_default_memory().with_file(folders::LOGIN, secret_keys::S3_KEY_ID, "id");
+    pod.with_file(folders::LOGIN, secret_keys::S3_SECRET, SECRET_KEY)
+}
+
+fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let mut stream = BufReader::new(stream);
+    loop {
+        let (request, mut body) = read_request(&mut stream)?;
+        let fault = rule(&request);
+        if let Some(Fault::ChangedByte) = fault {
+            body[5] ^= 1;
+        }
+        let (status, body, modified) = match &fault {
+            Some(Fault::Reset) => return Ok(()),
+            Some(Fault::Reply(status, text)) => {
+                (*status, Arc::new(text.clone().into_bytes()), Timestamp::now())
+            }
+            _ => answer(&request, body, &mut objects.lock().unwrap()),
+        };
+        let (length, modified) = (body.len(), modified.strftime("%a, %d %b %Y %H:%M:%S GMT"));
+        let head = format!(
+            "HTTP/1.1 {status} -\r\nContent-Length: {length}\r\nETag: \"0\"\r\nLast-Modified: {modified}\r\n\r\n"
+        );
+        stream.get_mut().write_all(head.as_bytes())?;
+        if let Some(Fault::BrokenBody) = fault {
+            return stream.get_mut().write_all(&body[..length / 2]);
+        }
+        stream.get_mut().write_all(&body)?;
+    }
+}
+
+pub(crate) fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(Request, Vec<u8>)> {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        if stream.read_until(b'\n', &mut head)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    let mut headers = [httparse::EMPTY_HEADER; 32];
+    let mut parsed = httparse::Request::new(&mut headers);
+    parsed.parse(&head).unwrap();
+    let header = |header: &httparse::Header<'_>| {
+        (header.name.to_lowercase(), String::from_utf8_lossy(header.value).into_owned())
+    };
+    let headers: BTreeMap<String, String> = parsed.headers.iter().map(header).collect();
+    let url = Url::parse(&format!("http://{}", headers["host"])).unwrap().join(parsed.path.unwrap()).unwrap();
+    let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
+    stream.read_exact(&mut body)?;
+    Ok((Request { method: parsed.method.unwrap().to_owned(), url, headers }, body))
+}
+
+/// Returns the status, the body, and the time of the object.
+fn answer(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u16, Arc<Vec<u8>>, Timestamp) {
+    let (key, now) = (request.key(), Timestamp::now());
+    match request.method.as_str() {
+        "PUT" => {
+            objects.insert(key, (Arc::new(body), now));
+            (200, Arc::default(), now)
+        }
+        "DELETE" => (objects.remove(&key).map_or(404, |_| 204), Arc::default(), now),
+        _ if key.is_empty() => (200, Arc::new(listing(request, objects).into_bytes()), now),
+        _ => {
+            objects.get(&key).map_or((404, Arc::default(), now), |(bytes, at)| (200, Arc::clone(bytes), *at))
+        }
+    }
+}
+
+fn listing(request: &Request, objects: &Objects) -> String {
+    let query: BTreeMap<_, _> = request.url.query_pairs().collect();
+    let (prefix, mut folders, mut xml) = (&*query["prefix"], BTreeSet::new(), String::new());
+    for (key, (bytes, at)) in objects {
+        let Some(rest) = key.strip_prefix(prefix) else { continue };
+        if let Some((folder, _)) = rest.split_once('/').filter(|_| query.contains_key("delimiter")) {
+            folders.insert(folder);
+        } else {
+            let size = bytes.len();
+            write!(
+                xml,
+                "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{at}</LastModified></Contents>"
+            )
+            .unwrap();
+        }
+    }
+    for folder in folders {
+        write!(xml, "<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>").unwrap();
+    }
+    format!("<ListBucketResult>{xml}</ListBucketResult>")
+}
