@@ -28,7 +28,7 @@ pub(super) async fn publish(
     mut report: Report,
     memory: &mut ClusterMemory,
 ) -> Result<()> {
-    memory.published.keep_last_loss(&mut report.status);
+    memory.published.keep_last_loss(cr, &mut report.status);
     for result in results {
         publish_result(ctx, cr, result);
     }

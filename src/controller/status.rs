@@ -21,6 +21,7 @@ use crate::report::recorded_state;
 use crate::resources::labels;
 use crate::state::ClusterMemory;
 use crate::state::context::{Backoff, Ctx};
+use crate::state::installed_crd::InstalledCrd;
 use crate::state::status_queue::StatusQueue;
 use crate::util::mutex::lock;
 
@@ -131,39 +132,22 @@ async fn write_status(
     wanted: &ValkeyClusterStatus,
     queue: &StatusQueue,
 ) -> Result<bool> {
-    let (now, refused_at) = (ctx.clock.now(), *lock(&ctx.crd_outdated));
-    if refused_at.is_none_or(|at| now.since(at) >= WHOLE_AGAIN_MS) {
-        match apply_status(ctx, cr, wanted, queue).await {
-            Err(Error::Kube(error)) if is_not_declared(&error) => {
-                if lock(&ctx.crd_outdated).replace(now).is_none() {
+    let now = ctx.clock.now();
+    let recent = lock(&ctx.crd_outdated).filter(|(refused_at, _)| now.since(*refused_at) < WHOLE_AGAIN_MS);
+    let mut crd = recent.map_or(InstalledCrd::Current, |(_, crd)| crd);
+    loop {
+        match (apply_status(ctx, cr, &crd.declared(wanted), queue).await, crd.earlier()) {
+            (Err(Error::Kube(error)), Some(earlier)) if is_not_declared(&error) => {
+                crd = earlier;
+                if lock(&ctx.crd_outdated).replace((now, crd)).is_none() {
                     tracing::warn!(
                         %error,
-                        "the installed CRD is of an earlier release, so that the status lacks delayed steps, the last loss and held backups; apply the CRD of this release"
+                        "the installed CRD is of an earlier release, so that the status lacks newer fields, such as held backups or the last loss; apply the CRD of this release"
                     );
                 }
             }
-            written => return written,
+            (written, _) => return written,
         }
-    }
-    apply_status(ctx, cr, &without_newer_fields(wanted.clone()), queue).await
-}
-
-/// Returns the status without the fields that the CRD of some earlier release lacks.
-fn without_newer_fields(mut status: ValkeyClusterStatus) -> ValkeyClusterStatus {
-    if let Some(backup) = &mut status.backup {
-        (backup.lineage, backup.next_at) = (None, None);
-        (backup.held, backup.warnings) = (Vec::new(), Vec::new());
-        backup.recent.iter_mut().for_each(|recent| recent.cluster = None);
-    }
-    if let Some(restore) = &mut status.last_restore {
-        (restore.complete, restore.cluster) = (false, None);
-    }
-    ValkeyClusterStatus {
-        waiting: Vec::new(),
-        refused: Vec::new(),
-        last_loss: None,
-        last_verification: None,
-        ..status
     }
 }
 

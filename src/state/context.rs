@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
 use super::OperatorMemory;
+use super::installed_crd::InstalledCrd;
 use super::sampling::Sampling;
 use super::workers::ConvertedWorkers;
 use crate::api::{self, ValkeyCluster};
@@ -68,8 +69,8 @@ pub struct Ctx {
     pub sampling: Sampling,
     /// Clock of every pass.
     pub clock: Clock,
-    /// When the API server last refused a field of the status that the installed CRD lacks.
-    pub crd_outdated: Mutex<Option<Moment>>,
+    /// When the API server last refused a field of the status, and the CRD that is assumed since.
+    pub crd_outdated: Mutex<Option<(Moment, InstalledCrd)>>,
     /// Name of this replica, which in Kubernetes is that of its Pod.
     pub instance: String,
 }

@@ -6,6 +6,7 @@
 
 pub mod context;
 pub mod history;
+pub mod installed_crd;
 pub mod load_watch;
 pub mod node_access;
 pub mod progress_poll;
@@ -141,11 +142,14 @@ impl LastPublished {
         self.loss.iter().chain(written).max_by_key(|loss| loss.time.0)
     }
 
-    /// Gives the status the newest loss of data that it or an earlier one has had.
-    pub fn keep_last_loss(&mut self, status: &mut ValkeyClusterStatus) {
-        self.loss =
-            self.loss.take().into_iter().chain(status.last_loss.take()).max_by_key(|loss| loss.time.0);
-        status.last_loss.clone_from(&self.loss);
+    /// Gives the status the newest loss of data that it or an earlier one has had. A loss of this pass is
+    /// the newest, even if a wrong clock has dated the one before it later.
+    pub fn keep_last_loss(&mut self, cluster: &ValkeyCluster, status: &mut ValkeyClusterStatus) {
+        let before = self.last_status(cluster).and_then(|before| before.last_loss.as_ref());
+        if status.last_loss.as_ref() == before || status.last_loss.is_none() {
+            status.last_loss = self.last_loss(cluster).cloned();
+        }
+        self.loss.clone_from(&status.last_loss);
     }
 
     /// Leaves the queued status to a later write of a pass. Returns the queue, in which a write may

@@ -416,9 +416,10 @@ async fn a_crd_of_an_earlier_release_costs_only_the_new_fields_of_the_status() {
     server.put(&worker("w1"));
     let mut a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let mut is_first = true;
+    // The first two attempts have the field: one for this CRD, and one for the CRD before it.
+    let mut refusals = 0..2;
     server.fault(move |call| {
-        let is_refused = call.resource == "valkeyclusters/status" && std::mem::take(&mut is_first);
+        let is_refused = call.resource == "valkeyclusters/status" && refusals.next().is_some();
         is_refused.then_some(Fault::Refuse(500, ".status.waiting: field not declared in schema"))
     });
     let _controlled = run_controller(&ctx, reconcile);
@@ -435,7 +436,7 @@ async fn a_crd_of_an_earlier_release_costs_only_the_new_fields_of_the_status() {
     };
     ask_for(4).await;
     assert!(status().waiting.is_empty(), "the fields are not tried again in each pass");
-    *ctx.crd_outdated.lock().unwrap() = Some(Moment(0));
+    ctx.crd_outdated.lock().unwrap().as_mut().unwrap().0 = Moment(0);
     ask_for(5).await;
     assert!(!status().waiting.is_empty(), "the CRD may have been updated after a while");
 }

@@ -51,7 +51,7 @@ pub struct BackupSpec {
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// The CPU and memory of that Pod. By default it requests 50m of CPU and 128Mi of memory, and its
+    /// The CPU and memory of that Pod. By default it requests 100m of CPU and 128Mi of memory, and its
     /// memory limit is 1Gi. It needs 64Mi, and 24Mi for each shard that it reads at a time: at most
     /// eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]

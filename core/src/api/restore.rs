@@ -32,7 +32,7 @@ pub struct RestoreSpec {
     pub service_account_name: Option<String>,
 
     /// The CPU and memory of that Pod. The default is that of `spec.backup`, or else requests of
-    /// 50m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs 256Mi and room for the largest value.
+    /// 100m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs 256Mi and room for the largest value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
     pub resources: Option<ResourceRequirements>,

@@ -257,6 +257,10 @@ pub struct LastRestore {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub complete: bool,
 
+    /// True if `spec.restore` was removed before the cluster was loaded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
+
     /// `NAMESPACE/NAME` of the cluster that has made the backup. The field is absent if this cluster
     /// has that namespace and name.
     #[serde(default, skip_serializing_if = "Option::is_none")]

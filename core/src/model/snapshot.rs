@@ -178,7 +178,7 @@ pub struct RecordedState {
     pub backup: Option<BackupRecord>,
     /// The closed shards (`status.restore`).
     pub restore: Option<RestoreRecord>,
-    /// Whether shards were once closed and opened again (`status.lastRestore`).
+    /// Whether shards were once loaded and opened again (`status.lastRestore`).
     pub was_restored: bool,
     /// Where the data comes from (`status.lastLoss` and `status.lastRestore`).
     pub origin: Origin,

@@ -26,7 +26,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         balance: status.balance.as_ref().and_then(recorded_balance),
         backup: status.backup.as_ref().and_then(recorded_backup),
         restore: status.restore.as_ref().map(recorded_restore),
-        was_restored: status.last_restore.is_some(),
+        was_restored: status.last_restore.as_ref().is_some_and(|last| !last.stopped),
         origin: origin_of(status.last_loss.as_ref(), status.last_restore.as_ref()),
         verification: status.last_verification.as_ref().map(recorded_verification),
     }

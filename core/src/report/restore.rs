@@ -38,9 +38,10 @@ pub(super) fn restore_status(
         record_end_of_run(health, &mut status).filter(|_| health.plan.shards_to_close.is_empty())
     {
         let Loaded { source, keys, warning, is_complete, cluster, .. } = loaded;
+        let stopped = status.reason == RestoreCause::Create && wanted_load(v).is_none();
         let (finished_at, keys, complete) =
             (api_time(s.now), api_count(keys), is_complete && warning.is_some());
-        return (None, Some(LastRestore { finished_at, source, keys, warning, complete, cluster }));
+        return (None, Some(LastRestore { finished_at, source, keys, warning, complete, stopped, cluster }));
     }
     let progress = progress_of(s, TransferKind::Restore);
     status.shards = shard_indexes(&(&closed | &health.plan.shards_to_close));

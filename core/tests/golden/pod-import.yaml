@@ -31,6 +31,9 @@ spec:
   containers:
   - args:
     - transfer
+    env:
+    - name: MALLOC_MMAP_THRESHOLD_
+      value: "1048576"
     image: registry.example/operator:1.0
     imagePullPolicy: IfNotPresent
     name: transfer
@@ -38,7 +41,7 @@ spec:
       limits:
         memory: 1Gi
       requests:
-        cpu: 50m
+        cpu: 100m
         memory: 128Mi
     securityContext:
       allowPrivilegeEscalation: false

@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng, SeedableRng};
 use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog, Clocks, Contents, Ledger, Lineage};
-use valkey_cluster_core::model::transfer::{LineageCause, Origin, Retention};
+use valkey_cluster_core::model::transfer::{HoldReason, LineageCause, Origin, Retention};
 use valkey_cluster_core::model::{ClusterKey, Fingerprint, Moment, Slots};
 
 const HOUR: i64 = 3_600_000;
@@ -332,4 +332,49 @@ fn keys_have_vanished_only_if_a_shard_has_lost_most_of_its_keys_and_nearly_all_o
         assert_eq!(contents(after).has_lost_keys_of(&before), expected, "{why}");
     }
     assert!(!contents(&[(0, 0)]).has_lost_keys_of(&contents(&[(5, 100)])), "a few queues have run empty");
+}
+
+/// Returns two clusters with the same name in one folder. The second is restored from the first.
+fn production_and_its_copy() -> (World, String) {
+    let mut world = World::new(0);
+    world.back_up(0, &mut Counts::new());
+    let (source, mut copy) = (world.clusters[0].parent.clone(), world.new_cluster("shop"));
+    copy.origin = Origin {
+        mark: Fingerprint::new("copy"),
+        cause: LineageCause::Restored,
+        source: source.clone(),
+        ..Origin::default()
+    };
+    (copy.parent, copy.keep) = (source.clone(), Retention::new(1, 0));
+    world.clusters[1] = copy;
+    world.back_up(1, &mut Counts::new());
+    (world, source.unwrap())
+}
+
+#[test]
+fn a_copy_does_not_stand_in_for_the_backup_before_a_loss() {
+    let (mut world, good) = production_and_its_copy();
+    world.lose_shard(0);
+    world.clusters[0].keep.released = world.clusters[1].parent.iter().cloned().collect();
+    world.back_up(0, &mut Counts::new());
+    assert!(world.catalog().latest(&world.clusters[0].key, false).unwrap_err().contains(&good));
+}
+
+#[test]
+fn a_cluster_that_backs_up_more_often_still_knows_that_the_folder_is_shared() {
+    let (mut world, _) = production_and_its_copy();
+    for at in [0, 1, 1] {
+        world.back_up(at, &mut Counts::new());
+    }
+    let held = world.catalog().held(&world.clusters[1].key);
+    assert_eq!(held.iter().map(|held| held.reason).collect::<Vec<_>>(), [HoldReason::OtherCluster]);
+}
+
+#[test]
+fn a_backup_of_an_earlier_release_is_the_latest_after_a_rollback() {
+    let mut world = World::new(0);
+    world.back_up(0, &mut Counts::new());
+    let newest = world.snapshot(0);
+    world.manifests.insert(newest.name.clone(), (newest.clone(), Ledger::default()));
+    assert_eq!(world.catalog().latest(&world.clusters[0].key, false).unwrap().unwrap().name, newest.name);
 }

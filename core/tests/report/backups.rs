@@ -292,3 +292,12 @@ fn a_quota_on_cpu_points_to_the_resources_of_the_backup() {
     c.after(&["backup request=a"]);
     assert!(c.condition("BackupReady").ends_with("spec.backup.resources"));
 }
+
+#[test]
+fn the_schedule_goes_on_after_the_clock_of_the_operator_was_ahead() {
+    let mut c = backed_up();
+    c.wait(365 * 86_400);
+    assert_eq!([c.after(&["backup schedule=@hourly"]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
+    c.wait(-365 * 86_400);
+    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED]), c.after(&[])].concat(), [START, STOP]);
+}

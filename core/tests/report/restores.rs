@@ -142,6 +142,8 @@ fn removing_the_field_opens_the_cluster_with_a_warning() {
     assert_open(&c, ALL);
     assert!(c.status.last_restore.as_ref().unwrap().warning.is_some());
     assert_eq!(c.count_events("RestoreIncomplete"), 1);
+    c.after(&["restore backup"]);
+    assert!(c.condition("RestoreIgnored").starts_with("True"), "the field does not continue the restore");
 }
 
 #[test]

@@ -68,7 +68,8 @@ fn secrets_arrive_only_as_files_and_the_password_of_the_operator_not_at_all() {
         let spec = pod.spec.unwrap();
         let container = &spec.containers[0];
         assert_eq!(container.args, Some(vec!["transfer".to_owned()]), "{name}");
-        assert!(container.env.is_none() && container.env_from.is_none(), "{name}");
+        let variables: Vec<&str> = container.env.iter().flatten().map(|env| env.name.as_str()).collect();
+        assert!(variables == ["MALLOC_MMAP_THRESHOLD_"] && container.env_from.is_none(), "{name}");
         let mut secrets = spec.volumes.iter().flatten().filter_map(|volume| volume.secret.as_ref());
         let own = secrets.find(|secret| secret.secret_name == Some(labels::secret_name("c"))).unwrap();
         let keys: Vec<&str> = own.items.iter().flatten().map(|item| item.key.as_str()).collect();

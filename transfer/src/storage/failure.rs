@@ -115,6 +115,15 @@ impl Failure {
         }
     }
 
+    /// Whether this is surely the word of the storage itself, and not of a gateway before it.
+    pub(super) fn is_of_storage(&self) -> bool {
+        match self {
+            Self::Refused(refusal) => refusal.is_of_storage && !refusal.code.is_empty(),
+            Self::Missing | Self::OnVolume { .. } => true,
+            Self::NoAnswer { .. } | Self::Other(_) => false,
+        }
+    }
+
     /// Whether the storage may have refused the request for a header that it does not know.
     pub(super) fn may_reject_header(&self) -> bool {
         let Self::Refused(refusal) = self else { return false };
@@ -173,7 +182,12 @@ impl Failure {
                 format!("the Pod cannot {verb} {what} ({}); check the endpoint and the Secret", quoted(cause))
             }
         };
-        if self.may_pass(false) { Error::Unreachable(sentence) } else { Error::Refused(sentence) }
+        let is_of_gateway = self.is_missing_file() && !self.is_of_storage();
+        if self.may_pass(false) || is_of_gateway {
+            Error::Unreachable(sentence)
+        } else {
+            Error::Refused(sentence)
+        }
     }
 }
 
@@ -219,7 +233,9 @@ fn advice_for_volume(kind: io::ErrorKind) -> &'static str {
             "make it writable for the user of the Pod, 999 by default, since NFS and most ReadWriteMany volumes ignore \
              fsGroup"
         }
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "enlarge it, or keep fewer backups",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "enlarge it, or delete the folders of backups that you no longer need"
+        }
         _ => "check the volume",
     }
 }

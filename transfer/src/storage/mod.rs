@@ -108,6 +108,15 @@ impl ObjectStorage {
         }
     }
 
+    /// Asks for a second opinion on a bare 404, which a gateway also sends while the storage behind it
+    /// restarts. A backup whose manifest seems to be missing would be deleted or passed over.
+    fn is_listed(&self, path: &str) -> Result<bool> {
+        let folder = path.rsplit_once('/').map(|(folder, _)| Path::from(folder));
+        let listed = self.run(async || self.store.list_with_delimiter(folder.as_ref()).await);
+        let listed = listed.map_err(|failure| self.error(failure, "read", path))?;
+        Ok(listed.objects.iter().any(|file| file.location == Path::from(path)))
+    }
+
     fn error(&self, failure: Failure, verb: &str, what: &str) -> Error {
         failure.into_error(verb, what, &self.secrets)
     }
@@ -126,7 +135,11 @@ impl Storage for ObjectStorage {
         });
         match read {
             Ok(file) => Ok(Some(file)),
-            Err(failure) if failure.is_missing_file() => Ok(None),
+            Err(failure)
+                if failure.is_missing_file() && (failure.is_of_storage() || !self.is_listed(path)?) =>
+            {
+                Ok(None)
+            }
             Err(failure) => Err(self.error(failure, "read", path)),
         }
     }

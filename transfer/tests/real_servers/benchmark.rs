@@ -16,6 +16,7 @@ use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::transfer::{Consistency, Task};
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
+use valkey_cluster_core::resources::pod::transfer::RETURN_BUFFERS;
 use valkey_cluster_transfer::Value;
 use valkey_cluster_transfer::archive::Archive;
 
@@ -124,6 +125,7 @@ fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Command) -> &mut 
 /// the URL of a bucket.
 fn transfer_in_child(kind: &str, task: &Task, place: &str) -> (f64, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
+    child.envs([RETURN_BUFFERS]);
     child.env("TRANSFER", serde_json::to_string(&(kind, task, place)).unwrap());
     let output = child.args([NAME, "--ignored", "--nocapture"]).output().unwrap();
     let report = String::from_utf8_lossy(&output.stderr);

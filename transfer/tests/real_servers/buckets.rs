@@ -9,6 +9,7 @@ use valkey_cluster_core::model::transfer::{
     self, AzureContainer, GcsBucket, Place, Proxy, ServerSideEncryption, Storage, secret_keys,
 };
 use valkey_cluster_core::resources::pod::transfer::folders;
+use valkey_cluster_transfer::Error;
 use valkey_cluster_transfer::archive::Archive;
 
 use crate::support::bucket::{
@@ -232,6 +233,17 @@ fn each_refusal_is_one_sentence_with_a_remedy_and_without_a_secret() {
         let error = bucket.archive().storage.get("file").unwrap_err().to_string();
         assert_eq!(error, format!("{host} has refused to read file {sentence}"));
     }
+}
+
+#[test]
+fn the_404_of_a_gateway_is_no_missing_file() {
+    let bucket = Bucket::start(|request| {
+        request.is("GET", "/file").then(|| Fault::Reply(404, "no backend".to_owned()))
+    });
+    let storage = bucket.archive().storage;
+    assert_eq!(storage.get("a/file"), Ok(None));
+    storage.put("a/file", b"content".to_vec()).unwrap();
+    assert!(matches!(storage.get("a/file"), Err(Error::Unreachable(_))));
 }
 
 #[test]

@@ -3,6 +3,9 @@
 use crate::model::transfer::{BackupRecord, PodSettings, Storage, fingerprint_of, next_scheduled};
 use crate::model::{Desired, Moment, Snapshot};
 
+/// The milliseconds by which the clocks of two operators may differ without being wrong.
+const SKEW_MS: i64 = 60_000;
+
 /// Returns when the next backup is due, which may be in the past, and why. `None` if there is no
 /// schedule and nothing is left to do.
 pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
@@ -18,7 +21,13 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
         return Some((s.now, "a held backup was released"));
     }
-    next_planned_backup(&s.desired, last)
+    let planned = next_planned_backup(&s.desired, last)?;
+    // Otherwise one wrong clock would stop the schedule until its time has come.
+    Some(if last.started.since(s.now) > SKEW_MS {
+        (s.now, "the last one has a time in the future")
+    } else {
+        planned
+    })
 }
 
 /// Returns when the schedule or a failure calls for the backup after this one, and why.

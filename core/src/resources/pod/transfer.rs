@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, ObjectFieldSelector,
-    PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, ResourceFieldSelector,
-    ResourceRequirements, SecretVolumeSource, Volume, VolumeMount,
+    Affinity, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, KeyToPath,
+    ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec,
+    ResourceFieldSelector, ResourceRequirements, SecretVolumeSource, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -57,6 +57,10 @@ pub mod folders {
     pub const PROXY: &str = "proxy";
 }
 
+/// The environment variable with which glibc returns each freed buffer of 1 MiB or more to the
+/// kernel (`mallopt(3)`). Otherwise it keeps them for each thread, and memory grows with the data.
+pub const RETURN_BUFFERS: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576");
+
 /// The label with which a Pod asks the webhook of Microsoft Entra Workload ID for an identity.
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 
@@ -86,6 +90,11 @@ pub fn build_transfer_pod(
         image: Some(image),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(vec![TRANSFER.to_owned()]),
+        env: Some(vec![EnvVar {
+            name: RETURN_BUFFERS.0.to_owned(),
+            value: Some(RETURN_BUFFERS.1.to_owned()),
+            value_from: None,
+        }]),
         resources: Some(settings.resources.clone().unwrap_or_else(default_resources)),
         security_context: Some(container_security()),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
@@ -145,7 +154,7 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
 fn default_resources() -> ResourceRequirements {
     let amount = |resource: &str, amount: &str| (resource.to_owned(), Quantity(amount.to_owned()));
     ResourceRequirements {
-        requests: Some([amount("cpu", "50m"), amount("memory", "128Mi")].into()),
+        requests: Some([amount("cpu", "100m"), amount("memory", "128Mi")].into()),
         limits: Some([amount("memory", "1Gi")].into()),
         claims: None,
     }

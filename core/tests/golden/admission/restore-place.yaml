@@ -1,4 +1,4 @@
-# refused with: exactly one of s3 and persistentVolumeClaim
+# refused with: exactly one of s3, gcs, azure and persistentVolumeClaim
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -377,7 +377,7 @@ versions:
                   - Refill
                   type: string
                 resources:
-                  description: "The CPU and memory of that Pod. By default it requests 50m of CPU and 128Mi of memory, and its memory limit is 1Gi. It needs 64Mi, and 24Mi for each shard that it reads at a time: at most eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once."
+                  description: "The CPU and memory of that Pod. By default it requests 100m of CPU and 128Mi of memory, and its memory limit is 1Gi. It needs 64Mi, and 24Mi for each shard that it reads at a time: at most eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once."
                   properties:
                     limits:
                       additionalProperties:
@@ -2279,7 +2279,7 @@ versions:
                 resources:
                   description: >-
                     The CPU and memory of that Pod. The default is that of `spec.backup`, or else
-                    requests of 50m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs
+                    requests of 100m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs
                     256Mi and room for the largest value.
                   properties:
                     limits:
@@ -3416,6 +3416,9 @@ versions:
                     The name of the backup, or the address of the server. The field is absent if
                     nothing was loaded to the end.
                   type: string
+                stopped:
+                  description: True if `spec.restore` was removed before the cluster was loaded.
+                  type: boolean
                 warning:
                   description: >-
                     Why the shards may have fewer or older keys than you expect. The field is

@@ -21,12 +21,21 @@ pub struct Lineage {
     /// One more than the highest number in the folder at the time. Unlike a name, it does not depend on
     /// a clock.
     pub sequence: u64,
+    /// The sequence number of the first backup of the same cluster, which may have expired.
+    #[serde(default)]
+    pub first_sequence: u64,
 }
 
 impl Default for Lineage {
     /// Returns what stands for the lineage of a manifest without one.
     fn default() -> Self {
-        Self { id: String::new(), cause: LineageCause::Unknown, origin: Fingerprint::default(), sequence: 0 }
+        Self {
+            id: String::new(),
+            cause: LineageCause::Unknown,
+            origin: Fingerprint::default(),
+            sequence: 0,
+            first_sequence: 0,
+        }
     }
 }
 
@@ -39,6 +48,15 @@ pub struct Position {
     pub name: String,
 }
 
+/// The complete restore of a backup by a cluster of the same name.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Continuation {
+    /// The backup that was restored.
+    pub from: Position,
+    /// The sequence number of the first backup of the new cluster.
+    pub by: u64,
+}
+
 /// What has become known about backups after they were made. A manifest never changes, so each new
 /// one repeats all of this for the backups that still exist.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -49,7 +67,7 @@ pub struct Ledger {
     pub assigned: BTreeMap<String, String>,
     /// For each lineage, the newest backup that a cluster of the same name has restored completely.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub continued: BTreeMap<String, Position>,
+    pub continued: BTreeMap<String, Continuation>,
     /// For each lineage, the newest backup that a person has released.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub released: BTreeMap<String, Position>,
@@ -63,8 +81,8 @@ impl Ledger {
         raise_all(&mut self.released, other.released);
     }
 
-    pub(super) fn mark_continued(&mut self, lineage: &str, at: Position) {
-        raise_all(&mut self.continued, [(lineage.to_owned(), at)]);
+    pub(super) fn mark_continued(&mut self, lineage: &str, from: Position, by: u64) {
+        raise_all(&mut self.continued, [(lineage.to_owned(), Continuation { from, by })]);
     }
 
     pub(super) fn mark_released(&mut self, lineage: &str, at: Position) {

@@ -16,7 +16,7 @@ mod unrecorded;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use ledger::{Ledger, Lineage, Position};
+pub use ledger::{Continuation, Ledger, Lineage, Position};
 pub use retention::Clocks;
 pub use succession::Contents;
 
@@ -96,14 +96,15 @@ pub struct Catalog {
 
 impl Catalog {
     /// Orders the backups of a folder. `ledger` is the union of those in their manifests.
-    pub fn new(mut backups: Vec<Backup>, ledger: Ledger, unreadable: BTreeMap<String, String>) -> Self {
-        backups.sort_by_cached_key(Backup::position);
-        for backup in &mut backups {
-            if let Some(id) = ledger.assigned.get(&backup.name) {
+    pub fn new(backups: Vec<Backup>, ledger: Ledger, unreadable: BTreeMap<String, String>) -> Self {
+        let mut catalog = Self { backups, ledger, unreadable };
+        catalog.number_backups_of_rollback();
+        catalog.backups.sort_by_cached_key(Backup::position);
+        for backup in &mut catalog.backups {
+            if let Some(id) = catalog.ledger.assigned.get(&backup.name) {
                 backup.lineage.id.clone_from(id);
             }
         }
-        let mut catalog = Self { backups, ledger, unreadable };
         catalog.assign_unrecorded_backups();
         catalog
     }
@@ -142,9 +143,11 @@ impl Catalog {
     }
 
     fn why_held(&self, end: &Backup, cluster: &ClusterKey) -> HoldReason {
-        let first_own = self.backups.iter().find(|backup| backup.is_made_by(cluster));
-        let is_rival =
-            !end.is_made_by(cluster) && first_own.is_some_and(|own| own.position() < end.position());
+        let is_before_end = |own: &Backup| {
+            own.position() < end.position() || own.lineage.first_sequence < end.lineage.sequence
+        };
+        let is_rival = !end.is_made_by(cluster)
+            && self.backups.iter().find(|backup| backup.is_made_by(cluster)).is_some_and(is_before_end);
         if is_rival || !end.has_name_of(cluster) {
             return HoldReason::OtherCluster;
         }
@@ -177,9 +180,14 @@ impl Catalog {
         self.ends().into_iter().filter(|end| !self.is_continued(end) && !self.is_released(end)).collect()
     }
 
-    /// Whether a restore has continued the lineage that ends with this backup.
+    /// Whether a restore has continued the lineage that ends with this backup. If its cluster has made
+    /// a backup since, that restore was a copy, and no successor.
     fn is_continued(&self, end: &Backup) -> bool {
-        self.ledger.continued.get(&end.lineage.id).is_some_and(|at| *at >= end.position())
+        let Some(Continuation { from, by }) = self.ledger.continued.get(&end.lineage.id) else {
+            return false;
+        };
+        let has_lived_on = self.newest_of(&end.cluster).is_some_and(|newest| newest.lineage.sequence > *by);
+        *from >= end.position() && !has_lived_on
     }
 
     /// Whether a person has released the lineage that ends with this backup.

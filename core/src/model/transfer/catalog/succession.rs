@@ -73,15 +73,22 @@ impl Catalog {
         self.split_at_loss(&backup.cluster, origin);
         let sequence =
             self.newest_first().next().map_or(0, |newest| newest.lineage.sequence).saturating_add(1);
-        let mut lineage =
-            Lineage { id: backup.name.clone(), cause: origin.cause, origin: origin.mark.clone(), sequence };
+        let first_sequence =
+            self.newest_of(&backup.cluster).map_or(sequence, |own| own.lineage.first_sequence);
+        let mut lineage = Lineage {
+            id: backup.name.clone(),
+            cause: origin.cause,
+            origin: origin.mark.clone(),
+            sequence,
+            first_sequence,
+        };
         match self.predecessor(&backup.cluster, origin).cloned() {
             Some(_) if has_lost_keys => lineage.cause = LineageCause::KeysVanished,
             Some(own) if own.is_made_by(&backup.cluster) => {
                 lineage.cause = own.lineage.cause;
                 lineage.id = own.lineage.id;
             }
-            Some(source) => self.ledger.mark_continued(&source.lineage.id, source.position()),
+            Some(source) => self.ledger.mark_continued(&source.lineage.id, source.position(), sequence),
             None => {}
         }
         for old in self.backups.iter().filter(|old| released.contains(&old.name)) {

@@ -7,6 +7,28 @@ use super::succession::is_vanishing;
 use super::{Backup, Catalog};
 
 impl Catalog {
+    /// Gives a sequence number to the backups that an earlier release has made after a rollback. They are
+    /// those that the ledger does not know, although they began after the newest backup with a number.
+    pub(super) fn number_backups_of_rollback(&mut self) {
+        let newest = self
+            .backups
+            .iter()
+            .filter(|backup| backup.is_recorded())
+            .max_by_key(|backup| backup.lineage.sequence);
+        let Some((sequence, started_at)) = newest.map(|newest| (newest.lineage.sequence, newest.started_at))
+        else {
+            return;
+        };
+        for backup in &mut self.backups {
+            if !backup.is_recorded()
+                && !self.ledger.assigned.contains_key(&backup.name)
+                && backup.started_at > started_at
+            {
+                backup.lineage.sequence = sequence.saturating_add(1);
+            }
+        }
+    }
+
     pub(super) fn assign_unrecorded_backups(&mut self) {
         for at in 0..self.backups.len() {
             let (earlier, rest) = self.backups.split_at_mut(at);
@@ -21,7 +43,7 @@ impl Catalog {
             self.ledger.assigned.insert(backup.name.clone(), backup.lineage.id.clone());
             let namesake = earlier.iter().rev().find(|before| before.has_name_of(&backup.cluster));
             if let Some(source) = namesake.filter(|source| own.is_none() && looks_restored(backup, source)) {
-                self.ledger.mark_continued(&source.lineage.id, source.position());
+                self.ledger.mark_continued(&source.lineage.id, source.position(), backup.lineage.sequence);
             }
         }
     }

@@ -1,0 +1,52 @@
+//! Which fields of the status the CRDs of earlier releases declare. Pure.
+
+use crate::api::ValkeyClusterStatus;
+
+/// The CRD that the API server has, as far as the status is concerned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum InstalledCrd {
+    /// It also lacks `waiting`, `refused` and `lastLoss`.
+    WithoutLosses,
+    /// It lacks the lineage of backups, held backups and their verification.
+    WithoutLineages,
+    /// The CRD of this release.
+    Current,
+}
+
+impl InstalledCrd {
+    /// Returns the CRD to assume once the API server has refused a field of this one.
+    pub fn earlier(self) -> Option<Self> {
+        match self {
+            Self::Current => Some(Self::WithoutLineages),
+            Self::WithoutLineages => Some(Self::WithoutLosses),
+            Self::WithoutLosses => None,
+        }
+    }
+
+    /// Returns the status without the fields that this CRD lacks.
+    pub fn declared(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
+        let mut status = status.clone();
+        if self <= Self::WithoutLineages {
+            remove_lineages(&mut status);
+        }
+        if self <= Self::WithoutLosses {
+            (status.waiting, status.refused, status.last_loss) = (Vec::new(), Vec::new(), None);
+        }
+        status
+    }
+}
+
+fn remove_lineages(status: &mut ValkeyClusterStatus) {
+    if let Some(backup) = &mut status.backup {
+        (backup.lineage, backup.next_at) = (None, None);
+        (backup.held, backup.warnings) = (Vec::new(), Vec::new());
+        backup.recent.iter_mut().for_each(|recent| recent.cluster = None);
+    }
+    if let Some(restore) = &mut status.last_restore {
+        (restore.complete, restore.stopped, restore.cluster) = (false, false, None);
+    }
+    if let Some(loss) = &mut status.last_loss {
+        loss.backup = None;
+    }
+    status.last_verification = None;
+}
