@@ -202,9 +202,15 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
     }
     let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
     let listed = |n: &NodeReport| n.peers.values().fold(n.slots().clone(), |all, peer| all.or(&peer.slots));
+    // A primary replicates `CLUSTER SETSLOT` only once the cluster bus has told it of a replica.
+    let knows_roles = |n: &NodeReport| {
+        let is_replica =
+            |id: &NodeId| n.id == *id || n.peers.get(id).is_some_and(|peer| peer.replica_of.is_some());
+        w.ids[primaries..all].iter().all(is_replica)
+    };
     let nodes = w
         .until("formed", |n| {
-            n.iter().all(|n| n.state_ok && listed(n) == Slots::all())
+            n.iter().all(|n| n.state_ok && listed(n) == Slots::all() && knows_roles(n))
                 && n.iter().filter(|n| in_sync(n)).count() == primaries
                 && n.iter().filter(|n| n.online_replicas.len() == 1).count() == primaries
         })
