@@ -11,7 +11,7 @@ use crate::valkey::commands::{self, SlotState};
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    /// Starts one slot migration for all slots. If there are keys in several databases, migrates
+    /// Starts one slot migration for all slots. If either end has keys in several databases, migrates
     /// them key by key.
     pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let (node, source) = self.facts(on).await?;
@@ -28,9 +28,9 @@ impl ValkeyExecutor {
             if info.version().map_err(|e| refusal_error(end, &e))? < SLOT_MIGRATION_SINCE {
                 return Err(stale_error(end, "its version has no slot migrations"));
             }
-            // Writes during a slot migration arrive in the database with which its snapshot ended
-            // (measured with Valkey 9.1.2).
-            if end == on && info.used_databases().into_iter().any(|number| number > 0) {
+            // Writes during a slot migration arrive in the database with which its snapshot ended. The later
+            // writes of the target do so on its replicas and in the journal (measured with Valkey 9.1.2).
+            if info.used_databases().into_iter().any(|number| number > 0) {
                 return self.migrate_by_key(on, to, &left).await;
             }
         }
