@@ -319,6 +319,23 @@ spec:
                     - Shard
                     - Cluster
                     type: string
+                  continuous:
+                    description: >-
+                      Also stores every write between the backups, in a journal. A lost shard or a
+                      lost cluster then comes back with everything up to the last stored write, a new
+                      cluster can be restored to any point in time, and `WAITAOF 0 1 TIMEOUT` waits until
+                      a write is stored. It needs Valkey 8.1 or newer. The default is false.
+                    type: boolean
+                  continuousIntervalSeconds:
+                    description: >-
+                      The seconds for which the journal collects writes before it stores them as one
+                      object, from 1 to 60. That many seconds of writes can be lost, except for those
+                      that `WAITAOF` has confirmed. The default is 1.
+                    format: int32
+                    maximum: 60.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   keep:
                     default:
                       days: 0
@@ -373,18 +390,18 @@ spec:
                         n.matches('^[0-9]{8}T[0-9]{6}Z-[-0-9A-Za-z]{1,8}$'))) && (!has(self.released) || self.released.all(n,
                         n.matches('^[0-9]{8}T[0-9]{6}Z-[-0-9A-Za-z]{1,8}$')))
                   onShardLoss:
-                    default: StartEmpty
                     description: >-
-                      What happens to a shard that has lost all its copies. With `StartEmpty`, the
-                      default, it serves again at once, without keys. With `Refill`, it is closed to
-                      users until it is loaded from the newest intact backup of this cluster. Its later
-                      writes are lost, and keys that were deleted since then return.
+                      What happens to a shard that has lost all its copies. With `StartEmpty`, it
+                      serves again at once, without keys. With `Refill`, it is closed to users until it is
+                      loaded from the newest intact backup of this cluster and from the journal.
+                      Without a journal, its later writes are lost, and keys that were deleted since then
+                      return. The default is `Refill` with `continuous`, and otherwise `StartEmpty`.
                     enum:
                     - StartEmpty
                     - Refill
                     type: string
                   resources:
-                    description: "The CPU and memory of that Pod. By default it requests 100m of CPU and 128Mi of memory, and its memory limit is 1Gi. It needs 64Mi, and 24Mi for each shard that it reads at a time: at most eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once."
+                    description: "The CPU and memory of those Pods. By default each requests 100m of CPU and 128Mi of memory, and its memory limit is 1Gi. The journal buffers writes in a quarter of that. A backup needs 64Mi, and 24Mi for each shard that it reads at a time: at most eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once."
                     properties:
                       limits:
                         additionalProperties:
@@ -437,9 +454,9 @@ spec:
                         \\S+|\\s*\\S+(\\s+\\S+){4}\\s*)$')
                   serviceAccountName:
                     description: >-
-                      The ServiceAccount of the Pod that makes a backup. Use it instead of the
-                      `secretName` of a bucket for IAM roles for service accounts, EKS Pod Identity, or the
-                      workload identity of GKE or AKS.
+                      The ServiceAccount of the Pods of backups and of the journal. Use it instead of
+                      the `secretName` of a bucket for IAM roles for service accounts, EKS Pod
+                      Identity, or the workload identity of GKE or AKS.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -721,6 +738,11 @@ spec:
                   rule: >-
                     has(self.serviceAccountName) || ((!has(self.storage.s3) ||
                     has(self.storage.s3.secretName)) && (!has(self.storage.azure) || has(self.storage.azure.secretName)))
+                - message: >-
+                    backup.onShardLoss is StartEmpty, so a lost shard would not come back from the
+                    continuous backup; set it to Refill together with continuous (you can change it
+                    back afterwards)
+                  rule: "!has(self.continuous) || !self.continuous || (has(oldSelf.continuous) && oldSelf.continuous) || !has(self.onShardLoss) || self.onShardLoss != 'StartEmpty' || !has(oldSelf.onShardLoss) || oldSelf.onShardLoss != 'StartEmpty'"
               balance:
                 description: >-
                   Measures the load of each shard and slot, and moves slots from busy shards to
@@ -2012,6 +2034,15 @@ spec:
                         maxLength: 64
                         minLength: 1
                         type: string
+                      pointInTime:
+                        description: >-
+                          The time whose data is restored, such as `2026-12-27T13:05:00Z`. It has to be
+                          in one of the windows of a continuous backup. Without it, `latest` goes up to the
+                          last stored write, and a named backup is loaded without its journal.
+                        format: date-time
+                        maxLength: 64
+                        nullable: true
+                        type: string
                       storage:
                         description: >-
                           Where the backup is. The default is `spec.backup.storage`. Set `path` to read
@@ -3005,8 +3036,8 @@ spec:
               rule: "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard"
             - message: users and acl.users both have users; move all of them to one list
               rule: "!has(self.users) || self.users.size() == 0 || !has(self.acl) || !has(self.acl.users) || self.acl.users.size() == 0"
-            - message: "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; remove one of them"
-              rule: "!has(self.backup) || !has(self.backup.onShardLoss) || self.backup.onShardLoss != 'Refill' || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance"
+            - message: "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance"
+              rule: "!has(self.backup) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance || (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)"
             - message: "restore.backup needs a storage: set spec.restore.backup.storage or spec.backup.storage"
               rule: "!has(self.restore) || !has(self.restore.backup) || has(self.restore.backup.storage) || has(self.backup)"
             - message: "networking.external: the cluster would be open to everybody; list the user default in spec.users with a password or with enabled false, and no user with nopass, or set networking.tls.clientAuth to Required"
@@ -3027,6 +3058,102 @@ spec:
                 description: The state of the backups. The field is absent without `spec.backup`.
                 nullable: true
                 properties:
+                  continuous:
+                    description: The state of the journal. The field is absent without `spec.backup.continuous`.
+                    nullable: true
+                    properties:
+                      firstRestorableTime:
+                        description: The earliest time for `spec.restore.backup.pointInTime`.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      flushes:
+                        description: >-
+                          The last calls of `FLUSHALL` and `FLUSHDB` that a restore can undo, at most 32
+                          and the oldest first.
+                        items:
+                          description: Deletion of all keys.
+                          properties:
+                            before:
+                              description: >-
+                                The value for `spec.restore.backup.pointInTime` that gives the data from just
+                                before it.
+                              type: string
+                            command:
+                              description: "`FLUSHALL` or `FLUSHDB`."
+                              type: string
+                          required:
+                          - before
+                          - command
+                          type: object
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      gaps:
+                        description: The periods between those two times that cannot be restored, the oldest first.
+                        items:
+                          description: Period of time.
+                          properties:
+                            from:
+                              description: The last restorable time before it.
+                              format: date-time
+                              type: string
+                            until:
+                              description: The first restorable time after it.
+                              format: date-time
+                              type: string
+                          required:
+                          - from
+                          - until
+                          type: object
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      lastError:
+                        description: Why the last Pod has failed. The field is absent once another one works.
+                        nullable: true
+                        type: string
+                      lastRestorableTime:
+                        description: >-
+                          The latest time that is known to be restorable. While the journal works, it is
+                          updated only every 30 s, and later times can be restored as well.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      lastRun:
+                        description: >-
+                          How that Pod has ended. The next one starts at once after the first failure,
+                          and later after 5 s to 1 min.
+                        nullable: true
+                        properties:
+                          endedAt:
+                            description: The time at which the operator has seen its end.
+                            format: date-time
+                            type: string
+                          failures:
+                            description: >-
+                              The number of runs that have failed in a row. The next one starts 10 s after
+                              the first failure, and then after twice the time, up to 10 min. A changed spec is
+                              tried at once.
+                            format: int64
+                            type: integer
+                          generation:
+                            description: The generation of the spec that it was started for.
+                            format: int64
+                            type: integer
+                          podUid:
+                            description: The UID of its Pod. The field is absent if the Pod could not be created.
+                            type: string
+                        required:
+                        - endedAt
+                        - failures
+                        - generation
+                        type: object
+                      pod:
+                        description: >-
+                          The name of the Pod that records the journal. The field is absent if there is
+                          none.
+                        nullable: true
+                        type: string
+                    type: object
                   held:
                     description: >-
                       The last backups of other lineages in the folder, the newest first. They are
@@ -3108,8 +3235,8 @@ spec:
                     type: object
                   lastScheduled:
                     description: >-
-                      The time at which that backup was started. It stands for all earlier times of
-                      the schedule.
+                      The time at which that backup was started, unless the journal has asked for it.
+                      It stands for all earlier times of the schedule.
                     format: date-time
                     nullable: true
                     type: string
@@ -3223,9 +3350,9 @@ spec:
                 description: >-
                   The conditions of the cluster. `Ready`, `Progressing`, `ClusterFormed` and
                   `SlotsAssigned` are listed whether they are True or not, and so are `UsersReady` with
-                  `spec.users` and `BackupReady` with `spec.backup`. The others exist only while
-                  they are True. Among them are `Degraded`, `Paused`, and notices such as
-                  `KnownFault`.
+                  `spec.users`, `BackupReady` with `spec.backup`, and `ContinuousBackupReady` with
+                  `spec.backup.continuous`. The others exist only while they are True. Among them
+                  are `Degraded`, `Paused`, and notices such as `KnownFault`.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3418,6 +3545,12 @@ spec:
                     description: The number of keys that were loaded.
                     format: int64
                     type: integer
+                  pointInTime:
+                    description: >-
+                      The time up to which a journal was replayed after that backup. The field is
+                      absent if there was none.
+                    nullable: true
+                    type: string
                   source:
                     description: >-
                       The name of the backup, or the address of the server. The field is absent if
@@ -3578,7 +3711,7 @@ spec:
                       
                       The nodes load certificates in `LoadingCertificates`, change between plain text and TLS in `SwitchingTls`, and change between addresses and host names in `SwitchingEndpoints`. The stage is `Paused` while the cluster is paused.
                       
-                      A backup or restore is `Preparing` until its Pod has connected. A whole backup is read once to check it in `Verifying`. Keys are read or loaded in `Copying`, and an import applies later writes in `Following`.
+                      A backup or restore is `Preparing` until its Pod has connected. A whole backup is read once to check it in `Verifying`. Keys are read or loaded in `Copying`, the segments of a journal are applied in `Replaying`, and an import applies later writes in `Following`.
                     type: string
                   stageSince:
                     description: The time at which this stage began.

@@ -1,10 +1,11 @@
-//! The subcommand `transfer`: the program in the Pod of a backup, restore or import.
+//! The subcommand `transfer`: the program in the Pod of a backup, restore or import, or of the journal.
 //!
 //! It reads its task from a file, serves its progress, and leaves its result as the termination
 //! message of its container.
 
 use std::net::{Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use futures::future::BoxFuture;
@@ -15,10 +16,12 @@ use nix::sys::stat::Mode;
 use rustls::pki_types::ServerName;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use valkey_cluster_transfer::{Error, Mounts, Progress, Tls, run_task};
+use valkey_cluster_transfer::{Error, Mounts, Process, Progress, Tls, run_task};
 
-use crate::model::transfer::TransferResult;
-use crate::resources::pod::transfer::{MOUNTS, STATUS_PATH, STATUS_PORT, folders};
+use crate::model::transfer::{TransferResult, Work};
+use crate::resources::pod::transfer::{
+    JOURNAL_GRACE_SECONDS, JOURNAL_PATH, MOUNTS, STATUS_PATH, STATUS_PORT, folders,
+};
 use crate::resources::tls::secret::read_published;
 use crate::state::node_access::tls_client;
 use crate::telemetry::http::{self, Page, Pages};
@@ -26,6 +29,8 @@ use crate::valkey::tls::is_issued_by;
 
 /// The file whose content the kubelet reports when the container has ended.
 const TERMINATION_MESSAGE: &str = "/dev/termination-log";
+/// How long the journal goes on after a signal. The rest of the grace period is for the result.
+const JOURNAL_GRACE: Duration = Duration::from_secs(JOURNAL_GRACE_SECONDS.unsigned_abs() - 2);
 
 /// Does the task of this Pod, unless `stop` comes first. Returns whether it has succeeded.
 ///
@@ -37,15 +42,26 @@ pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
     let progress = Arc::new(Progress::default());
     let listener = http::bind_any_family(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), STATUS_PORT)).await?;
     tokio::spawn(http::serve_pages(listener, Arc::new(StatusPage(Arc::clone(&progress))), stop.clone()));
-    // A thread that nothing waits for: after a signal, the process ends in the middle of its work.
-    let (sender, result) = oneshot::channel();
     let variables =
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     let mounts = Mounts { directory: MOUNTS.into(), variables: variables.collect() };
-    std::thread::spawn(move || drop(sender.send(do_task(&mounts, &progress))));
+    let task = mounts.task();
+    let is_journal = task.as_ref().is_ok_and(|task| matches!(task.work, Work::Journal { .. }));
+    let grace = if is_journal { JOURNAL_GRACE } else { Duration::ZERO };
+    // A thread that nothing waits for: after a signal, the process ends in the middle of its work.
+    let ((sender, result), process) = (oneshot::channel(), Arc::new(ThisProcess::default()));
+    let shared = Arc::clone(&process);
+    std::thread::spawn(move || {
+        drop(sender.send(task.and_then(|task| run_task(&task, &mounts, shared, &progress))));
+    });
+    let stopped = async {
+        stop.cancelled().await;
+        process.deadline.get_or_init(|| Instant::now() + grace);
+        tokio::time::sleep(grace).await;
+    };
     let result = tokio::select! {
         result = result => result.context("the transfer has panicked")?,
-        () = stop.cancelled() => Err(Error::Interrupted("its Pod was stopped".to_owned())),
+        () = stopped => Err(Error::Interrupted("its Pod was stopped".to_owned())),
     };
     match &result {
         Ok(_) => tracing::info!("done"),
@@ -57,9 +73,19 @@ pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
     Ok(has_succeeded)
 }
 
-fn do_task(mounts: &Mounts, progress: &Progress) -> Result<TransferResult, Error> {
-    let task = mounts.task()?;
-    run_task(&task, mounts, task.tls.then(|| members_tls(mounts)).transpose()?, progress)
+#[derive(Default)]
+struct ThisProcess {
+    deadline: OnceLock<Instant>,
+}
+
+impl Process for ThisProcess {
+    fn members_tls(&self, mounts: &Mounts) -> Result<Tls, Error> {
+        members_tls(mounts)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline.get().copied()
+    }
 }
 
 /// Returns the TLS configuration for the members. Like the operator, it presents their certificate.
@@ -82,7 +108,11 @@ struct StatusPage(Arc<Progress>);
 
 impl Pages for StatusPage {
     fn page<'a>(&'a self, path: &'a str, _: &'a str) -> BoxFuture<'a, Option<Page>> {
-        let json = serde_json::to_vec(&self.0.current()).ok().filter(|_| path == STATUS_PATH);
+        let json = match path {
+            STATUS_PATH => serde_json::to_vec(&self.0.current()).ok(),
+            JOURNAL_PATH => serde_json::to_vec(&self.0.journal()).ok(),
+            _ => None,
+        };
         let page = json.map(|json| Page {
             status: StatusCode::OK,
             media_type: "application/json",

@@ -14,7 +14,7 @@ use crate::forecast::change::{Assignment, Assignments};
 use crate::rights::COMMANDS;
 
 /// The states of a cluster, and the types of its conditions besides the notices.
-const CONDITIONS: [&str; 13] = [
+const CONDITIONS: [&str; 14] = [
     "Ready",
     "Initializing",
     "Reconciling",
@@ -25,6 +25,7 @@ const CONDITIONS: [&str; 13] = [
     "SlotsAssigned",
     "UsersReady",
     "BackupReady",
+    "ContinuousBackupReady",
     "Paused",
     "ReconciliationPaused",
     "Stalled",
@@ -269,10 +270,11 @@ pub enum BackupCommand {
     /// This command sets the annotation `valkey.io/backup`, and `status.backup` shows the result.
     /// The cluster needs `spec.backup`. If a backup is running, another one follows it.
     Now(RequestArguments),
-    /// List the newest backups.
+    /// List the newest backups, and the times that can be restored.
     ///
     /// The list has the newest 20 backups and the held ones, as the storage had them after the last
-    /// successful backup. This command also works without the right `patch`.
+    /// successful backup. With a continuous backup, it also has the windows of the journal, and the time
+    /// before each `FLUSHALL` or `FLUSHDB` in them. This command also works without the right `patch`.
     List {
         /// The name of the ValkeyCluster.
         #[arg(value_parser = parse_cluster_name)]
@@ -281,7 +283,7 @@ pub enum BackupCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Read a whole backup, and check that every byte is as it was written.
+    /// Read a whole backup and its journal, and check that every byte is as it was written.
     ///
     /// This command sets the annotation `valkey.io/verify-backup`, and `status.lastVerification` shows
     /// the result. A Pod reads the backup without touching the nodes. The backup can be any in the

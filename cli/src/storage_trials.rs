@@ -100,6 +100,7 @@ async fn try_pod(connection: &Connection, desired: &Desired, work: Work, setting
         reshard_to: None,
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
+        journal: None,
         work,
         order: Order::default(),
     };

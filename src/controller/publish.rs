@@ -99,6 +99,7 @@ fn cluster_gauges(plan: &Plan, report: &Report) -> ClusterGauges {
         certificate_expires: report.gauges.certificate_expires,
         last_backup: report.gauges.backup.and_then(|backup| backup.last_success),
         load: report.load.as_ref().and_then(LoadRatios::of),
+        journal_lag: report.gauges.journal_lag,
         is_backup_due: report.gauges.backup.map(|backup| backup.is_due),
     }
 }

@@ -12,6 +12,7 @@ use crate::model::{
     BlockReason, Blocked, LeadershipState, Outcome, Phase, Plan, Pod, Snapshot, Stage, StepKind, StepResult,
 };
 use crate::plan::analysis::backups::next_backup;
+use crate::plan::analysis::journal::{journal_report, journal_settings};
 use crate::state::ClusterMemory;
 
 /// Delay after a spec that cannot be used. A new spec triggers a pass itself.
@@ -29,6 +30,9 @@ const DURING_HEAD_START: Duration = Duration::from_millis(50);
 /// Maximum delay while primaries have different function libraries. Only the nodes show when
 /// clients have changed a library on all of them.
 const FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
+
+/// Maximum delay while the journal works. Only a pass reads its report.
+const WHOLE_JOURNAL: Duration = Duration::from_secs(5);
 
 /// Maximum delay of a pass that waits for something.
 const SLOWEST: Duration = Duration::from_secs(2);
@@ -68,6 +72,10 @@ pub(super) fn requeue_delay(
         && let Ok(ms @ 1..) = u64::try_from(due.since(snapshot.now))
     {
         delay = delay.min(Duration::from_millis(ms));
+    }
+    if journal_settings(snapshot).is_some() {
+        let is_whole = journal_report(snapshot).is_some_and(|report| report.is_whole);
+        delay = delay.min(if is_whole { WHOLE_JOURNAL } else { PROGRESS_INTERVAL });
     }
     if let Some(settings) = snapshot.desired.balance {
         delay = delay.min(Duration::from_millis(settings.look_interval_ms().unsigned_abs()));

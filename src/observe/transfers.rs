@@ -1,17 +1,19 @@
-//! Reads the Pods of backups and restores.
+//! Reads the Pods of backups, restores and the journal.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod, PodStatus};
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
+use serde::de::DeserializeOwned;
 
 use super::kubernetes::STARTING;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::transfer::{
-    TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Transfers,
+    JournalContact, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Transfers,
+    Turn,
 };
 use crate::model::{ClusterKey, Moment, PodUid, WorkerName};
 use crate::resources::labels;
-use crate::resources::pod::transfer::TRANSFER;
+use crate::resources::pod::transfer::{JOURNAL_PATH, STATUS_PATH, TRANSFER};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::progress_poll::ProgressPoll;
@@ -22,26 +24,49 @@ const SLOW_START_MS: i64 = 60_000;
 
 /// Returns the transfers of a cluster, and keeps polling the progress of those that run.
 pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut ClusterMemory) -> Transfers {
-    let polls = &mut memory.connections.transfers;
-    let [backup, restore] = [TransferKind::Backup, TransferKind::Restore].map(|kind| {
-        let earlier = polls.remove(&kind);
+    let read = |kind| {
         let name = ObjectRef::new(&labels::transfer_pod_name(&key.name, kind)).within(&key.namespace);
         let found = ctx
             .stores
             .pods
             .get(&name)
             .filter(|pod| owning_cluster(&**pod).is_some_and(|o| o.uid == key.uid))?;
-        let mut pod = observed_transfer(&found, ctx.clock.now())?;
-        if let (TransferState::Running(progress), Some(ip)) = (&mut pod.state, pod.ip) {
-            let earlier = earlier.filter(|poll| poll.uid == pod.uid);
-            *progress = polls
-                .entry(kind)
-                .or_insert(earlier.unwrap_or_else(|| ProgressPoll::start(pod.uid.clone(), ip)))
-                .latest();
+        observed_transfer(&found, ctx.clock.now())
+    };
+    let polls = &mut memory.connections.transfers;
+    let [backup, restore] = [TransferKind::Backup, TransferKind::Restore].map(|kind| {
+        let (mut pod, earlier) = (read(kind), polls.remove(&kind));
+        let poll = pod.as_ref().and_then(|pod| poll_of(pod, earlier, STATUS_PATH));
+        if let (Some(pod), Some(poll)) = (&mut pod, poll) {
+            pod.state = TransferState::Running(poll.latest().0.unwrap_or_default());
+            polls.insert(kind, poll);
         }
-        Some(pod)
+        pod
     });
-    Transfers { backup, restore }
+    let journals = Turn::ALL.map(|turn| read(TransferKind::Journal(turn)));
+    let transfers = Transfers { backup, restore, journals, contact: None };
+    let (poll, active) = (&mut memory.connections.journal, transfers.active_journal());
+    let earlier = poll.take();
+    *poll = active.and_then(|(_, pod)| poll_of(pod, earlier, JOURNAL_PATH));
+    let contact = poll.as_ref().map(ProgressPoll::latest).map(|(report, silence)| JournalContact {
+        report,
+        silent_ms: silence.as_millis().try_into().unwrap_or(u64::MAX),
+    });
+    Transfers { contact, ..transfers }
+}
+
+/// Returns the poll of a Pod that runs, which is the earlier one if that is of the same Pod.
+fn poll_of<T>(
+    pod: &TransferPod,
+    earlier: Option<ProgressPoll<T>>,
+    path: &'static str,
+) -> Option<ProgressPoll<T>>
+where
+    T: DeserializeOwned + Clone + Send + Sync + 'static,
+{
+    let ip = pod.ip.filter(|_| matches!(pod.state, TransferState::Running(_)))?;
+    let earlier = earlier.filter(|poll| poll.uid == pod.uid);
+    Some(earlier.unwrap_or_else(|| ProgressPoll::start(pod.uid.clone(), ip, path)))
 }
 
 fn observed_transfer(pod: &Pod, now: Moment) -> Option<TransferPod> {

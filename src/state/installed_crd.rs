@@ -9,6 +9,8 @@ pub enum InstalledCrd {
     WithoutLosses,
     /// It lacks the lineage of backups, held backups and their verification.
     WithoutLineages,
+    /// It lacks the continuous backup.
+    WithoutJournal,
     /// The CRD of this release.
     Current,
 }
@@ -17,7 +19,8 @@ impl InstalledCrd {
     /// Returns the CRD to assume once the API server has refused a field of this one.
     pub fn earlier(self) -> Option<Self> {
         match self {
-            Self::Current => Some(Self::WithoutLineages),
+            Self::Current => Some(Self::WithoutJournal),
+            Self::WithoutJournal => Some(Self::WithoutLineages),
             Self::WithoutLineages => Some(Self::WithoutLosses),
             Self::WithoutLosses => None,
         }
@@ -26,6 +29,10 @@ impl InstalledCrd {
     /// Returns the status without the fields that this CRD lacks.
     pub fn declared(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
+        if self <= Self::WithoutJournal {
+            status.backup.iter_mut().for_each(|backup| backup.continuous = None);
+            status.last_restore.iter_mut().for_each(|restore| restore.point_in_time = None);
+        }
         if self <= Self::WithoutLineages {
             remove_lineages(&mut status);
         }

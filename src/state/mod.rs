@@ -27,7 +27,8 @@ use crate::api::status::DataLoss;
 use crate::api::{ValkeyCluster, ValkeyClusterStatus};
 use crate::model::balance::LoadFacts;
 use crate::model::functions::NodeLibraries;
-use crate::model::transfer::TransferKind;
+use crate::model::transfer::journal::JournalReport;
+use crate::model::transfer::{TransferKind, TransferProgress};
 use crate::model::{Moment, NodeId, PodName, PodProblem, PodUid, acl};
 use crate::resources::Credentials;
 use crate::telemetry::slot_traffic::SlotTraffic;
@@ -93,7 +94,9 @@ pub struct Connections {
     /// The fences of the nodes, each with a connection of its own.
     pub fences: Fences,
     /// The progress of the running transfers.
-    pub transfers: BTreeMap<TransferKind, ProgressPoll>,
+    pub transfers: BTreeMap<TransferKind, ProgressPoll<TransferProgress>>,
+    /// The report of the running journal.
+    pub journal: Option<ProgressPoll<JournalReport>>,
 }
 
 /// Passwords and certificates, as last read or written.

@@ -8,37 +8,38 @@ use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::Request;
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::model::PodUid;
-use crate::model::transfer::TransferProgress;
-use crate::resources::pod::transfer::{STATUS_PATH, STATUS_PORT};
+use crate::resources::pod::transfer::STATUS_PORT;
 
 /// Time between two requests, and the time limit of one.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The longest reply, in bytes.
-const LONGEST: usize = 4096;
+/// The longest reply, in bytes. That of the journal names every primary.
+const LONGEST: usize = 256 << 10;
 
-/// The progress of one Pod. It is polled until this is dropped.
+/// One page of one Pod. It is polled until this is dropped.
 #[derive(Debug)]
-pub struct ProgressPoll {
+pub struct ProgressPoll<T> {
     /// The Pod.
     pub uid: PodUid,
-    latest: watch::Receiver<TransferProgress>,
+    latest: watch::Receiver<(Option<T>, Duration)>,
 }
 
-impl ProgressPoll {
-    /// Starts to poll the Pod at this address.
-    pub fn start(uid: PodUid, ip: IpAddr) -> Self {
-        let (sender, latest) = watch::channel(TransferProgress::default());
+impl<T: DeserializeOwned + Clone + Send + Sync + 'static> ProgressPoll<T> {
+    /// Starts to poll a path of the Pod at this address.
+    pub fn start(uid: PodUid, ip: IpAddr, path: &'static str) -> Self {
+        let (sender, latest) = watch::channel((None, Duration::ZERO));
         tokio::spawn(async move {
             while !sender.is_closed() {
-                if let Ok(Ok(progress)) =
-                    timeout(INTERVAL, read_progress(SocketAddr::new(ip, STATUS_PORT))).await
-                {
-                    sender.send_replace(progress);
+                match timeout(INTERVAL, read_page(SocketAddr::new(ip, STATUS_PORT), path)).await {
+                    Ok(Ok(reply)) => drop(sender.send_replace((Some(reply), Duration::ZERO))),
+                    // Attempts are counted, so that the time for which the operator was frozen is not.
+                    Ok(Err(_)) => sender.send_modify(|(_, silence)| *silence += INTERVAL),
+                    Err(_) => sender.send_modify(|(_, silence)| *silence += 2 * INTERVAL),
                 }
                 sleep(INTERVAL).await;
             }
@@ -46,16 +47,16 @@ impl ProgressPoll {
         Self { uid, latest }
     }
 
-    /// Returns the last reply.
-    pub fn latest(&self) -> TransferProgress {
-        *self.latest.borrow()
+    /// Returns the last reply, and for how long the Pod has been asked in vain since.
+    pub fn latest(&self) -> (Option<T>, Duration) {
+        self.latest.borrow().clone()
     }
 }
 
-async fn read_progress(address: SocketAddr) -> anyhow::Result<TransferProgress> {
+async fn read_page<T: DeserializeOwned>(address: SocketAddr, path: &str) -> anyhow::Result<T> {
     let socket = TokioIo::new(TcpStream::connect(address).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
-    let request = Request::get(STATUS_PATH).header("host", address.to_string()).body(Empty::<Bytes>::new())?;
+    let request = Request::get(path).header("host", address.to_string()).body(Empty::<Bytes>::new())?;
     let read = async move {
         let body = Limited::new(sender.send_request(request).await?.into_body(), LONGEST);
         Ok(serde_json::from_slice(&body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes())?)

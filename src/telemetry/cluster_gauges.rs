@@ -37,6 +37,9 @@ const LAST_BACKUP_HELP: &str = "\
 const BACKUP_DUE_HELP: &str = "\
     This is 1 from the time when a backup is scheduled or requested until one has succeeded, and 0 \
     otherwise.";
+const JOURNAL_LAG_HELP: &str = "\
+    The age of the oldest write that the continuous backup cannot restore yet. While a shard is not recorded, \
+    or a gap waits for the next backup, it is the time since the last restorable moment.";
 
 /// Gauges of one cluster after a pass. They replace those of the previous pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,6 +58,8 @@ pub struct ClusterGauges {
     pub last_backup: Option<i64>,
     /// Whether a backup should exist that does not; `None` without `spec.backup`.
     pub is_backup_due: Option<bool>,
+    /// The age in seconds of the oldest write that is not stored; `None` without a journal.
+    pub journal_lag: Option<i64>,
     /// The load; `None` without `spec.balance`, and while it is not known.
     pub load: Option<LoadRatios>,
 }
@@ -70,6 +75,7 @@ pub(super) struct GaugeFamilies {
     expires: IntGaugeVec,
     last_backup: IntGaugeVec,
     backup_due: IntGaugeVec,
+    journal_lag: IntGaugeVec,
     load: LoadMetrics,
     /// By namespace and name. A panic during an update leaves incomplete gauges only until the next
     /// pass writes them again.
@@ -100,6 +106,7 @@ impl GaugeFamilies {
             expires: gauge("certificate_expires_timestamp_seconds", EXPIRES_HELP, &[])?,
             last_backup: gauge("last_backup_timestamp_seconds", LAST_BACKUP_HELP, &[])?,
             backup_due: gauge("backup_due", BACKUP_DUE_HELP, &[])?,
+            journal_lag: gauge("journal_lag_seconds", JOURNAL_LAG_HELP, &[])?,
             load: LoadMetrics::new()?,
             shown: Arc::default(),
         })
@@ -112,8 +119,8 @@ impl GaugeFamilies {
     }
 
     /// Returns the gauges of which a cluster has at most one series.
-    fn single_gauges(&self) -> [&IntGaugeVec; 4] {
-        [&self.spread, &self.expires, &self.last_backup, &self.backup_due]
+    fn single_gauges(&self) -> [&IntGaugeVec; 5] {
+        [&self.spread, &self.expires, &self.last_backup, &self.backup_due, &self.journal_lag]
     }
 
     /// Replaces the series of a cluster, except for those of its conditions.
@@ -129,6 +136,7 @@ impl GaugeFamilies {
             gauges.certificate_expires,
             gauges.last_backup,
             gauges.is_backup_due.map(i64::from),
+            gauges.journal_lag,
         ];
         let labels = cluster_labels(namespace, cluster, &[]);
         for (gauge, value) in self.single_gauges().into_iter().zip(values) {

@@ -40,3 +40,14 @@ tests:
     expr: *firing
     exp_samples: [{labels: '{alertname="ValkeyChangeBlocked", cluster="b", code="RestoreFailed"}', value: 1}]
   - {eval_time: 40m, expr: *firing}
+
+- name: a journal whose storage fails for 20 minutes, and one that waits 3 minutes for a backup
+  interval: 1m
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_journal_lag_seconds{valkey_namespace="a", valkey_cluster="b"}', values: 0+60x20 0x20}
+  - {series: 'valkey_operator_journal_lag_seconds{valkey_namespace="a", valkey_cluster="c"}', values: 1x3 0+60x3 1x30}
+  promql_expr_test:
+  - {eval_time: 5m, expr: *firing}
+  - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyJournalBehind", cluster="b"}', value: 1}]}
+  - {eval_time: 30m, expr: *firing}

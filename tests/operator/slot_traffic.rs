@@ -77,10 +77,10 @@ fn slots_that_stay_in_their_shard_have_not_moved() {
     taken_over.valkey.nodes.insert(PodUid::new("u0-0"), Observed::Unreachable(ProbeFailure::Refused));
     let mut claimed_twice = world(OUT, &[], 0);
     node(&mut claimed_twice, 3, 0).role = Role::Primary { slots: "0-99".parse().unwrap() };
-    for (what, s) in [("a replica took over", taken_over), ("the giver still claims them", claimed_twice)] {
+    for (what, s) in [("a replica took over", &taken_over), ("the giver still claims them", &claimed_twice)] {
         let mut traffic = SlotTraffic::default();
         traffic.see(&before);
-        assert_eq!(traffic.see(&s), Moved::default(), "{what}");
+        assert_eq!(traffic.see(s), Moved::default(), "{what}");
     }
 }
 

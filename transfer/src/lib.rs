@@ -1,9 +1,10 @@
-//! Moves the data of a Valkey cluster: makes, verifies or restores a backup, or imports a running
-//! server. It knows nothing of Kubernetes but the files that its Pod has mounted.
+//! Moves the data of a Valkey cluster: makes, verifies or restores a backup, records a journal, or
+//! imports a running server. It knows nothing of Kubernetes but the files that its Pod has mounted.
 //!
 //! ```text
 //! backup:   node ─► snapshot ─► parts ─► storage
-//! restore:  storage ─► parts ─► RDB reader ─► RESTORE ─► closed shards
+//! journal:  primaries ─► replication streams ─► segments ─► storage
+//! restore:  storage ─► parts ─► RDB reader ─► RESTORE, then the segments ─► closed shards
 //! import:   server ─► snapshot, then its writes ─► closed shards
 //! ```
 //!
@@ -14,6 +15,7 @@ pub mod archive;
 mod backup;
 mod error;
 mod import;
+mod journal;
 mod load;
 mod mounts;
 mod node;
@@ -22,14 +24,17 @@ mod progress;
 mod restore;
 mod secret;
 mod storage;
+mod task;
 mod verify;
 
 pub use backup::back_up;
 pub use error::{Error, Result};
 pub use import::import;
-pub use mounts::{Mounts, run_task};
+pub use journal::{Surroundings, record_journal};
+pub use mounts::Mounts;
 pub use node::{Access, Connection, Login, Tls, Value};
 pub use progress::Progress;
 pub use restore::restore;
-pub use storage::{Storage, StoredFile};
+pub use storage::{Listing, Storage, StoredFile};
+pub use task::{Process, run_task};
 pub use verify::verify;

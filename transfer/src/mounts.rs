@@ -1,4 +1,4 @@
-//! Runs a task with what its Pod has mounted: Secrets, the volume, and its own annotations.
+//! Reads what a Pod has mounted: Secrets, the volume, and its own annotations.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,24 +8,14 @@ use std::sync::Arc;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use valkey_cluster_core::model::transfer::{
-    Loaded, Place, SecretUse, Server, Storage, Task, TransferResult, Work, secret_keys,
-};
+use valkey_cluster_core::model::transfer::{Place, SecretUse, Server, Storage, Task, secret_keys};
 use valkey_cluster_core::resources::pod::transfer::{folder_of, folders};
-use valkey_cluster_core::resources::system_users::{
-    BACKUP_USER, EXPORTER_USER, REPLICATION_USER, RESTORE_USER, transfer_password,
-};
 
 use crate::archive::{Archive, Keys};
-use crate::backup::back_up;
 use crate::error::{Error, Result};
-use crate::import::import;
 use crate::node::{Access, Login, Tls};
-use crate::progress::Progress;
-use crate::restore::restore;
 use crate::secret::Secret;
 use crate::storage::{Logins, ObjectStorage, open_bucket};
-use crate::verify::verify;
 
 /// What a Pod was given.
 #[derive(Clone, Debug)]
@@ -34,52 +24,6 @@ pub struct Mounts {
     pub directory: PathBuf,
     /// The environment variables.
     pub variables: BTreeMap<String, String>,
-}
-
-/// Does the work of a task. `tls` is the configuration for the members, if they use TLS.
-pub fn run_task(
-    task: &Task,
-    mounts: &Mounts,
-    tls: Option<Tls>,
-    progress: &Progress,
-) -> Result<TransferResult> {
-    let access = |user: &str| -> Result<Access> {
-        let users = mounts.secret(folders::ACCESS, "of the system users");
-        let password = transfer_password(&users.text(REPLICATION_USER)?, &users.text(EXPORTER_USER)?);
-        Ok(Access { login: Some(Login { user: user.to_owned(), password }), tls })
-    };
-    match &task.work {
-        Work::Backup { storage, keep, consistency } => {
-            let archive = mounts.archive(storage)?;
-            let (backup, _) = back_up(task, &access(BACKUP_USER)?, &archive, (keep, *consistency), progress)?;
-            Ok(TransferResult::BackedUp(backup))
-        }
-        Work::Verify { storage, name } => {
-            verify(&mounts.archive(storage)?, name, progress).map(TransferResult::Verified)
-        }
-        Work::Restore { storage, choice, may_be_missing } => {
-            let archive = mounts.archive(storage)?;
-            result_of_load(restore(
-                task,
-                &access(RESTORE_USER)?,
-                &archive,
-                (choice, *may_be_missing),
-                progress,
-            ))
-        }
-        Work::Import(server) => {
-            let source = (server.address.as_str(), &mounts.server_access(server)?);
-            result_of_load(import(task, &access(RESTORE_USER)?, source, &|| mounts.follows(), progress))
-        }
-    }
-}
-
-/// A Pod that asks for another layout has not failed.
-fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
-    match load {
-        Err(Error::NeedsLayout(division)) => Ok(TransferResult::NeedsLayout(division)),
-        load => load.map(TransferResult::Loaded),
-    }
 }
 
 impl Mounts {
@@ -105,12 +49,12 @@ impl Mounts {
     }
 
     /// Whether an import is to follow its source. Only a clear `false` is the cut-over.
-    fn follows(&self) -> bool {
+    pub(crate) fn follows(&self) -> bool {
         !fs::read(self.directory.join(folders::TASK).join(folders::FOLLOW_FILE))
             .is_ok_and(|text| text == b"false")
     }
 
-    fn secret<'a>(&self, folder: &str, name: &'a str) -> Secret<'a> {
+    pub(crate) fn secret<'a>(&self, folder: &str, name: &'a str) -> Secret<'a> {
         Secret { name, entries: self.files(folder) }
     }
 
@@ -155,7 +99,7 @@ impl Mounts {
         text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
 
-    fn server_access(&self, server: &Server) -> Result<Access> {
+    pub(crate) fn server_access(&self, server: &Server) -> Result<Access> {
         let login = server.secret.as_ref().map(|name| {
             let secret = self.secret(folders::LOGIN, name);
             let user = secret.text("username").unwrap_or_else(|_| "default".to_owned());

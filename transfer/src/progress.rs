@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{TransferPhase, TransferProgress};
 
 /// Counts what is done. Any thread may read it.
@@ -10,12 +11,22 @@ use valkey_cluster_core::model::transfer::{TransferPhase, TransferProgress};
 pub struct Progress {
     phase: Mutex<TransferProgress>,
     done: AtomicU64,
+    journal: Mutex<JournalReport>,
 }
 
 impl Progress {
     /// Returns the present state.
     pub fn current(&self) -> TransferProgress {
         TransferProgress { done: self.done.load(Relaxed), ..*self.phase() }
+    }
+
+    /// Returns the state of the journal, if this is its Pod.
+    pub fn journal(&self) -> JournalReport {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn show_journal(&self, report: JournalReport) {
+        *self.journal.lock().unwrap_or_else(PoisonError::into_inner) = report;
     }
 
     /// Begins a phase with about so many keys.

@@ -1,13 +1,14 @@
 //! Checks a backup without loading it.
 
 use valkey_cluster_core::model::transfer::{LATEST, Verified};
+use valkey_cluster_core::model::{Moment, Slots};
 use valkey_cluster_core::protocol::rdb;
 
 use crate::archive::{Archive, BackupName, ShardFile};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// Reads a whole backup as a restore does before its first key. [`LATEST`] stands for the newest one in
+/// Reads a whole backup and its journal as a restore does before its first key. [`LATEST`] stands for the newest one in
 /// the folder, whatever its lineage is.
 ///
 /// # Errors
@@ -16,9 +17,8 @@ use crate::progress::Progress;
 pub fn verify(archive: &Archive, wanted: &str, progress: &Progress) -> Result<Verified> {
     let name = if wanted == LATEST { newest_name(archive)? } else { wanted.to_owned() };
     match read_whole(archive, &name, progress) {
-        Ok(keys) => Ok(Verified { name, keys, damage: None }),
-        Err(Error::Damaged(why)) => Ok(Verified { name, keys: 0, damage: Some(why) }),
-        Err(error) => Err(error),
+        Err(Error::Damaged(why)) => Ok(Verified { name, damage: Some(why), ..Verified::default() }),
+        verified => verified,
     }
 }
 
@@ -29,8 +29,7 @@ fn newest_name(archive: &Archive) -> Result<String> {
     newest.cloned().ok_or_else(|| Error::Refused(format!("{} has no backup", archive.folder)))
 }
 
-/// Returns the number of its keys.
-fn read_whole(archive: &Archive, name: &str, progress: &Progress) -> Result<u64> {
+fn read_whole(archive: &Archive, name: &str, progress: &Progress) -> Result<Verified> {
     let manifest = BackupName::parse(name).map(|_| archive.manifest(name)).transpose()?.flatten();
     let manifest = manifest.ok_or_else(|| {
         Error::Refused(format!("{} has no complete backup of this name; correct the name", archive.folder))
@@ -38,5 +37,19 @@ fn read_whole(archive: &Archive, name: &str, progress: &Progress) -> Result<u64>
     let files: Vec<&ShardFile> = manifest.shards.iter().collect();
     files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
     archive.verify(name, &manifest, &files, progress)?;
-    Ok(ShardFile::count_keys(&files))
+    let mut verified =
+        Verified { name: name.to_owned(), keys: ShardFile::count_keys(&files), ..Verified::default() };
+    if let Some(start) = &manifest.journal {
+        let scan = archive.scan((&manifest, start), (&Slots::all(), None), progress)?;
+        let snapshot = Moment(manifest.finished_at.as_millisecond());
+        let Some(last) = &scan.last else { return Err(Error::Damaged(scan.damage.unwrap_or_default())) };
+        let window = last.timeline.window_of(start, snapshot, None);
+        verified.journal = Some((scan.segments(), window.map_or(snapshot, |window| window.until)));
+        // A gap that the journal has recorded only ends the window.
+        let has_gap = last.timeline.has_gap_after(start);
+        let behind = Some(&scan.replay.behind).filter(|behind| !behind.is_empty() && !has_gap);
+        verified.damage =
+            scan.damage.or(behind.map(|slots| format!("its journal lacks writes to the slots {slots}")));
+    }
+    Ok(verified)
 }

@@ -2,6 +2,7 @@
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use valkey_cluster_core::api::backup::ShardLossSpec;
 use valkey_cluster_core::api::transfer_status::LastRestore;
 use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
 
@@ -10,6 +11,7 @@ use super::{Finding, Level};
 use crate::render::backups::{
     describe_last_backup, describe_next_backup, describe_restore, failure_of_backups,
 };
+use crate::render::journal::Journal;
 use crate::render::status::remedy_for;
 use crate::trials::Trial;
 
@@ -37,6 +39,26 @@ pub(super) fn check_backups(
             Finding::new(&name, level, format!("last backup: {last}; next backup: {next}"))
                 .with_next_step(wait),
         );
+    }
+    if let Some(journal) = Journal::of(status) {
+        let level = if journal.is_recording { Level::Ok } else { Level::Warning };
+        all.push(Finding::new(&name, level, journal.describe()));
+        if found
+            .cluster
+            .spec
+            .backup
+            .as_ref()
+            .is_some_and(|spec| spec.on_shard_loss == ShardLossSpec::StartEmpty)
+        {
+            all.push(
+                Finding::new(
+                    &name,
+                    Level::Warning,
+                    "a lost shard would start empty, although its writes are stored",
+                )
+                .with_next_step("set spec.backup.onShardLoss to Refill"),
+            );
+        }
     }
     let reported = failure_of_backups(status).unwrap_or_default();
     for trial in &found.backup_needs {

@@ -93,7 +93,8 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
         let reason = StatusReason::from(condition.reason.as_str());
         let network = if NETWORK_REASONS.contains(&reason) { "network: " } else { "" };
         let is_failure = condition.type_ == "Degraded"
-            || [StatusReason::InvalidSpec, StatusReason::BackupFailed].contains(&reason);
+            || [StatusReason::InvalidSpec, StatusReason::BackupFailed, StatusReason::JournalInterrupted]
+                .contains(&reason);
         let level = if is_failure { Level::Failure } else { Level::Warning };
         let text = format!("{network}{} ({reason})", condition.message);
         Finding::new(&name, level, text)

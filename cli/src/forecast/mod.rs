@@ -5,6 +5,7 @@ mod addresses;
 pub mod change;
 mod failover;
 pub mod fields;
+mod journal;
 pub mod manifest;
 pub mod obstacles;
 mod restore;
@@ -79,6 +80,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
             .chain((after.replicas == 0).then(|| ONE_COPY.to_owned()))
             .chain(addresses::in_creation(&after))
             .chain(failover::notes(None, &after))
+            .chain(journal::notes(None, &after))
             .chain(restore.note)
             .collect(),
         unchecked: unchecked_aspects(None, &after, true).into_iter().chain(restore.unchecked).collect(),
@@ -215,6 +217,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     }
     notes.extend(addresses::in_change(old, before, after));
     notes.extend(failover::notes(Some(before), after));
+    notes.extend(journal::notes(Some(before), after));
     notes.extend(external_note(before, after));
     if after.replicas == 0 && before.replicas > 0 {
         notes.push(ONE_COPY.to_owned());

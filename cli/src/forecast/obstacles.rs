@@ -10,6 +10,8 @@ use valkey_cluster_core::model::{Desired, SpreadMode, Version, Worker, known_fau
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
 use valkey_cluster_core::resources::{quantity, valkey_conf, worker};
 
+use super::journal;
+
 /// The oldest version that the operator supports.
 const OLDEST: Version = Version::new(8, 0, 0);
 
@@ -18,7 +20,11 @@ pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
     let image = &desired.template.image;
     let is_too_old = known_faults::version_of_image(image).is_some_and(|version| version < OLDEST);
     let old = is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
-    old.into_iter().chain(maxmemory_obstacle(desired)).chain(external_obstacle(desired)).collect()
+    old.into_iter()
+        .chain(maxmemory_obstacle(desired))
+        .chain(external_obstacle(desired))
+        .chain(journal::obstacle(desired))
+        .collect()
 }
 
 fn external_obstacle(desired: &Desired) -> Option<String> {

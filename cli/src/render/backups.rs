@@ -5,6 +5,7 @@ use kube::ResourceExt as _;
 use valkey_cluster_core::api::transfer_status::{BackupStatus, HeldBackup, LastRestore, RecentBackup};
 use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
 
+use super::journal::Journal;
 use super::table::{Cell, render_table};
 use super::text::{Entry, format_age, format_bytes, format_count, format_duration};
 use super::{Style, Tone};
@@ -135,6 +136,13 @@ pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Ve
         all.push(Entry::new(tone, "Backup", describe_last_backup(backups, now)));
         all.push(Entry::new(tone, "Backup", format!("next: {}", describe_next_backup(backups, now))));
     }
+    if let Some(journal) = Journal::of(status) {
+        all.push(Entry::new(
+            if journal.is_recording { Tone::Good } else { Tone::Busy },
+            "Backup",
+            journal.describe(),
+        ));
+    }
     all
 }
 
@@ -148,7 +156,12 @@ pub(super) fn backup_cells(status: &ValkeyClusterStatus, now: Timestamp) -> [Cel
             [StatusReason::BackupHeld, StatusReason::BackupFolderShared, StatusReason::BackupWarning];
         let notice =
             of_backups.iter().find(|reason| status.conditions.iter().any(|c| c.type_ == reason.as_str()));
+        let is_interrupted =
+            status.conditions.iter().any(|c| c.reason == StatusReason::JournalInterrupted.as_str());
         match (failure_of_backups(status), notice) {
+            (None, _) if is_interrupted => {
+                Cell::new(Tone::Bad, format!("{age} ({})", StatusReason::JournalInterrupted))
+            }
             (Some(_), _) => Cell::new(Tone::Bad, format!("{age} ({})", StatusReason::BackupFailed)),
             (None, Some(reason)) => Cell::new(Tone::Busy, format!("{age} ({reason})")),
             (None, None) => age.into(),

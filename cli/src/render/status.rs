@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::desired;
+use valkey_cluster_core::api::journal_status::CONTINUOUS_BACKUP_READY;
 use valkey_cluster_core::api::networking::AddressesSpec;
 use valkey_cluster_core::api::status::{DataLoss, DelayedStep, GoneState, HandOverState};
 use valkey_cluster_core::api::{
@@ -209,6 +210,7 @@ pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = 
         "Degraded" => c.status == "True",
         "UsersReady" => c.reason == StatusReason::UsersACLError.as_str() && !degraded,
         "BackupReady" => c.reason == StatusReason::BackupFailed.as_str(),
+        CONTINUOUS_BACKUP_READY => c.reason == StatusReason::JournalInterrupted.as_str(),
         "Ready" => c.reason == StatusReason::InvalidSpec.as_str(),
         other => c.status == "True" && StatusReason::from(other).severity() == Severity::Notice,
     })

@@ -37,22 +37,36 @@ pub struct BackupSpec {
     #[serde(default)]
     pub consistency: ConsistencySpec,
 
-    /// What happens to a shard that has lost all its copies. With `StartEmpty`, the default, it
-    /// serves again at once, without keys. With `Refill`, it is closed to users until it is loaded
-    /// from the newest intact backup of this cluster. Its later writes are lost, and keys that were deleted
-    /// since then return.
-    #[serde(default)]
+    /// Also stores every write between the backups, in a journal. A lost shard or a lost cluster then
+    /// comes back with everything up to the last stored write, a new cluster can be restored to any
+    /// point in time, and `WAITAOF 0 1 TIMEOUT` waits until a write is stored. It needs Valkey 8.1 or
+    /// newer. The default is false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub continuous: bool,
+
+    /// The seconds for which the journal collects writes before it stores them as one object, from 1 to
+    /// 60. That many seconds of writes can be lost, except for those that `WAITAOF` has confirmed. The
+    /// default is 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 60))]
+    pub continuous_interval_seconds: Option<i32>,
+
+    /// What happens to a shard that has lost all its copies. With `StartEmpty`, it serves again at once,
+    /// without keys. With `Refill`, it is closed to users until it is loaded from the newest intact backup
+    /// of this cluster and from the journal. Without a journal, its later writes are lost, and keys that
+    /// were deleted since then return. The default is `Refill` with `continuous`, and otherwise `StartEmpty`.
+    #[serde(default, skip_serializing_if = "ShardLossSpec::is_unset")]
     pub on_shard_loss: ShardLossSpec,
 
-    /// The ServiceAccount of the Pod that makes a backup. Use it instead of the `secretName` of a
+    /// The ServiceAccount of the Pods of backups and of the journal. Use it instead of the `secretName` of a
     /// bucket for IAM roles for service accounts, EKS Pod Identity, or the workload identity of GKE or
     /// AKS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// The CPU and memory of that Pod. By default it requests 100m of CPU and 128Mi of memory, and its
-    /// memory limit is 1Gi. It needs 64Mi, and 24Mi for each shard that it reads at a time: at most
+    /// The CPU and memory of those Pods. By default each requests 100m of CPU and 128Mi of memory, and its
+    /// memory limit is 1Gi. The journal buffers writes in a quarter of that. A backup needs 64Mi, and 24Mi for each shard that it reads at a time: at most
     /// eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
@@ -110,10 +124,20 @@ pub enum ConsistencySpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ShardLossSpec {
     /// It serves again without keys.
-    #[default]
     StartEmpty,
     /// It is loaded from the newest backup.
     Refill,
+    /// The field is absent.
+    #[default]
+    #[serde(skip)]
+    Unset,
+}
+
+impl ShardLossSpec {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_unset(&self) -> bool {
+        *self == Self::Unset
+    }
 }
 
 pub(super) fn desired_backup(spec: &BackupSpec, key: &ClusterKey) -> Result<BackupSettings, String> {
@@ -130,7 +154,14 @@ pub(super) fn desired_backup(spec: &BackupSpec, key: &ClusterKey) -> Result<Back
             ConsistencySpec::Shard => Consistency::Shard,
             ConsistencySpec::Cluster => Consistency::Cluster,
         },
-        refills: spec.on_shard_loss == ShardLossSpec::Refill,
+        refills: match spec.on_shard_loss {
+            ShardLossSpec::StartEmpty => false,
+            ShardLossSpec::Refill => true,
+            ShardLossSpec::Unset => spec.continuous,
+        },
+        journal_interval_ms: spec
+            .continuous
+            .then(|| spec.continuous_interval_seconds.unwrap_or(1).clamp(1, 60).unsigned_abs() * 1000),
         pod: PodSettings {
             service_account: spec.service_account_name.clone(),
             resources: spec.resources.clone(),

@@ -12,6 +12,7 @@ pub mod desired;
 mod disruption_budget;
 pub mod external;
 pub mod failover;
+pub mod journal_status;
 pub mod lenient;
 pub mod modules;
 pub mod networking;

@@ -133,7 +133,7 @@ reasons! {
             "restore the Secret, or delete the Pods and with them the data";
         ForeignOperator: "An object with a name that the cluster needs was not made by this operator. It is neither changed nor deleted.",
             "delete the object of the message, or give the cluster another name";
-        Refilling: "A shard that has lost all copies is loaded from the newest backup. Its clients get `NOPERM` meanwhile.",
+        Refilling: "A shard that has lost all copies is loaded from the newest backup and the journal. Its clients get `NOPERM` meanwhile.",
             "wait, or set `spec.backup.onShardLoss` to `StartEmpty` to open it as it is";
         RestoreFailed: "A restore, import or refill has failed. The shards stay closed, and the operator tries again.",
             "remove the cause that the message names; to open the shards as they are, remove `spec.restore` or set `spec.backup.onShardLoss` to `StartEmpty`";
@@ -203,6 +203,8 @@ reasons! {
         UserFailed: "A node has refused a rule of a user.", "correct the rule that the message names";
         BackupFailed: "A backup has failed, or the next one will. This is also a reason of the condition `BackupReady`. The operator tries again.",
             "remove the cause that the message names, and run `kubectl valkey backup now NAME -n NAMESPACE`";
+        JournalInterrupted: "The continuous backup does not store the writes of some shard, or has a gap that only the next backup closes. `WAITAOF` times out meanwhile. This is also a reason of the condition `ContinuousBackupReady`.",
+            "remove the cause that the message names; the operator then makes a backup if the journal needs one";
         RetentionFailed: "A backup is complete, but older ones could not be deleted.",
             "allow the deletion of objects in the storage";
         BackupDamaged: "A verification has found that a file of a backup is missing or was changed.",
@@ -211,7 +213,7 @@ reasons! {
             "remove the cause that the message names, and run `kubectl valkey backup verify NAME -n NAMESPACE BACKUP` again";
         OlderBackupRestored: "`spec.restore.backup.name` has named a backup although the folder has newer ones.",
             "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
-        RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, without its search indexes, or from an older backup because the newest is damaged.",
+        RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, without its search indexes, without the last writes of its journal, or from an older backup because the newest is damaged.",
             "read `status.lastRestore.warning`; if you need the keys, restore into a new cluster";
         HandOverRefused: "The request in the annotation `valkey.io/hand-over` is impossible.", "correct the annotation";
         VouchRefused: "A node in the annotation `valkey.io/gone` may still run.", "remove its id from the annotation";

@@ -7,10 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::storage::{StorageSpec, desired_storage};
-use crate::model::ClusterKey;
 use crate::model::transfer::{
     BackupChoice, BackupSettings, LATEST, PodSettings, RestoreSettings, Server, Work,
 };
+use crate::model::{ClusterKey, Moment};
 
 /// Where the data of a new cluster comes from: exactly one of `backup` and `server`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -48,6 +48,13 @@ pub struct RestoreBackupSpec {
     #[serde(default = "default_name")]
     #[schemars(length(min = 1, max = 64))]
     pub name: String,
+
+    /// The time whose data is restored, such as `2026-12-27T13:05:00Z`. It has to be in one of the windows
+    /// of a continuous backup. Without it, `latest` goes up to the last stored write, and a named backup is
+    /// loaded without its journal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64), extend("format" = "date-time"))]
+    pub point_in_time: Option<String>,
 
     /// What happens if the folder has no backup at all. With `Fail`, the default, the cluster stays
     /// closed. With `StartEmpty` it opens without keys, so that one manifest serves for the first
@@ -159,5 +166,18 @@ fn restore_of_backup(
         LATEST => BackupChoice::Latest,
         name => BackupChoice::Named(name.to_owned()),
     };
+    let choice = match &spec.point_in_time {
+        Some(text) => BackupChoice::At(parse_time(text)?, Box::new(choice)),
+        None => choice,
+    };
     Ok(Work::Restore { storage, choice, may_be_missing: spec.if_missing == IfMissingSpec::StartEmpty })
+}
+
+fn parse_time(text: &str) -> Result<Moment, String> {
+    let time: jiff::Timestamp = text.parse().map_err(|_| {
+        format!(
+            "spec.restore.backup.pointInTime is {text:?}; write a date and a time with its zone, such as 2026-12-27T13:05:00Z"
+        )
+    })?;
+    Ok(Moment(time.as_millisecond()))
 }

@@ -86,8 +86,8 @@ pub struct ValkeyClusterStatus {
     pub shape: Option<String>,
 
     /// The conditions of the cluster. `Ready`, `Progressing`, `ClusterFormed` and `SlotsAssigned`
-    /// are listed whether they are True or not, and so are `UsersReady` with `spec.users` and
-    /// `BackupReady` with `spec.backup`. The others exist only while they are True. Among them are
+    /// are listed whether they are True or not, and so are `UsersReady` with `spec.users`, `BackupReady`
+    /// with `spec.backup`, and `ContinuousBackupReady` with `spec.backup.continuous`. The others exist only while they are True. Among them are
     /// `Degraded`, `Paused`, and notices such as `KnownFault`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "conditions_schema")]
@@ -340,7 +340,8 @@ pub struct Operation {
     /// stage is `Paused` while the cluster is paused.
     ///
     /// A backup or restore is `Preparing` until its Pod has connected. A whole backup is read
-    /// once to check it in `Verifying`. Keys are read or loaded in `Copying`, and an import applies later
+    /// once to check it in `Verifying`. Keys are read or loaded in `Copying`, the segments of a journal
+    /// are applied in `Replaying`, and an import applies later
     /// writes in `Following`.
     pub stage: String,
 

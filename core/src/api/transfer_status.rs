@@ -4,6 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::journal_status::ContinuousStatus;
+
 /// State of the backups.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -35,6 +37,10 @@ pub struct BackupStatus {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub warnings: Vec<String>,
 
+    /// The state of the journal. The field is absent without `spec.backup.continuous`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuous: Option<ContinuousStatus>,
+
     /// The time at which the next backup is due, by the schedule or after a failure. The field is
     /// absent if backups are made only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +55,8 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
 
-    /// The time at which that backup was started. It stands for all earlier times of the schedule.
+    /// The time at which that backup was started, unless the journal has asked for it. It stands for all
+    /// earlier times of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_scheduled: Option<Time>,
 
@@ -246,6 +253,10 @@ pub struct LastRestore {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
 
+    /// The time up to which a journal was replayed after that backup. The field is absent if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point_in_time: Option<String>,
+
     /// The number of keys that were loaded.
     pub keys: i64,
 
@@ -276,6 +287,7 @@ impl LastRestore {
     /// Returns what was loaded, such as `1200 keys from NAME`.
     pub fn summary(&self) -> String {
         let maker = self.cluster.as_ref().map(|cluster| format!(" of {cluster}")).unwrap_or_default();
-        format!("{} keys from {}{maker}", self.keys, self.source)
+        let journal = self.point_in_time.as_ref().map(|time| format!(" and its journal up to {time}"));
+        format!("{} keys from {}{maker}{}", self.keys, self.source, journal.unwrap_or_default())
     }
 }

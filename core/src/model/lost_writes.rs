@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::ids::{Moment, NodeId, PodName, Shard};
 use super::slots::Slots;
 
@@ -11,7 +13,7 @@ use super::slots::Slots;
 const HEARTBEAT_BYTES: u64 = 11 * 14 + 8 * 37;
 
 /// A place in a replication stream.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StreamPosition {
     /// The replication id. A replica gets a new one when it is promoted.
     pub id: String,

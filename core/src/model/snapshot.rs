@@ -16,7 +16,7 @@ use super::history::ObservationHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::leadership::LeadershipState;
 use super::step::Object;
-use super::transfer::{BackupRecord, Origin, RestoreRecord, Transfers, VerificationRecord};
+use super::transfer::{BackupRecord, JournalRecord, Origin, RestoreRecord, Transfers, VerificationRecord};
 use super::valkey_config::PING_INTERVAL;
 use crate::model::node::{NodeReport, Observed};
 use crate::model::pod::{Phase, Pod};
@@ -176,6 +176,8 @@ pub struct RecordedState {
     pub balance: Option<BalanceRecord>,
     /// The last backup that has ended (`status.backup`).
     pub backup: Option<BackupRecord>,
+    /// The journal (`status.backup.continuous`).
+    pub journal: JournalRecord,
     /// The closed shards (`status.restore`).
     pub restore: Option<RestoreRecord>,
     /// Whether shards were once loaded and opened again (`status.lastRestore`).

@@ -73,6 +73,7 @@ const RULES: &[(&str, Rule)] = &[
     ("role label", members::pod_labels::set_role_labels),
     ("spec labels and annotations", members::pod_labels::set_spec_metadata),
     ("restore", transfer::restore::load_closed_shards),
+    ("journal", transfer::journal::keep_journal),
     ("backup", transfer::backup::make_backups),
 ];
 

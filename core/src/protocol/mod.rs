@@ -12,7 +12,9 @@ mod info;
 mod modules;
 pub mod node_metrics;
 pub mod rdb;
+pub mod replication_stream;
 pub mod reply;
+pub mod segment;
 mod slot_migrations;
 mod slot_stats;
 

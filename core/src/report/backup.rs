@@ -37,7 +37,11 @@ fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run 
         *status = BackupStatus { running: status.running.take(), storage, ..BackupStatus::default() };
     }
     status.request.clone_from(&task.order.request);
-    (status.last_scheduled, status.last_run) = (Some(api_time(task.order.at)), Some(run));
+    status.last_run = Some(run);
+    // An extra backup would postpone a schedule such as `@every 6h`.
+    if status.last_scheduled.is_none() || !task.journal.is_some_and(|link| link.is_extra) {
+        status.last_scheduled = Some(api_time(task.order.at));
+    }
     match result {
         TransferResult::BackedUp(BackedUp { recent, lineage, held, findings, .. }) => {
             status.recent = recent.into_iter().map(recent_backup).collect();
@@ -46,7 +50,10 @@ fn record_end_of_backup(status: &mut BackupStatus, EndedRun { task, result, run 
             (status.warnings, status.last_error) = (findings, None);
         }
         TransferResult::Failed(error) => status.last_error = Some(error),
-        TransferResult::Verified(_) | TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {}
+        TransferResult::Verified(_)
+        | TransferResult::Loaded(_)
+        | TransferResult::NeedsLayout(_)
+        | TransferResult::Stopped => {}
     }
 }
 
@@ -97,6 +104,7 @@ pub(super) fn recorded_backup(status: &BackupStatus) -> Option<BackupRecord> {
         started: moment_of(status.last_scheduled.as_ref()?),
         run: recorded_run(status.last_run.as_ref()?),
         held: status.held.iter().map(|held| held.name.clone()).collect(),
+        newest: status.recent.first().map(|newest| newest.name.clone()),
     })
 }
 
@@ -151,9 +159,10 @@ pub(super) fn backup_events(
             completed.into_iter().chain(kept).collect()
         }
         TransferResult::Failed(error) => vec![event(true, StatusReason::BackupFailed.as_str(), error)],
-        TransferResult::Verified(_) | TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {
-            Vec::new()
-        }
+        TransferResult::Verified(_)
+        | TransferResult::Loaded(_)
+        | TransferResult::NeedsLayout(_)
+        | TransferResult::Stopped => Vec::new(),
     }
 }
 

@@ -7,8 +7,10 @@ use super::backup_notices::backup_notices;
 use super::balance::unbalanced;
 use super::busy_primary;
 use super::health::Health;
+use super::journal::journal_readiness;
 use super::notices::current_notices;
 use super::types::api_time;
+use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::{BackupStatus, LastVerification};
 use crate::api::{State, StatusReason, ValkeyClusterStatus};
 use crate::model::transfer::RestoreReason;
@@ -40,7 +42,7 @@ const RECONCILING: &str = "Reconciling";
 const STALLED: &str = "Stalled";
 
 /// Returns all conditions of the pass. Those besides Ready, Progressing, `ClusterFormed`,
-/// `SlotsAssigned`, `UsersReady` and `BackupReady` exist only while they are true.
+/// `SlotsAssigned`, `UsersReady`, `BackupReady` and `ContinuousBackupReady` exist only while they are true.
 pub(super) fn all_conditions(
     health: &Health<'_, '_>,
     backup: Option<&BackupStatus>,
@@ -57,10 +59,14 @@ pub(super) fn all_conditions(
     let all = all.into_iter().chain([Some(slots_condition(health)), users_condition(health)]).flatten();
     let of_backups =
         backup.map(|status| backup_notices(health.view, status, verification)).unwrap_or_default();
+    let journal = backup.and_then(|status| status.continuous.as_ref()).map(|status| {
+        let (holds, reason, message) = journal_readiness(health.view, status, previous);
+        draft_condition(CONTINUOUS_BACKUP_READY, holds, reason, message)
+    });
     let backup = backup.map(|status| backup_readiness(s, status));
     let all = all
         .chain(backup.map(|(holds, reason, message)| draft_condition("BackupReady", holds, reason, message)));
-    let all = all.chain(paused_conditions(health)).chain(upgrade_condition(health));
+    let all = all.chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
     let notices = current_notices(health)
         .chain(of_backups)
         .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.message));

@@ -166,6 +166,8 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
             Work::Verify { name, .. } => {
                 (9, "VerificationStarted", "Started to verify the backup", name.clone())
             }
+            // The condition says when it works.
+            Work::Journal { .. } => return None,
             Work::Restore { .. } | Work::Import(_) => {
                 (9, "RestoreStarted", "Started to load slots", task.slots.to_string())
             }

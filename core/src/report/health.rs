@@ -111,6 +111,7 @@ impl<'v, 'a> Health<'v, 'a> {
             members,
             worker_spread: self.worker_spread(),
             backup: None,
+            journal_lag: None,
             certificate_expires: self
                 .view
                 .snapshot

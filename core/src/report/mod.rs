@@ -15,6 +15,7 @@ mod delayed_steps;
 mod events;
 mod failed_steps;
 mod health;
+mod journal;
 mod losses;
 mod modules;
 mod notices;
@@ -32,6 +33,7 @@ pub mod types;
 mod verification;
 
 use crate::api::status::{GoneNode, GoneState, HandOver, HandOverState};
+use crate::api::transfer_status::BackupStatus;
 use crate::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus};
 use crate::model::{ApiStep, DataLayout, Moment, Outcome, Plan, Snapshot, Step, StepResult};
 use crate::plan::analysis::requested_hand_over::{HandOverProgress, request_progress};
@@ -56,7 +58,9 @@ pub fn report(
     let view = crate::plan::cluster_view(snapshot);
     let mut health = Health::new(&view, plan, done);
     health.problems = problems::all_problems(&health);
-    let backup = backup::backup_status(snapshot, done, previous);
+    let continuous = journal::continuous_status(snapshot, done, previous);
+    let backup =
+        backup::backup_status(snapshot, done, previous).map(|status| BackupStatus { continuous, ..status });
     let (restore, last_restore) = restore::restore_status(&health, previous);
     let last_verification = verification::last_verification(snapshot, done, previous);
     let conditions =
@@ -99,8 +103,12 @@ pub fn report(
     let mut events = events::pass_events(snapshot, &status, done, &losses, previous);
     events.extend(balance::round_event(&health, &status, previous));
     events.extend(verification::verification_event(&status, previous));
-    let gauges =
-        Gauges { backup: backup::backup_gauges(snapshot, status.backup.as_ref()), ..health.gauges() };
+    events.extend(journal::journal_event(&status, previous));
+    let gauges = Gauges {
+        backup: backup::backup_gauges(snapshot, status.backup.as_ref()),
+        journal_lag: journal::journal_lag(snapshot, &status),
+        ..health.gauges()
+    };
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();
     Report { status, events, gauges, unwanted_losses, load: health.load }
 }

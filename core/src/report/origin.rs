@@ -4,6 +4,7 @@ use super::types::moment_of;
 use crate::api::StatusReason;
 use crate::api::status::DataLoss;
 use crate::api::transfer_status::LastRestore;
+use crate::model::Moment;
 use crate::model::transfer::{LineageCause, Origin, fingerprint_of};
 
 /// Returns the origin of the data after this loss and this restore.
@@ -23,11 +24,14 @@ pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Orig
     };
     let lost_at = loss.map(|loss| moment_of(&loss.time));
     let restored_at = restore.map(|restore| moment_of(&restore.finished_at));
+    let replayed_until =
+        restore.and_then(|restore| restore.point_in_time.as_ref()?.parse::<jiff::Timestamp>().ok());
     Origin {
         mark: fingerprint_of(&(lost_at, restored_at)),
         cause,
         lost_at,
         last_good: loss.and_then(|loss| loss.backup.clone()),
         source: restore.map(|restore| restore.source.clone()).filter(|source| !source.is_empty()),
+        replayed_until: replayed_until.map(|time| Moment(time.as_millisecond())),
     }
 }

@@ -2,6 +2,7 @@
 
 use super::backup::recorded_backup;
 use super::balance::recorded_balance;
+use super::journal::recorded_journal;
 use super::origin::origin_of;
 use super::restore::recorded_restore;
 use super::verification::recorded_verification;
@@ -25,6 +26,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         known_faults: known_fault.map(|condition| condition.message.clone()).unwrap_or_default(),
         balance: status.balance.as_ref().and_then(recorded_balance),
         backup: status.backup.as_ref().and_then(recorded_backup),
+        journal: recorded_journal(status),
         restore: status.restore.as_ref().map(recorded_restore),
         was_restored: status.last_restore.as_ref().is_some_and(|last| !last.stopped),
         origin: origin_of(status.last_loss.as_ref(), status.last_restore.as_ref()),

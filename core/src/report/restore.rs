@@ -11,7 +11,7 @@ use crate::model::event::EventNote;
 use crate::model::transfer::{
     Loaded, RestoreReason, RestoreRecord, TransferKind, TransferPhase, TransferResult,
 };
-use crate::model::{Shard, Slots, Snapshot};
+use crate::model::{Moment, Shard, Slots, Snapshot};
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, has_lost_its_status, wanted_load};
 use crate::view::ClusterView;
@@ -37,11 +37,24 @@ pub(super) fn restore_status(
     if let Some(loaded) =
         record_end_of_run(health, &mut status).filter(|_| health.plan.shards_to_close.is_empty())
     {
-        let Loaded { source, keys, warning, is_complete, cluster, .. } = loaded;
+        let Loaded { source, keys, warning, is_complete, cluster, replayed_until, .. } = loaded;
+        let point_in_time = replayed_until.map(Moment::rfc_3339);
         let stopped = status.reason == RestoreCause::Create && wanted_load(v).is_none();
         let (finished_at, keys, complete) =
             (api_time(s.now), api_count(keys), is_complete && warning.is_some());
-        return (None, Some(LastRestore { finished_at, source, keys, warning, complete, stopped, cluster }));
+        return (
+            None,
+            Some(LastRestore {
+                finished_at,
+                source,
+                point_in_time,
+                keys,
+                warning,
+                complete,
+                stopped,
+                cluster,
+            }),
+        );
     }
     let progress = progress_of(s, TransferKind::Restore);
     status.shards = shard_indexes(&(&closed | &health.plan.shards_to_close));
@@ -107,7 +120,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             None
         }
         TransferResult::Failed(error) => Some(error),
-        TransferResult::BackedUp(_) | TransferResult::Verified(_) => None,
+        TransferResult::BackedUp(_) | TransferResult::Verified(_) | TransferResult::Stopped => None,
     };
     (status.layout, status.last_run) = (layout, Some(run));
     None

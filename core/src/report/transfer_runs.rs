@@ -34,11 +34,11 @@ pub(super) fn ended_run<'a>(
         _ => None,
     });
     let (task, uid, result) = not_created.or_else(|| {
-        let mut pods = s.kubernetes.transfers.backup.iter().chain(&s.kubernetes.transfers.restore);
-        let pod = pods.find(|pod| pod.task.as_ref().is_some_and(|task| is_wanted(&task.work)))?;
-        let pod = Some(pod).filter(|pod| !is_recorded(pod, last))?;
-        let result = pod.result().filter(|result| !pod.terminating || !has_failed(result))?;
-        Some((pod.task.as_ref()?, pod.uid.as_str(), result.clone()))
+        s.kubernetes.transfers.all().filter(|pod| !is_recorded(pod, last)).find_map(|pod| {
+            let task = pod.task.as_ref().filter(|task| is_wanted(&task.work))?;
+            let result = pod.result().filter(|result| !pod.terminating || !has_failed(result))?;
+            Some((task, pod.uid.as_str(), result.clone()))
+        })
     })?;
     let run = task.order.ended(uid, has_failed(&result), last, s.now);
     let run = TransferRun {
@@ -54,7 +54,9 @@ pub(super) fn ended_run<'a>(
 fn resources_hint(error: &str, kind: TransferKind) -> &'static str {
     match kind {
         _ if !error.contains("cpu") && !error.contains("memory") => "",
-        TransferKind::Backup => "; set its CPU and memory in spec.backup.resources",
+        TransferKind::Backup | TransferKind::Journal(_) => {
+            "; set its CPU and memory in spec.backup.resources"
+        }
         TransferKind::Restore => {
             "; set its CPU and memory in spec.restore.resources or spec.backup.resources"
         }
@@ -92,6 +94,7 @@ pub(super) fn progress_text(progress: TransferProgress) -> String {
         TransferPhase::Verifying | TransferPhase::Copying => {
             format!("{phase:?} {}/{total} keys", done.min(total))
         }
+        TransferPhase::Replaying => format!("{phase:?} {}/{total} segments", done.min(total)),
         TransferPhase::Following => format!("{phase:?}, {lag_bytes} bytes behind"),
     }
 }
@@ -109,9 +112,10 @@ pub(super) fn transfer_operation(
     let stage_since =
         before.filter(|before| before.stage == stage).and_then(|before| before.stage_since.clone());
     let counts = (api_count(progress.done.min(progress.total)), api_count(progress.total));
+    let unit = if progress.phase == TransferPhase::Replaying { "segments" } else { "keys" };
     Operation {
         progress: progress_text(progress),
         stage_since: stage_since.or(Some(api_time(now))),
-        ..Operation::new(kind, &stage, counts, "keys", since.or(Some(api_time(now))))
+        ..Operation::new(kind, &stage, counts, unit, since.or(Some(api_time(now))))
     }
 }

@@ -38,6 +38,8 @@ pub struct Gauges {
     pub certificate_expires: Option<i64>,
     /// The state of the backups; `None` without `spec.backup`.
     pub backup: Option<BackupGauges>,
+    /// The age in seconds of the oldest write that is not stored; `None` without a journal.
+    pub journal_lag: Option<i64>,
 }
 
 /// Gauges of the backups of one cluster.

@@ -21,8 +21,15 @@ pub(super) fn last_verification(
 fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerification> {
     let Work::Verify { name: wanted, .. } = &task.work else { return None };
     let (backup, result, message) = match result {
-        TransferResult::Verified(Verified { name, keys, damage: None }) => {
-            let message = format!("Backup {name} is intact, and has {keys} keys");
+        TransferResult::Verified(Verified { name, keys, damage: None, journal }) => {
+            let journal = journal.map(|(segments, until)| {
+                format!(
+                    "; the {segments} segments of its journal are intact, and lead up to {}",
+                    until.rfc_3339()
+                )
+            });
+            let message =
+                format!("Backup {name} is intact, and has {keys} keys{}", journal.unwrap_or_default());
             (name, VerificationResult::Intact, message)
         }
         TransferResult::Verified(Verified { name, damage: Some(why), .. }) => {
@@ -34,7 +41,10 @@ fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerifi
             VerificationResult::Failed,
             format!("Backup {wanted} could not be checked: {why}"),
         ),
-        TransferResult::BackedUp(_) | TransferResult::Loaded(_) | TransferResult::NeedsLayout(_) => {
+        TransferResult::BackedUp(_)
+        | TransferResult::Loaded(_)
+        | TransferResult::NeedsLayout(_)
+        | TransferResult::Stopped => {
             return None;
         }
     };

@@ -26,6 +26,8 @@ pub const SYSTEM_USERS: [&str; 3] = [OPERATOR_USER, REPLICATION_USER, EXPORTER_U
 pub const BACKUP_USER: &str = "_backup";
 /// User of the Pod of a restore or import, on closed shards only.
 pub const RESTORE_USER: &str = "_restore";
+/// User of the Pod of the journal, on open shards of a cluster with `spec.backup.continuous`.
+pub const JOURNAL_USER: &str = "_journal";
 
 /// Entry with the previous password of the operator, which nodes may still require. The same as the
 /// current one if none does.
@@ -80,6 +82,10 @@ const SWITCH_RIGHTS: &str = "+client|kill +readonly +xread ~valkey-operator:swit
 /// Permissions to empty a shard, to load keys and libraries, and to repeat any write of a server.
 const RESTORE_RIGHTS: &str = "~* resetchannels -@all +@write +pfcount +select +wait +info +cluster|nodes +config|get \
                               +command +client";
+/// Permissions to keep keys from expiring during a replay, and to repeat a flush for some slots.
+const REPLAY_RIGHTS: &str = "+config|set +cluster|getkeysinslot";
+/// Permissions to read the replication stream, and to see whether the primary lacks replicas.
+const JOURNAL_RIGHTS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|get";
 
 /// Returns the permissions of a user of the operator.
 pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
@@ -89,13 +95,14 @@ pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
         }
         REPLICATION_USER => &[REPLICATION_RIGHTS],
         BACKUP_USER => &[BACKUP_RIGHTS, PACING_RIGHTS, SWITCH_RIGHTS],
-        RESTORE_USER => &[RESTORE_RIGHTS],
+        RESTORE_USER => &[RESTORE_RIGHTS, REPLAY_RIGHTS],
+        JOURNAL_USER => &[JOURNAL_RIGHTS],
         _ => &[EXPORTER_RIGHTS],
     };
     rights.iter().flat_map(|group| group.split_whitespace())
 }
 
-/// Returns the permissions of [`BACKUP_USER`] or [`RESTORE_USER`].
+/// Returns the permissions of [`BACKUP_USER`], [`RESTORE_USER`] or [`JOURNAL_USER`].
 ///
 /// With modules, a restore asks by `SCAN` whether a type is known, and an import repeats their
 /// commands. Those are in no category unless their module says so, while every command of Valkey

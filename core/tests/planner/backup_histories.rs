@@ -109,6 +109,7 @@ impl World {
             bytes: 1,
             key_id: None,
             lineage: Lineage::default(),
+            journal: None,
         }
     }
 
@@ -150,8 +151,14 @@ impl World {
         let (lost_at, mark) =
             (Some(self.clocks().operator.plus_ms(1)), Fingerprint::new(self.rng.random::<u64>().to_string()));
         let origin = &mut self.clusters[at].origin;
-        *origin =
-            Origin { mark, cause: LineageCause::ShardLost, lost_at, last_good, source: origin.source.take() };
+        *origin = Origin {
+            mark,
+            cause: LineageCause::ShardLost,
+            lost_at,
+            last_good,
+            source: origin.source.take(),
+            replayed_until: None,
+        };
     }
 
     fn lose_shard(&mut self, at: usize) {

@@ -18,6 +18,7 @@
 mod backup_histories;
 mod failed_migrations;
 mod initial_primaries;
+mod journal_histories;
 mod load_layouts;
 mod load_rounds;
 mod plan_cases;

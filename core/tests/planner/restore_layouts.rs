@@ -47,6 +47,7 @@ fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slot
         reshard_to: Some(shape.shards).filter(|shards| usize::from(*shards) != present.len()),
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
+        journal: None,
         work: Work::Import(Server::default()),
         order: Order::default(),
     };

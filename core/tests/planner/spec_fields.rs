@@ -11,7 +11,6 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Map, Value, json};
 use testkit::{large_cluster, plan_world};
 use valkey_cluster_core::api::{self, ValkeyCluster};
-use valkey_cluster_core::model::transfer::Transfers;
 use valkey_cluster_core::model::{
     DataLayout, Desired, FailureBackoff, PlacementConstraints, PodName, Shard, Snapshot,
 };
@@ -56,6 +55,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
         r#"[{"name": "a", "password": {"type": "Any"}}]"#,
         r#"[{"name": "b", "state": "Disabled"}]"#,
     ),
+    ("restore.backup.pointInTime", r#""2026-01-01T00:00:00Z""#, r#""2026-01-02T00:00:00Z""#),
     ("backup.resources", r#"{"limits": {"memory": "2Gi"}}"#, r#"{"requests": {"cpu": "1"}}"#),
     ("restore.resources", r#"{"limits": {"memory": "2Gi"}}"#, r#"{"requests": {"cpu": "1"}}"#),
     (
@@ -104,6 +104,7 @@ const BESIDE: &[(&str, &str)] = &[
     ("networking.egress.", r#"{"networking": {"egress": {"enabled": true}}}"#),
     ("replicasPerShard", r#"{"replicas": 0}"#),
     ("backup.", r#"{"backup": {"storage": {"s3": {"bucket": "b"}}}}"#),
+    ("backup.continuousIntervalSeconds", r#"{"backup": {"continuous": true}}"#),
     ("backup.storage.persistentVolumeClaim.", r#"{"backup": {"storage": {"s3": null}}}"#),
     ("restore.", r#"{"restore": {"backup": {"storage": {"s3": {"bucket": "b"}}}}}"#),
     (
@@ -272,15 +273,15 @@ fn effects(spec: &Value) -> Result<String, String> {
 
 /// Returns the Pods that back up a cluster with this spec, and that load a new one.
 fn transfer_pods(desired: &Desired) -> Vec<Pod> {
-    let backup = desired.backup.as_ref().map(|backup| (&backup.pod, ["done transfers"].as_slice()));
+    let backup =
+        desired.backup.as_ref().map(|backup| (&backup.pod, ["done users", "done transfers"].as_slice()));
     let closed = ["all nodes keys=0", "all pods gate=none", "closed new", "done users", "done transfers"];
     let restore = desired.restore.as_ref().map(|restore| (&restore.pod, closed.as_slice()));
     let pod = |(settings, lines)| {
         let mut s = plan_world::parse_world(&["cluster 3x1 healthy"]).unwrap();
         s.desired = desired.clone();
         plan_world::change_world(&mut s, lines).unwrap();
-        let Transfers { backup, restore } = s.kubernetes.transfers;
-        let task = backup.or(restore).unwrap().task.unwrap();
+        let task = s.kubernetes.transfers.all().next().unwrap().task.clone().unwrap();
         build_transfer_pod(desired, &task, settings, "operator".to_owned(), PodIds::default())
     };
     backup.into_iter().chain(restore).map(pod).collect()

@@ -243,8 +243,12 @@ fn a_verification_waits_for_the_backup_and_is_no_backup_itself() {
     let backups = c.status.backup.clone();
     assert!(c.is_ready() && !c.snapshot.kubernetes.transfers.is_backing_up());
     c.restart_operator();
-    let damaged =
-        Verified { name: "t1000000".to_owned(), keys: 0, damage: Some("a part is missing".to_owned()) };
+    let damaged = Verified {
+        name: "t1000000".to_owned(),
+        keys: 0,
+        damage: Some("a part is missing".to_owned()),
+        journal: None,
+    };
     assert_eq!(end_with(&mut c, TransferResult::Verified(damaged)), [STOP]);
     assert_eq!(
         c.condition("BackupWarning"),

@@ -31,7 +31,7 @@ fn first_pod(desired: &Desired) -> (Pod, Task) {
         plan_world::change_world(&mut s, &["closed new"]).unwrap();
     }
     plan_world::change_world(&mut s, &["done users", "done transfers"]).unwrap();
-    let Transfers { backup, restore } = s.kubernetes.transfers;
+    let Transfers { backup, restore, .. } = s.kubernetes.transfers;
     let task = backup.or(restore).unwrap().task.unwrap();
     let settings = desired.restore.as_ref().map_or_else(|| &desired.backup.as_ref().unwrap().pod, |r| &r.pod);
     let image = "registry.example/operator:1.0".to_owned();

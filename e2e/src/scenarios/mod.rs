@@ -93,6 +93,8 @@ pub fn all_scenarios() -> Vec<Scenario> {
         transfer::restore_failures::SCENARIO,
         transfer::restore_layouts::SCENARIO,
         transfer::refill::SCENARIO,
+        transfer::power_cut::SCENARIO,
+        transfer::point_in_time::SCENARIO,
         transfer::import::SCENARIO,
         modules::module_keys::SCENARIO,
         modules::module_matrix::SCENARIO,
@@ -145,12 +147,12 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// scripts on real processes cover what `chaos`, `scale_under_load` and `killed_during_scaling`
 /// look for. `client_libraries` needs three more languages, and `many_at_once` the whole machine.
 /// Simulated scripts have the shapes of `required_spread`, and `module_keys` takes four minutes.
-/// Tests of the plans and on real processes cover lineages, failed backups, restores and refills, a
-/// frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
+/// Tests of the plans and on real processes cover lineages, failed backups, restores and refills,
+/// points in time, a frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
 /// `balance_traffic` stands for the other two measures, `external_gateway` for the other ways
 /// from outside, `drain` for `worker_replacement`, and `changes_when_full` for `scale_large_data`.
 /// `many_clusters` compares two times, which says little on a busy machine.
-const FULL_ONLY: [&str; 29] = [
+const FULL_ONLY: [&str; 30] = [
     "autoscaler",
     "backup_after_loss",
     "backup_failures",
@@ -170,6 +172,7 @@ const FULL_ONLY: [&str; 29] = [
     "many_clusters",
     "module_keys",
     "module_matrix",
+    "point_in_time",
     "refill",
     "reproducible_image",
     "required_spread",

@@ -23,6 +23,7 @@ fn gauges(blocked: &[(&str, i64)]) -> ClusterGauges {
     ClusterGauges {
         load: None,
         last_backup: None,
+        journal_lag: None,
         is_backup_due: None,
         blocked: blocked.iter().map(|(code, n)| ((*code).to_owned(), *n)).collect(),
         shards: BTreeMap::from([("ok".into(), 3)]),

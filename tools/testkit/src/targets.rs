@@ -11,11 +11,15 @@ use std::{fs, io};
 
 use serde_json::Value;
 use valkey_cluster_core::api::{self, ValkeyCluster};
+use valkey_cluster_core::model::lost_writes::StreamPosition;
+use valkey_cluster_core::model::transfer::journal::{Routes, Snapshot};
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, acl};
 use valkey_cluster_core::protocol::error::ValkeyError;
 use valkey_cluster_core::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 use valkey_cluster_core::protocol::rdb;
+use valkey_cluster_core::protocol::replication_stream::{Scanner, split_command};
 use valkey_cluster_core::protocol::reply::Reply;
+use valkey_cluster_core::protocol::segment::{Envelope, Segment, first_line};
 use valkey_cluster_core::protocol::{
     AclUser, ClusterInfo, Info, parse_acl_list, parse_cluster_nodes, parse_owned_slots,
     parse_slot_migrations, parse_slot_stats,
@@ -36,7 +40,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     Target { name: "nodes", recorded: Some("-nodes-"), run: nodes },
     Target { name: "cluster-info", recorded: Some("-cluster-info-"), run: cluster_info },
     Target { name: "info", recorded: Some("-info-"), run: info },
@@ -47,6 +51,7 @@ pub const TARGETS: [Target; 10] = [
     Target { name: "spec", recorded: None, run: spec },
     Target { name: "objects", recorded: None, run: choices },
     Target { name: "rdb", recorded: None, run: snapshot },
+    Target { name: "segments", recorded: None, run: segments },
 ];
 
 impl Target {
@@ -259,4 +264,33 @@ fn spec(text: &str) {
         assert!(!user.rules.iter().any(secret), "{:?}", user.rules);
     }
     let _ = (resources::build_network_policy(&desired), resources::build_client_service(&desired));
+}
+
+/// The contents of segments, separated by form feeds. Both readers of a stream have to agree on its commands,
+/// and a replay has each slot once, on a route without a hole.
+fn segments(text: &str) {
+    drop(first_line::<Envelope>(text.as_bytes()));
+    let position = StreamPosition { id: "a".to_owned(), offset: 0 };
+    let snapshot = Snapshot { shard: 0, position, slots: Slots::all(), imported_slots: Slots::none() };
+    let mut routes = Routes::new(&[snapshot], None);
+    for segment in text.split('\x0c').filter_map(|content| Segment::parse(content.into()).ok()) {
+        routes.add(&segment.header);
+        assert_eq!(segment.chunks().count(), segment.header.chunks.len());
+        for (_, bytes) in segment.chunks() {
+            let (mut scanner, mut scanned) = (Scanner::at(0), Vec::new());
+            drop(bytes.chunks(7).try_for_each(|piece| scanner.scan(piece, |_, end| scanned.push(end))));
+            let (mut end, mut split) = (0, Vec::new());
+            while let Ok(Some(size)) = split_command(&bytes[end..], &mut Vec::new()) {
+                end += size;
+                split.push(end as u64);
+            }
+            assert_eq!(scanned, split);
+        }
+    }
+    let legs = routes.replay(&Slots::all()).owners;
+    assert_eq!(legs.iter().map(|leg| leg.slots.len()).sum::<u16>(), SLOTS);
+    for pieces in legs.iter().map(|leg| &leg.route.pieces) {
+        assert!(!pieces.is_empty() && pieces.iter().all(|piece| piece.from <= piece.until));
+        assert!(pieces.windows(2).all(|pair| pair[0].until == pair[1].from));
+    }
 }

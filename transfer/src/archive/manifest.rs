@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use valkey_cluster_core::model::balance::{PerSlot, part_of};
+use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::Consistency;
 use valkey_cluster_core::model::transfer::catalog::{Backup, Contents, Ledger, Lineage};
+use valkey_cluster_core::model::transfer::journal::{Snapshot, Start};
 use valkey_cluster_core::model::{ClusterKey, Moment, Slots};
 
 use crate::error::{Error, Result};
@@ -38,6 +40,9 @@ pub struct Manifest {
     /// What was known about the other backups in the folder.
     #[serde(default)]
     pub ledger: Ledger,
+    /// Where its replay begins, if the cluster had a journal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal: Option<Start>,
     /// One snapshot for each shard. Together they have all slots.
     pub shards: Vec<ShardFile>,
 }
@@ -150,7 +155,19 @@ impl Manifest {
             bytes: sum(|shard| shard.stored.bytes),
             key_id: self.encryption.as_ref().map(|encryption| encryption.key_id.clone()),
             lineage: self.lineage.clone().unwrap_or_default(),
+            journal: self.journal.clone(),
         }
+    }
+
+    /// Returns its shards, as far as a replay depends on them.
+    pub(crate) fn snapshots(&self) -> Vec<Snapshot> {
+        let snapshot = |file: &ShardFile| Snapshot {
+            shard: file.shard,
+            position: StreamPosition { id: file.replication_id.clone(), offset: file.offset },
+            slots: file.slots.clone(),
+            imported_slots: file.imported_slots.clone(),
+        };
+        self.shards.iter().map(snapshot).collect()
     }
 
     pub(crate) fn contents(&self) -> Contents {

@@ -3,9 +3,11 @@
 //! docs/reference/backup-format.md describes the format.
 
 mod encryption;
+mod journal;
 mod manifest;
 mod names;
 mod parts;
+mod scan;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -17,9 +19,11 @@ use valkey_cluster_core::model::transfer::catalog::{Catalog, Ledger};
 pub use encryption::Keys;
 pub use manifest::{Encryption, Manifest, ShardFile, StoredParts};
 
+pub(crate) use journal::{Journal, LARGEST_SEGMENT};
 pub(crate) use manifest::sum_by_slot;
 pub(crate) use names::BackupName;
 pub(crate) use parts::{Parts, Window};
+pub(crate) use scan::Scan;
 
 use crate::error::{Error, Result};
 use crate::parallel::map_parallel;
@@ -49,7 +53,7 @@ impl Archive {
     /// Returns the names of all backups, complete or not, in ascending order.
     pub(crate) fn names(&self) -> Result<Vec<BackupName>> {
         let mut names: Vec<_> =
-            self.storage.folders()?.iter().filter_map(|name| BackupName::parse(name)).collect();
+            self.storage.list("")?.folders.iter().filter_map(|name| BackupName::parse(name)).collect();
         names.sort();
         Ok(names)
     }

@@ -9,7 +9,7 @@ use jiff::tz::Offset;
 /// The format of the time in a name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// How many characters of the cluster's UID a name has.
-const OF_UID: usize = 8;
+pub(super) const OF_UID: usize = 8;
 /// The seconds by which the clocks of two workers may differ without being wrong.
 const SKEW_S: i64 = 60;
 

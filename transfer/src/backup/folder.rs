@@ -70,11 +70,33 @@ impl<'a> Folder<'a> {
 
     /// Stops at the first refusal. The oldest go first, and a lock on them ends first.
     fn delete_expired(&mut self) -> Result<()> {
-        for name in self.catalog.expired(&self.task.cluster, self.keep, self.now) {
+        let cluster = &self.task.cluster;
+        let has_journal = self.catalog.made_by(cluster).any(|backup| backup.journal.is_some());
+        let journal = self.archive.journal_of(cluster);
+        let mut trims = if has_journal { journal.trims()? } else { Vec::new() };
+        for name in self.catalog.expired(cluster, self.keep, self.now) {
+            let start = self.catalog.find(&name).and_then(|backup| backup.journal.clone());
+            if let Some(start) = start.filter(|start| !start.is_extra)
+                && self.catalog.needed_segments(cluster, trims.clone()).needs_trim_at(&start.bookmark.segment)
+            {
+                journal.add_trim(&start.bookmark)?;
+                trims.push(start.bookmark);
+            }
             self.archive.delete(&name)?;
             self.catalog.remove(&name);
         }
+        if has_journal && self.knows_needed_segments() {
+            journal.delete_all_but(&self.catalog.needed_segments(cluster, trims))?;
+        }
         Ok(())
+    }
+
+    /// A backup that cannot be read may need any segment, and a running journal needs its last one.
+    fn knows_needed_segments(&self) -> bool {
+        let cluster = &self.task.cluster;
+        let is_own = |name: &String| BackupName::parse(name).is_some_and(|name| name.is_of(&cluster.uid));
+        let has_start = self.catalog.made_by(cluster).next().is_some_and(|newest| newest.journal.is_some());
+        !self.catalog.unreadable().keys().any(is_own) && (has_start || self.task.journal.is_none())
     }
 
     fn missing_pin(&self) -> Option<String> {

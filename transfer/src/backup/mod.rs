@@ -15,6 +15,7 @@ use valkey_cluster_core::model::SLOTS;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::transfer::catalog::Ledger;
+use valkey_cluster_core::model::transfer::journal::Start;
 use valkey_cluster_core::model::transfer::{BackedUp, Consistency, Retention, Task, TransferPhase};
 use valkey_cluster_core::protocol::rdb::Entry;
 
@@ -48,6 +49,7 @@ pub fn back_up(
     log_failed_cleanup(archive.delete_leftovers(&names, uid, &archive.catalog()?));
     let run = Run { task, access, archive, name: &name, progress };
     let write = || {
+        let journal = run.journal_start()?;
         let (shards, pause) = run.store_shards(consistency)?;
         let manifest = Manifest {
             format: Manifest::lowest_format_for(&shards),
@@ -59,6 +61,7 @@ pub fn back_up(
             module_settings: task.module_limits.clone(),
             lineage: None,
             ledger: Ledger::default(),
+            journal,
             shards,
         };
         archive.verify(&name, &manifest, &manifest.shards.iter().collect::<Vec<_>>(), progress)?;
@@ -96,6 +99,22 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    /// Returns the last segment of the journal. It has to be asked for before the first fork.
+    fn journal_start(&self) -> Result<Option<Start>> {
+        let Some(link) = self.task.journal else { return Ok(None) };
+        let journal = self.archive.journal_of(&self.task.cluster);
+        let last = match journal.last_header(&journal.runs()?) {
+            // A journal that cannot be read must not prevent snapshots as well.
+            Err(Error::Refused(why)) => {
+                tracing::warn!(why, "making a backup without a journal");
+                None
+            }
+            Err(error) => return Err(error),
+            Ok((last, is_damaged)) => last.filter(|_| !is_damaged),
+        };
+        Ok(last.map(|last| Start { bookmark: last.bookmark, is_extra: link.is_extra }))
+    }
+
     /// Stores a snapshot of every shard. Also returns the pause of the writes, if there was one.
     fn store_shards(&self, consistency: Consistency) -> Result<(Vec<ShardFile>, Option<Duration>)> {
         let shards = with_attempts(|| survey_shards(self.task, self.access))?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::{Info, Replication};
 
@@ -12,7 +13,7 @@ use super::survey::SurveyedShard;
 use crate::archive::{ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::node::{
-    Access, Connection, Position, introduce_replica, own_id, own_line, read_full_resync, request_snapshot,
+    Access, Connection, introduce_replica, own_id, own_line, read_full_resync, request_snapshot,
 };
 
 /// How long a replica may take to receive what its primary has written.
@@ -77,7 +78,7 @@ impl Source {
         self.forked_at(position)
     }
 
-    fn forked_at(mut self, position: Position) -> Result<Snapshot> {
+    fn forked_at(mut self, position: StreamPosition) -> Result<Snapshot> {
         check_slots(&mut self.guard.primary, &self.shard)?;
         let file = ShardFile {
             shard: 0,

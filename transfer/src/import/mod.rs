@@ -1,28 +1,24 @@
 //! Imports a running server or cluster into closed shards: its snapshots, and then its writes until
 //! the cut-over.
 
-mod commands;
 mod sources;
 mod stream;
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use valkey_cluster_core::model::Version;
+use valkey_cluster_core::model::lost_writes::StreamPosition;
+use valkey_cluster_core::model::transfer::journal::REPLAY_SINCE;
 use valkey_cluster_core::model::transfer::{Loaded, Task, TransferPhase};
 
 use self::sources::Sources;
 use self::stream::{Offsets, Stream};
 use crate::error::{Error, Result, with_attempts};
 use crate::load::{Targets, Writer, summary_of};
-use crate::node::{
-    Access, Connection, Position, SILENCE, introduce_replica, read_full_resync, request_snapshot,
-};
+use crate::node::{Access, Connection, SILENCE, introduce_replica, read_full_resync, request_snapshot};
 use crate::parallel::{Stop, joined, map_parallel, map_until};
 use crate::progress::Progress;
 
-/// The first version whose keys can be kept from expiring while a source is followed.
-const IMPORT_MODE_SINCE: Version = Version::new(8, 1, 0);
 /// How long a source may take to fork. It may wait for another child first.
 const FORKING: Duration = Duration::from_mins(10);
 /// Time between two looks at whether to cut over.
@@ -46,7 +42,7 @@ pub fn import(
         let (sources, targets) =
             (Sources::find(address, source_access)?, Targets::find(task, access, &task.slots)?);
         let is_following = follows();
-        if let Some(old) = targets.oldest_version().filter(|own| is_following && *own < IMPORT_MODE_SINCE) {
+        if let Some(old) = targets.oldest_version().filter(|own| is_following && *own < REPLAY_SINCE) {
             return Err(Error::Refused(format!(
                 "Valkey {old} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
             )));
@@ -65,7 +61,7 @@ pub fn import(
 }
 
 /// Makes all sources fork.
-fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<(Connection, Position)>> {
+fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<(Connection, StreamPosition)>> {
     let links = map_parallel(&sources.all, sources.all.len(), |source, _| {
         let mut link = Connection::open(&source.address, sources.access)?;
         introduce_replica(&mut link, !is_following)
@@ -87,7 +83,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn run_streams(&self, links: Vec<(Connection, Position)>) -> Result<()> {
+    fn run_streams(&self, links: Vec<(Connection, StreamPosition)>) -> Result<()> {
         let (sources, targets, progress, is_following) =
             (self.sources, self.targets, self.progress, self.follows.is_some());
         let offsets: Vec<Offsets> = links.iter().map(|_| Offsets::default()).collect();

@@ -6,13 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::commands::Router;
+use valkey_cluster_core::model::lost_writes::StreamPosition;
+
 use super::sources::Source;
 use crate::error::{Error, Result};
-use crate::load::{Selection, SourceModules, Targets, Writer, load_snapshot};
-use crate::node::{
-    Access, Connection, Position, continue_stream, introduce_replica, read_command, read_snapshot,
-};
+use crate::load::{Routed, Router, Selection, SourceModules, Targets, Writer, load_snapshot};
+use crate::node::{Access, Connection, continue_stream, introduce_replica, read_command, read_snapshot};
 use crate::parallel::Stop;
 use crate::progress::Progress;
 
@@ -52,7 +51,7 @@ pub(super) struct Stream<'a> {
     pub(super) modules: &'a SourceModules,
     pub(super) link: Connection,
     /// The place up to which the source is read.
-    pub(super) position: Position,
+    pub(super) position: StreamPosition,
     pub(super) offsets: &'a Offsets,
     /// Whether the function libraries come from this source. All of a cluster have the same.
     pub(super) has_libraries: bool,
@@ -68,15 +67,19 @@ impl Stream<'_> {
         progress: &Progress,
         stop: &Stop,
     ) -> Result<()> {
-        let selection =
-            Selection { slots: &self.source.slots, libraries: self.has_libraries, modules: self.modules };
+        let selection = Selection {
+            slots: &self.source.slots,
+            libraries: self.has_libraries,
+            modules: self.modules,
+            except: None,
+        };
         let version = self.source.info.get("valkey_version").and_then(|text| text.parse().ok());
         read_snapshot(&mut self.link, io::sink(), |reader| {
             load_snapshot(reader, &selection, &mut writer, (progress, stop))
         })
         .map_err(|error| error.in_snapshot_of(version))?;
         if let Some(targets) = following {
-            self.follow(&mut Router::new(targets, self.modules, self.has_libraries), &mut writer, stop)?;
+            self.follow(&mut Router::new(targets, selection, 0), &mut writer, stop)?;
         }
         writer.finish()
     }
@@ -92,8 +95,7 @@ impl Stream<'_> {
             self.offsets.record(self.position.offset);
             match self.next_command(&mut acknowledged) {
                 Ok(Some((words, size))) => {
-                    router
-                        .apply(words, writer)
+                    repeat(&words, router, writer)
                         .map_err(|error| error.within(format!("a write of {}", self.source.address)))?;
                     (self.position.offset, heard) = (self.position.offset + size, Instant::now());
                 }
@@ -146,5 +148,20 @@ impl Stream<'_> {
                 Err(error) => return Err(error),
             }
         }
+    }
+}
+
+fn repeat(words: &[Vec<u8>], router: &mut Router<'_>, writer: &mut Writer<'_>) -> Result<()> {
+    let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+    let Some(name) = words.first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
+    let begin_again =
+        || Error::Interrupted(format!("after {}, the import has to begin again", name.escape_ascii()));
+    if matches!(name.as_slice(), b"SWAPDB" | b"RESTORE-ASKING") {
+        return Err(begin_again());
+    }
+    match router.apply(&name, &words, writer)? {
+        Routed::Done => Ok(()),
+        Routed::Flush(_) => Err(begin_again()),
+        Routed::Keyless => Err(Error::Refused(format!("{} has no key", name.escape_ascii()))),
     }
 }

@@ -1,9 +1,12 @@
 //! Writes keys into closed shards, for a restore and for an import.
 
 mod modules;
+mod router;
+mod slot_keys;
 mod targets;
 mod writer;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Write};
 
 use valkey_cluster_core::model::Slots;
@@ -11,6 +14,7 @@ use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
 pub(crate) use modules::SourceModules;
+pub(crate) use router::{Routed, Router};
 pub(crate) use targets::{LoadedShard, Needs, Targets, summary_of};
 pub(crate) use writer::Writer;
 
@@ -21,7 +25,8 @@ use crate::progress::Progress;
 /// The memory of the largest value so far is given back above this size, in bytes.
 const KEPT_PAYLOAD: usize = 16 << 20;
 
-/// What to take from a snapshot.
+/// What to take from a snapshot, and from the writes after it.
+#[derive(Clone, Copy)]
 pub(crate) struct Selection<'a> {
     /// The keys of these slots.
     pub(crate) slots: &'a Slots,
@@ -29,7 +34,21 @@ pub(crate) struct Selection<'a> {
     pub(crate) libraries: bool,
     /// Checks the keys of modules, and learns of their other data.
     pub(crate) modules: &'a SourceModules,
+    /// Keys that are left as they are.
+    pub(crate) except: Option<&'a KeySet>,
 }
+
+impl Selection<'_> {
+    /// Returns the slot of a key that is to be taken.
+    fn slot_if_taken(&self, database: u64, key: &[u8]) -> Option<u16> {
+        let is_excepted =
+            self.except.and_then(|all| all.get(&database)).is_some_and(|names| names.contains(key));
+        Some(slot_of(key)).filter(|slot| self.slots.contains(*slot) && !is_excepted)
+    }
+}
+
+/// The names of keys, by database.
+pub(crate) type KeySet = BTreeMap<u64, BTreeSet<Vec<u8>>>;
 
 /// Sends the selected entries of a snapshot to their shards.
 pub(crate) fn load_snapshot<R: BufRead, W: Write>(
@@ -53,10 +72,7 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
                 continue;
             }
         };
-        let slot = slot_of(&key.name);
-        if !selection.slots.contains(slot) {
-            continue;
-        }
+        let Some(slot) = selection.slot_if_taken(key.database, &key.name) else { continue };
         if let Some(name) = &key.module_type {
             selection.modules.check_type(writer.targets, name)?;
         }

@@ -3,20 +3,32 @@
 //! The stream has effects only, such as `SREM` for `SPOP`, and no scripts. Transactions are taken
 //! apart, which no user can see on a closed shard.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::protocol::rdb::with_common_version;
 
+use super::{Selection, Targets, Writer};
 use crate::error::{Error, Result};
-use crate::load::{SourceModules, Targets, Writer};
 use crate::node::{Connection, Value};
 
-/// Sends each command to the shard of its key.
-pub(super) struct Router<'a> {
+/// What has become of a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Routed {
+    /// It was sent, or changes none of the selected keys.
+    Done,
+    /// It deletes the keys of these databases; `None` means all. Nothing was sent.
+    Flush(Option<u64>),
+    /// It has no key, and nothing was sent.
+    Keyless,
+}
+
+/// Sends each command of one stream to the shard of its key.
+pub(crate) struct Router<'a> {
     targets: &'a Targets<'a>,
-    modules: &'a SourceModules,
-    has_libraries: bool,
+    selection: Selection<'a>,
+    /// The database that the stream has selected.
     database: u64,
     /// The place of the first key of each command; 0 if that depends on its arguments.
     first_keys: BTreeMap<Vec<u8>, usize>,
@@ -25,52 +37,62 @@ pub(super) struct Router<'a> {
 }
 
 impl<'a> Router<'a> {
-    pub(super) fn new(targets: &'a Targets<'a>, modules: &'a SourceModules, has_libraries: bool) -> Self {
-        Self { targets, modules, has_libraries, database: 0, first_keys: BTreeMap::new(), adviser: None }
+    pub(crate) fn new(targets: &'a Targets<'a>, selection: Selection<'a>, database: u64) -> Self {
+        // `COMMAND INFO` has the key of this command only for each of its subcommands.
+        let first_keys = BTreeMap::from([(b"XGROUP".to_vec(), 2)]);
+        Self { targets, selection, database, first_keys, adviser: None }
     }
 
-    pub(super) fn apply(&mut self, mut words: Vec<Vec<u8>>, writer: &mut Writer<'_>) -> Result<()> {
-        let Some((name, arguments)) = words.split_first_mut() else { return Ok(()) };
-        name.make_ascii_uppercase();
-        let database = self.database;
-        match (name.as_slice(), arguments) {
-            (b"PING" | b"REPLCONF" | b"MULTI" | b"EXEC" | b"PUBLISH" | b"SPUBLISH" | b"SCRIPT", _) => {
-                return Ok(());
-            }
+    /// Repeats a command. `name` is its first word in upper case.
+    pub(crate) fn apply(&mut self, name: &[u8], words: &[&[u8]], writer: &mut Writer<'_>) -> Result<Routed> {
+        match (name, words.get(1..).unwrap_or_default()) {
+            (b"PING" | b"REPLCONF" | b"MULTI" | b"EXEC" | b"PUBLISH" | b"SPUBLISH" | b"SCRIPT", _) => {}
             (b"SELECT", [number]) => {
                 let number = str::from_utf8(number).ok().and_then(|number| number.parse().ok());
                 self.database = number.ok_or_else(|| Error::Refused("SELECT has no number".to_owned()))?;
-                return Ok(());
             }
-            (b"FUNCTION", _) if self.has_libraries => return writer.send_to_all(&words),
-            (b"FUNCTION", _) => return Ok(()),
-            (b"FLUSHALL" | b"FLUSHDB" | b"SWAPDB" | b"RESTORE-ASKING", _) => {
-                return Err(Error::Interrupted(format!(
-                    "after {}, the import has to begin again",
-                    name.escape_ascii()
-                )));
+            (b"FUNCTION", _) => {
+                if self.selection.libraries {
+                    writer.send_to_all(words)?;
+                }
             }
+            (b"FLUSHALL", _) => return Ok(Routed::Flush(None)),
+            (b"FLUSHDB", _) => return Ok(Routed::Flush(Some(self.database))),
             // The keys of these commands may be in different slots.
             (b"DEL" | b"UNLINK", keys) => {
-                return keys
-                    .iter()
-                    .try_for_each(|key| writer.send(slot_of(key), database, &[name.as_slice(), key]));
+                keys.iter().try_for_each(|key| self.send(key, &[name, key], writer))?;
             }
             (b"MSET" | b"MSETNX", pairs) => {
-                let mut pairs = pairs.as_chunks::<2>().0.iter();
-                return pairs.try_for_each(|[key, value]| {
-                    writer.send(slot_of(key), database, &[&b"SET"[..], key, value])
-                });
+                for [key, value] in pairs.as_chunks::<2>().0 {
+                    self.send(key, &[b"SET", key, value], writer)?;
+                }
             }
-            (b"RESTORE", [_, _, payload, ..]) => *payload = with_common_version(std::mem::take(payload)),
-            _ => {}
+            (b"RESTORE" | b"RESTORE-ASKING", [key, expiry, payload, options @ ..]) => {
+                let payload = with_common_version(payload.to_vec());
+                let start: [&[u8]; 5] = [b"RESTORE", key, expiry, &payload, b"REPLACE"];
+                self.send(key, &[&start, options].concat(), writer)?;
+            }
+            _ => match self.first_key(name, words)? {
+                Some(key) => self.send(&key, words, writer)?,
+                None => return Ok(Routed::Keyless),
+            },
         }
-        let slot = self.slot_of_command(&words)?;
-        writer.send(slot, database, &words)
+        Ok(Routed::Done)
     }
 
-    fn slot_of_command(&mut self, words: &[Vec<u8>]) -> Result<u16> {
-        let name = words.first().map_or(&[][..], Vec::as_slice);
+    /// Returns the slots whose commands it repeats.
+    pub(crate) fn slots(&self) -> &'a Slots {
+        self.selection.slots
+    }
+
+    fn send(&self, key: &[u8], words: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
+        match self.selection.slot_if_taken(self.database, key) {
+            Some(slot) => writer.send(slot, self.database, words),
+            None => Ok(()),
+        }
+    }
+
+    fn first_key<'w>(&mut self, name: &[u8], words: &[&'w [u8]]) -> Result<Option<Cow<'w, [u8]>>> {
         let place = if let Some(place) = self.first_keys.get(name) {
             *place
         } else {
@@ -78,13 +100,16 @@ impl<'a> Router<'a> {
             *self.first_keys.entry(name.to_vec()).or_insert(place)
         };
         if let Some(key) = words.get(place).filter(|_| place > 0) {
-            return Ok(slot_of(key));
+            return Ok(Some(Cow::Borrowed(key)));
         }
-        let question: Vec<&[u8]> =
-            [&b"COMMAND"[..], b"GETKEYS"].into_iter().chain(words.iter().map(Vec::as_slice)).collect();
-        match self.ask(&question).map_err(|error| error.within(name.escape_ascii()))?.items() {
-            [Value::Text(key), ..] => Ok(slot_of(key)),
-            _ => Err(Error::Refused(format!("{} has no key", name.escape_ascii()))),
+        match self.ask(&[&[&b"COMMAND"[..], b"GETKEYS"], words].concat()) {
+            Ok(keys) => Ok(if let [Value::Text(key), ..] = keys.items() {
+                Some(Cow::Owned(key.clone()))
+            } else {
+                None
+            }),
+            Err(Error::Refused(why)) if why.contains("no key arguments") => Ok(None),
+            Err(error) => Err(error.within(name.escape_ascii())),
         }
     }
 
@@ -94,7 +119,7 @@ impl<'a> Router<'a> {
             _ => Err(Error::Refused(format!(
                 "the Valkey of spec.image has no command {}{}",
                 name.escape_ascii(),
-                self.modules.lacking_on(&mut self.targets.open_any()?)?
+                self.selection.modules.lacking_on(&mut self.targets.open_any()?)?
             ))),
         }
     }

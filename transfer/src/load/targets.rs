@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::{Loaded, NodeMemory, Task, fingerprint_of_owners};
+use valkey_cluster_core::model::valkey_config::IMPORT_MODE;
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
 use valkey_cluster_core::resources::system_users::RESTORE_USER;
@@ -133,6 +134,11 @@ impl<'a> Targets<'a> {
         emptied.map(drop)
     }
 
+    /// Keeps keys from expiring until the operator opens the shards. A replay may still extend their times.
+    pub(crate) fn suspend_expiry(&self) -> Result<()> {
+        self.on_each(|_, node| node.call(&["CONFIG", "SET", IMPORT_MODE, "yes"])).map(drop)
+    }
+
     /// Returns whether all of them reply. One that loads a large value does not.
     ///
     /// # Errors
@@ -191,7 +197,7 @@ pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Optio
         owners: fingerprint_of_owners(shards.iter().map(|shard| (&shard.id, &shard.slots))),
         is_complete: warning.is_none(),
         warning,
-        cluster: None,
+        ..Loaded::default()
     }
 }
 

@@ -232,7 +232,8 @@ impl Connection {
         self.stream.get_ref().tcp().try_clone().map_err(|error| self.failure(error))
     }
 
-    fn set_read_limit(&self, limit: Duration) -> Result<()> {
+    /// Sets the time limit of each read.
+    pub(crate) fn set_read_limit(&self, limit: Duration) -> Result<()> {
         self.stream.get_ref().tcp().set_read_timeout(Some(limit)).map_err(|error| self.failure(error))
     }
 }

@@ -12,8 +12,8 @@ pub use resp::Value;
 pub(crate) use connection::SILENCE;
 pub(crate) use resp::{read_command, write_command};
 pub(crate) use snapshot::{
-    Position, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
+    continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
 };
 pub(crate) use topology::{
-    ShardNodes, find_shard_without_slots, find_shards, own_id, own_line, shards_listed_by,
+    ShardNodes, address_of, find_shard_without_slots, find_shards, own_id, own_line, shards_listed_by,
 };

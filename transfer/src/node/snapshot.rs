@@ -3,20 +3,12 @@
 use std::io::{BufReader, Read as _, Write};
 use std::time::{Duration, Instant};
 
+use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::rdb::{KNOWN_RELEASE, Reader};
 
 use super::connection::{Connection, Socket};
 use super::resp::{not_resp, parse_number, read_line};
 use crate::error::{Error, Result};
-
-/// A place in the history of a server's writes.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Position {
-    /// The replication id.
-    pub(crate) id: String,
-    /// The bytes of all writes before it.
-    pub(crate) offset: u64,
-}
 
 /// Says what this client can read.
 ///
@@ -38,18 +30,18 @@ pub(crate) fn request_snapshot(server: &mut Connection) -> Result<()> {
 }
 
 /// Waits at most about so long until the server forks, and returns the place of its snapshot.
-pub(crate) fn read_full_resync(server: &mut Connection, limit: Duration) -> Result<Position> {
+pub(crate) fn read_full_resync(server: &mut Connection, limit: Duration) -> Result<StreamPosition> {
     let line = next_line(server, limit)?;
     match line.split(' ').collect::<Vec<_>>()[..] {
         ["+FULLRESYNC", id, offset] => {
-            Ok(Position { id: id.to_owned(), offset: parse_number(offset.as_bytes())? })
+            Ok(StreamPosition { id: id.to_owned(), offset: parse_number(offset.as_bytes())? })
         }
         _ => Err(server.failure(not_resp())),
     }
 }
 
 /// Asks for the writes after this place. Returns whether the server still has them.
-pub(crate) fn continue_stream(server: &mut Connection, after: &mut Position) -> Result<bool> {
+pub(crate) fn continue_stream(server: &mut Connection, after: &mut StreamPosition) -> Result<bool> {
     server.send(&["PSYNC", &after.id, &(after.offset + 1).to_string()])?;
     // A server that has to fork delays its reply, and sends empty lines meanwhile.
     let line = read_reply_line(server)?;

@@ -70,7 +70,7 @@ pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> 
 
 /// Returns the address of a node in the list of `lister`. A node that has never met another one does
 /// not know its own.
-fn address_of(line: &NodeLine, lister: &Connection) -> Option<String> {
+pub(crate) fn address_of(line: &NodeLine, lister: &Connection) -> Option<String> {
     let asked_at = lister.address().rsplit(':').next().and_then(|port| port.parse().ok());
     match line.ip {
         Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(asked_at)).to_string()),

@@ -1,11 +1,15 @@
 //! Chooses the backup of a restore or a refill, and says what is special about the choice.
 
+mod replay;
 mod run;
+mod source;
 
-use valkey_cluster_core::model::transfer::catalog::Catalog;
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::catalog::Backup;
 use valkey_cluster_core::model::transfer::{BackupChoice, Loaded, Task};
 
 use self::run::ClosedShards;
+use self::source::{Extent, Source, Sources};
 use crate::archive::{Archive, BackupName};
 use crate::error::{Error, Result};
 use crate::node::Access;
@@ -14,8 +18,8 @@ use crate::progress::Progress;
 /// How many names the error about a missing backup has.
 const SUGGESTED: usize = 5;
 
-/// Replaces the keys in the slots of the task with those of a backup. No key is loaded before the
-/// whole backup was read once and found to fit.
+/// Replaces the keys in the slots of the task with those of a backup and of its journal. No key is loaded
+/// before both were read once, and the backup was found to fit.
 ///
 /// # Errors
 /// If the backup is missing, damaged or in doubt, if the nodes cannot take it or need another slot
@@ -28,11 +32,13 @@ pub fn restore(
     progress: &Progress,
 ) -> Result<Loaded> {
     let (shards, catalog) = (ClosedShards { task, access, archive, progress }, archive.catalog()?);
+    let sources = Sources { task, archive, catalog: &catalog, progress };
     let loaded = match choice {
-        BackupChoice::Named(name) => load_named(shards, &catalog, name),
-        BackupChoice::Latest => load_latest(shards, &catalog, false),
-        BackupChoice::LatestOfAny => load_latest(shards, &catalog, true),
-        BackupChoice::LatestOwn => refill(shards, &catalog),
+        BackupChoice::Named(name) => load_named(shards, sources, name),
+        BackupChoice::Latest => load_latest(shards, sources, false),
+        BackupChoice::LatestOfAny => load_latest(shards, sources, true),
+        BackupChoice::LatestOwn => refill(shards, sources),
+        BackupChoice::At(time, among) => load_time(shards, sources, *time, among).map(Some),
     };
     match loaded {
         Ok(Some(loaded)) => Ok(loaded),
@@ -49,7 +55,8 @@ pub fn restore(
 }
 
 /// Returns `None` if the folder has no backup at all. A wrong name must not pass for a first start.
-fn load_named(shards: ClosedShards<'_>, catalog: &Catalog, name: &str) -> Result<Option<Loaded>> {
+fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Result<Option<Loaded>> {
+    let catalog = sources.catalog;
     if let Some(why) = catalog.unreadable().get(name) {
         return Err(Error::Damaged(format!("backup {name} cannot be read ({why})")));
     }
@@ -65,21 +72,94 @@ fn load_named(shards: ClosedShards<'_>, catalog: &Catalog, name: &str) -> Result
             others.join(", ")
         )));
     };
-    let mut loaded = shards.load(backup)?;
+    let mut loaded = shards.load(&sources.best_from(backup, Extent::Snapshot)?)?;
     if let Some(warning) = catalog.passed_over(backup) {
         loaded.warn(&warning);
     }
     Ok(Some(loaded))
 }
 
-fn load_latest(shards: ClosedShards<'_>, catalog: &Catalog, may_be_foreign: bool) -> Result<Option<Loaded>> {
-    let backup = catalog.latest(&shards.task.cluster, may_be_foreign).map_err(Error::Refused)?;
-    backup.map(|backup| shards.load(backup)).transpose()
+fn load_latest(
+    shards: ClosedShards<'_>,
+    sources: Sources<'_>,
+    may_be_foreign: bool,
+) -> Result<Option<Loaded>> {
+    let backup = sources.catalog.latest(&shards.task.cluster, may_be_foreign).map_err(Error::Refused)?;
+    let Some(backup) = backup else { return Ok(None) };
+    let source = sources.best_from(backup, Extent::LastWrite)?;
+    if let Some(why) = source.damage(None) {
+        return Err(refusal_of(&source, &why));
+    }
+    Ok(Some(lacking(shards.load(&source)?, source.gap())))
+}
+
+fn load_time(
+    shards: ClosedShards<'_>,
+    sources: Sources<'_>,
+    time: Moment,
+    among: &BackupChoice,
+) -> Result<Loaded> {
+    let (backup, timeline) = sources.backup_at(time, among)?;
+    let source = sources.best_from(backup, Extent::Until(time))?;
+    if let Some(why) = source.damage(None).or_else(|| source.gap()) {
+        return Err(refusal_of(&source, &why));
+    }
+    let untimed = timeline.untimed.iter().find(|period| period.from < time && time < period.until);
+    let warning = untimed.map(|period| {
+        format!(
+            "the journal does not know the times of some writes from {period}, and all of those were left out"
+        )
+    });
+    Ok(lacking(shards.load(&source)?, warning))
+}
+
+/// A new cluster can wait for a person, so it never opens with less than it was asked for.
+fn refusal_of(source: &Source<'_>, why: &str) -> Error {
+    let name = &source.backup.name;
+    let earlier = source.last_whole_time().filter(|_| source.gap().is_none());
+    let earlier = earlier
+        .map(|time| format!("set spec.restore.backup.pointInTime to {} or earlier, or ", time.rfc_3339()));
+    Error::Refused(format!(
+        "the journal cannot be replayed ({why}); repair it, or {}set spec.restore.backup.name to {name} without a \
+         pointInTime to load only that backup",
+        earlier.unwrap_or_default()
+    ))
+}
+
+/// Marks a load as incomplete if there is a reason.
+fn lacking(mut loaded: Loaded, why: Option<String>) -> Loaded {
+    if let Some(why) = why {
+        loaded.warn(&why);
+        loaded.is_complete = false;
+    }
+    loaded
+}
+
+/// A lost shard has nothing better to wait for, so it takes a damaged journal as far as it goes.
+fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a Backup) -> Result<Loaded> {
+    let (task, is_own) = (shards.task, backup.is_made_by(&shards.task.cluster));
+    // The cluster that this one was restored from may have gone on writing.
+    let extent = match task.origin.replayed_until {
+        _ if is_own => Extent::LastWrite,
+        Some(time) => Extent::Until(time),
+        None => Extent::Snapshot,
+    };
+    let source = sources.best_from(backup, extent)?;
+    let stored_until = task.journal.and_then(|link| link.stored_until);
+    let damage = source.damage(stored_until).map(|why| format!("the last writes were not replayed ({why})"));
+    let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
+        format!(
+            "the writes after backup {} are lost, because the journal had no backup to begin with",
+            backup.name
+        )
+    });
+    Ok(lacking(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap())))
 }
 
 /// Loads the newest backup of the cluster that is intact. Only a damage makes it take an older one: a
 /// missing key or an outage can be mended, and the newer data is then still there.
-fn refill(shards: ClosedShards<'_>, catalog: &Catalog) -> Result<Option<Loaded>> {
+fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loaded>> {
+    let catalog = sources.catalog;
     let (cluster, candidates) =
         (&shards.task.cluster, catalog.refill_candidates(&shards.task.cluster, &shards.task.origin));
     let is_newer_own = |name: &str| {
@@ -89,9 +169,10 @@ fn refill(shards: ClosedShards<'_>, catalog: &Catalog) -> Result<Option<Loaded>>
     let unreadable = catalog.unreadable().iter().rfind(|(name, _)| is_newer_own(name));
     let mut damage = unreadable.map(|(name, why)| format!("backup {name} cannot be read: {why}"));
     for backup in &candidates {
-        match shards.load(backup) {
+        match refill_from(shards, sources, backup) {
             Ok(mut loaded) => {
-                if let Some(why) = damage {
+                // With a whole journal, an older backup leads to the same data.
+                if let Some(why) = damage.filter(|_| loaded.replayed_until.is_none() || !loaded.is_complete) {
                     loaded.warn(&format!(
                         "the older backup {} was loaded, because a newer one is damaged ({why})",
                         backup.name

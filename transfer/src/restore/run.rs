@@ -1,16 +1,21 @@
 //! Loads one backup into closed shards, whose number need not be that of the backup.
 
+use std::collections::BTreeSet;
 use std::io;
 
-use valkey_cluster_core::model::transfer::catalog::Backup;
+use valkey_cluster_core::model::transfer::journal::{Leg, REPLAY_SINCE};
 use valkey_cluster_core::model::transfer::{Loaded, Task, TransferPhase};
 use valkey_cluster_core::model::{Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
 use valkey_cluster_core::protocol::rdb::{self, Reader};
 
-use crate::archive::{Archive, Manifest, ShardFile, Window, sum_by_slot};
+use super::replay::{Player, replay};
+use super::source::Source;
+use crate::archive::{Archive, Manifest, Scan, ShardFile, Window, sum_by_slot};
 use crate::error::{Error, Result, with_attempts};
-use crate::load::{LoadedShard, Needs, Selection, SourceModules, Targets, Writer, load_snapshot, summary_of};
+use crate::load::{
+    LoadedShard, Needs, Router, Selection, SourceModules, Targets, Writer, load_snapshot, summary_of,
+};
 use crate::node::Access;
 use crate::parallel::map_parallel;
 use crate::progress::Progress;
@@ -30,25 +35,34 @@ pub(super) struct ClosedShards<'a> {
 }
 
 impl ClosedShards<'_> {
-    /// Replaces the keys in the slots of the task with those of this backup.
-    pub(super) fn load(self, backup: &Backup) -> Result<Loaded> {
-        let (Self { task, access, archive, progress }, name) = (self, backup.name.as_str());
+    /// Replaces the keys in the slots of the task with those of this source.
+    pub(super) fn load(self, source: &Source<'_>) -> Result<Loaded> {
+        let (Self { task, access, archive, progress }, name) = (self, source.backup.name.as_str());
         tracing::info!(name, "restoring");
-        let manifest =
-            archive.manifest(name)?.ok_or_else(|| Error::Damaged(format!("backup {name} was deleted")))?;
+        let (manifest, scan) = (&source.manifest, source.scan.as_ref());
         let modules = SourceModules::named(manifest.shards.iter().flat_map(|file| file.modules.clone()));
-        let run = Run { task, access, archive, name, manifest: &manifest, modules, progress };
+        let run = Run { task, access, archive, name, manifest, scan, modules, progress };
         with_attempts(|| run.check_fit())?;
-        archive.verify(name, &manifest, &run.files_with(&task.slots), progress)?;
-        let mut loaded: Vec<LoadedShard> = Vec::new();
+        archive.verify(name, manifest, &run.files_with(&task.slots), progress)?;
+        let (mut loaded, mut keyless) = (Vec::<LoadedShard>::new(), BTreeSet::new());
         with_attempts(|| {
             let left = loaded.iter().fold(task.slots.clone(), |left, shard| left.minus(&shard.slots));
-            let (shards, failure) = run.load(&left).map_err(|error| run.with_module_settings(error))?;
+            let (shards, failure) =
+                run.load(&left, &mut keyless).map_err(|error| run.with_module_settings(error))?;
             loaded.extend(shards);
             failure.map_or(Ok(()), Err)
         })?;
-        let cluster = backup.entry(&task.cluster).cluster;
-        Ok(Loaded { cluster, ..summary_of(name.to_owned(), &loaded, run.modules.warning()) })
+        let commands = (!keyless.is_empty()).then(|| {
+            let names = Vec::from_iter(keyless).join(", ");
+            format!("commands without a key were not replayed, and have to be sent again: {names}")
+        });
+        let left_out =
+            run.modules.warning().into_iter().chain(commands).reduce(|all, next| format!("{all}; {next}"));
+        Ok(Loaded {
+            cluster: source.backup.entry(&task.cluster).cluster,
+            replayed_until: source.replayed_until(),
+            ..summary_of(name.to_owned(), &loaded, left_out)
+        })
     }
 
     /// Empties the shards, for a folder without a backup.
@@ -74,21 +88,29 @@ struct Run<'a> {
     archive: &'a Archive,
     name: &'a str,
     manifest: &'a Manifest,
+    /// The journal after it, if that is replayed.
+    scan: Option<&'a Scan>,
     modules: SourceModules,
     progress: &'a Progress,
 }
 
 impl Run<'_> {
     fn files_with(&self, slots: &Slots) -> Vec<&ShardFile> {
-        self.manifest.shards.iter().filter(|file| file.slots_with_keys().overlaps(slots)).collect()
+        let legs = self.scan.iter().flat_map(|scan| scan.replay.owners.iter().chain(&scan.replay.importers));
+        let replayed: Vec<usize> =
+            legs.filter(|leg| leg.slots.overlaps(slots)).filter_map(|leg| leg.route.shard).collect();
+        let is_needed =
+            |file: &&ShardFile| file.slots_with_keys().overlaps(slots) || replayed.contains(&file.shard);
+        self.manifest.shards.iter().filter(is_needed).collect()
     }
 
     fn check_fit(&self) -> Result<()> {
         let files = self.files_with(&self.task.slots);
         files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
+        let versions = files.iter().filter_map(|file| file.server_version.parse::<Version>().ok());
         let owners = files.iter().filter(|file| file.slots.overlaps(&self.task.slots));
         let needs = Needs {
-            version: files.iter().filter_map(|file| file.server_version.parse::<Version>().ok()).max(),
+            version: versions.chain(self.scan.and_then(|scan| scan.version)).max(),
             databases: files.iter().map(|file| file.databases).max().unwrap_or(0),
             data: SourceData {
                 bytes: sum_by_slot(files.iter().flat_map(|file| file.memory_by_slot())),
@@ -98,47 +120,100 @@ impl Run<'_> {
         };
         let targets = Targets::find(self.task, self.access, &self.task.slots)?;
         targets.check(self.task, &needs)?;
+        if let Some(old) = targets.oldest_version().filter(|own| self.scan.is_some() && *own < REPLAY_SINCE) {
+            return Err(Error::Refused(format!(
+                "Valkey {old} cannot replay a journal; set spec.image to 8.1 or newer"
+            )));
+        }
         let mut types = files.iter().flat_map(|file| &file.module_types);
         types.try_for_each(|name| self.modules.check_type(&targets, name))
     }
 
-    /// Loads these slots. Returns the shards that are complete, and why the others are not.
-    fn load(&self, slots: &Slots) -> Result<(Vec<LoadedShard>, Option<Error>)> {
+    /// Loads these slots. Returns the shards that are complete, and why the others are not. `keyless` gets
+    /// the names of the commands that a replay has left out.
+    fn load(
+        &self,
+        slots: &Slots,
+        keyless: &mut BTreeSet<String>,
+    ) -> Result<(Vec<LoadedShard>, Option<Error>)> {
         let (targets, files) = (Targets::find(self.task, self.access, slots)?, self.files_with(slots));
         targets.empty(self.takes_libraries())?;
         self.progress.begin(TransferPhase::Copying, ShardFile::count_keys(&files));
-        // The keys of the owner of a slot come last, and replace those of its target.
-        self.load_files(&targets, &files, |file| file.imported_slots.and(slots))?;
-        self.load_files(&targets, &files, |file| file.slots.and(slots))?;
+        if let Some(scan) = self.scan {
+            targets.suspend_expiry()?;
+            let owners = self.selection(slots, self.takes_libraries());
+            keyless.extend(self.load_legs(&targets, (scan, &scan.replay.owners), owners)?);
+            // A key that the owner of a partly migrated slot still has counts, as it does for clients.
+            let open =
+                scan.replay.importers.iter().fold(Slots::none(), |all, leg| all.or(&leg.slots)).and(slots);
+            let kept = targets.list_keys(&open)?;
+            let importers = Selection { except: Some(&kept), ..self.selection(slots, false) };
+            keyless.extend(self.load_legs(&targets, (scan, &scan.replay.importers), importers)?);
+        } else {
+            // The keys of the owner of a slot come last, and replace those of its target.
+            let parts_of =
+                [|file: &ShardFile| file.imported_slots.clone(), |file: &ShardFile| file.slots.clone()];
+            for part_of in parts_of {
+                let parts: Vec<Slots> = files.iter().map(|file| part_of(file).and(slots)).collect();
+                let all = files.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
+                let all = all.map(|(file, part)| (*file, self.selection(part, self.takes_libraries())));
+                self.load_files(&targets, &all.collect::<Vec<_>>())?;
+            }
+        }
         targets.loaded_shards()
     }
 
-    /// Loads some slots of each file.
-    fn load_files(
+    /// Loads the snapshots of some legs, and replays them.
+    fn load_legs(
         &self,
         targets: &Targets<'_>,
-        files: &[&ShardFile],
-        slots_of: impl Fn(&ShardFile) -> Slots + Sync,
-    ) -> Result<()> {
-        let files: Vec<&ShardFile> =
-            files.iter().copied().filter(|file| !slots_of(file).is_empty()).collect();
-        let largest_value = files.iter().map(|file| file.largest_value).max().unwrap_or(0);
+        (scan, legs): (&Scan, &[Leg]),
+        all: Selection<'_>,
+    ) -> Result<BTreeSet<String>> {
+        // All shards have the same libraries, and the one with the most slots has stayed to the end.
+        let rank = |leg: &&Leg| (leg.route.shard.is_some(), leg.slots.len());
+        let with_libraries = legs.iter().max_by_key(rank).filter(|_| all.libraries);
+        let parts: Vec<Slots> = legs.iter().map(|leg| leg.slots.and(all.slots)).collect();
+        let mut chosen = Vec::new();
+        for (leg, part) in legs.iter().zip(&parts) {
+            let selection = Selection { slots: part, libraries: with_libraries == Some(leg), ..all };
+            let file = self.manifest.shards.iter().find(|file| Some(file.shard) == leg.route.shard);
+            chosen.extend((!part.is_empty() || selection.libraries).then_some((leg, file, selection)));
+        }
+        let nothing = Slots::none();
+        let files = chosen.iter().filter_map(|(leg, file, selection)| {
+            // A leg that begins later needs the snapshot only for its database.
+            let slots = if leg.since <= leg.route.start() { selection.slots } else { &nothing };
+            Some(((*file)?, Selection { slots, ..*selection }))
+        });
+        let mut databases = self.load_files(targets, &files.collect::<Vec<_>>())?.into_iter();
+        let mut players = Vec::new();
+        for (leg, file, selection) in chosen {
+            let database = file.and_then(|_| databases.next()).unwrap_or(0);
+            players.push(Player::new(leg, Router::new(targets, selection, database)));
+        }
+        replay((&self.archive.journal_of(&self.manifest.cluster), scan), players, targets, self.progress)
+    }
+
+    fn selection<'s>(&'s self, slots: &'s Slots, libraries: bool) -> Selection<'s> {
+        Selection { slots, libraries, modules: &self.modules, except: None }
+    }
+
+    /// Loads a part of each file. Returns the database that the stream of each had selected.
+    fn load_files(&self, targets: &Targets<'_>, files: &[(&ShardFile, Selection<'_>)]) -> Result<Vec<u64>> {
+        let largest_value = files.iter().map(|(file, _)| file.largest_value).max().unwrap_or(0);
         let streams = if largest_value > LARGE_VALUE { 1 } else { STREAMS.min(files.len()) };
         let window = Window::for_loading(self.archive.memory_limit, streams, largest_value);
-        let loaded = map_parallel(files, streams, |file, stop| {
-            let selection = Selection {
-                slots: &slots_of(file),
-                libraries: self.takes_libraries(),
-                modules: &self.modules,
-            };
-            let mut writer = Writer::new(targets, streams, false);
+        map_parallel(files, streams, |(file, selection), stop| {
+            let (mut writer, mut database) = (Writer::new(targets, streams, self.scan.is_some()), 0);
             self.archive.open_parts(self.name, self.manifest, file, window)?.load(|stream| {
                 let mut reader = Reader::new(stream, io::sink())?;
-                load_snapshot(&mut reader, &selection, &mut writer, (self.progress, stop))
+                load_snapshot(&mut reader, selection, &mut writer, (self.progress, stop))?;
+                database = reader.stream_database();
+                Ok(())
             })?;
-            writer.finish()
-        });
-        loaded.map(drop)
+            writer.finish().map(|()| database)
+        })
     }
 
     /// Adds the settings of modules that only the source had to a refusal. A module does not say which of

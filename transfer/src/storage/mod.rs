@@ -30,10 +30,19 @@ pub trait Storage: Send + Sync {
     fn get(&self, path: &str) -> Result<Option<StoredFile>>;
     /// Deletes a file if it exists.
     fn delete(&self, path: &str) -> Result<()>;
-    /// Returns the names of the folders in it.
-    fn folders(&self) -> Result<Vec<String>>;
+    /// Returns what is directly in a folder; nothing if it does not exist. The empty path is the top.
+    fn list(&self, path: &str) -> Result<Listing>;
     /// Deletes all files below a folder.
     fn delete_folder(&self, path: &str) -> Result<()>;
+}
+
+/// The names in a folder, in ascending order.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Listing {
+    /// Those of folders.
+    pub folders: Vec<String>,
+    /// Those of files.
+    pub files: Vec<String>,
 }
 
 /// A file of a storage.
@@ -151,10 +160,15 @@ impl Storage for ObjectStorage {
         }
     }
 
-    fn folders(&self) -> Result<Vec<String>> {
-        let listed = self.run(async || self.store.list_with_delimiter(None).await);
-        let listed = listed.map_err(|failure| self.error(failure, "list", "the backups"))?;
-        Ok(listed.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    fn list(&self, path: &str) -> Result<Listing> {
+        let folder = (!path.is_empty()).then(|| Path::from(path));
+        let listed = self.run(async || self.store.list_with_delimiter(folder.as_ref()).await);
+        let what = if path.is_empty() { "the backups" } else { path };
+        let listed = listed.map_err(|failure| self.error(failure, "list", what))?;
+        Ok(Listing {
+            folders: sorted_names(listed.common_prefixes.iter()),
+            files: sorted_names(listed.objects.iter().map(|file| &file.location)),
+        })
     }
 
     fn delete_folder(&self, path: &str) -> Result<()> {
@@ -181,4 +195,10 @@ impl Storage for ObjectStorage {
         });
         deleted.map_err(|failure| self.error(failure, "delete", path))
     }
+}
+
+fn sorted_names<'a>(paths: impl Iterator<Item = &'a Path>) -> Vec<String> {
+    let mut names: Vec<String> = paths.filter_map(Path::filename).map(str::to_owned).collect();
+    names.sort();
+    names
 }

@@ -108,7 +108,7 @@ fn assert_has_keys(cluster: &Cluster, keys: usize) {
 }
 
 /// Runs one `valkey-cli` for each shard at the same time, and returns the seconds.
-fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Command) -> &mut Command) -> f64 {
+pub(crate) fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Command) -> &mut Command) -> f64 {
     let (program, began) =
         (std::env::var("VALKEY_CLI").expect("VALKEY_CLI must name a valkey-cli"), Instant::now());
     let mut children = Vec::new();
@@ -123,7 +123,7 @@ fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Command) -> &mut 
 
 /// Returns the seconds of a transfer, and its peak of resident memory in MiB. `place` is a directory, or
 /// the URL of a bucket.
-fn transfer_in_child(kind: &str, task: &Task, place: &str) -> (f64, u64) {
+pub(crate) fn transfer_in_child(kind: &str, task: &Task, place: &str) -> (f64, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.envs([RETURN_BUFFERS]);
     child.env("TRANSFER", serde_json::to_string(&(kind, task, place)).unwrap());
@@ -151,7 +151,7 @@ fn transfer_and_report(order: &str) {
 }
 
 /// Writes the commands that fill a shard with random hexadecimal digits, which compress to a half.
-fn write_sets(shard: u16, keys: usize, size: usize, path: &Path) {
+pub(crate) fn write_sets(shard: u16, keys: usize, size: usize, path: &Path) {
     let mut random = vec![0; 8 << 20];
     SystemRandom::new().fill(&mut random).unwrap();
     let (digits, slots) = (hex::encode(random), Slots::share(shard, 3));

@@ -25,7 +25,7 @@ use crate::support::{
 pub(crate) fn assert_usable(archive: &Archive) {
     let storage = &archive.storage;
     storage.put("a/0/file", b"content".to_vec()).unwrap();
-    assert!(storage.folders().unwrap().contains(&"a".to_owned()));
+    assert!(storage.list("").map(|listing| listing.folders).unwrap().contains(&"a".to_owned()));
     assert_eq!(storage.get("a/0/file").unwrap().unwrap().bytes, b"content");
     storage.delete("a/other").unwrap();
     storage.delete_folder("a").unwrap();

@@ -103,7 +103,7 @@ fn assert_round_trip(archive: &Archive) {
         let made = back_up(&source.task(), archive, Shard).unwrap();
         assert_eq!((made.recent.len(), made.warning, made.findings), (listed, None, Vec::new()));
     }
-    assert_eq!(archive.storage.folders().unwrap().len(), 2);
+    assert_eq!(archive.storage.list("").unwrap().folders.len(), 2);
     restore(&target.task(), archive).unwrap();
     assert_equal(&target, &contents(&source));
 }
@@ -135,11 +135,14 @@ fn by_hand_emulator_of_azure() {
         ]))
     };
     assert_refused(
-        open(BUCKET, secret_keys::AZURE_KEY, key).storage.folders(),
+        open(BUCKET, secret_keys::AZURE_KEY, key).storage.list("").map(|listing| listing.folders),
         "create the bucket or container",
     );
     prepare(BUCKET);
-    assert_refused(open(BUCKET, secret_keys::AZURE_KEY, "d3Jvbmc=").storage.folders(), "403 Forbidden");
+    assert_refused(
+        open(BUCKET, secret_keys::AZURE_KEY, "d3Jvbmc=").storage.list("").map(|listing| listing.folders),
+        "403 Forbidden",
+    );
     assert_round_trip(&open(BUCKET, secret_keys::AZURE_KEY, key));
     assert_round_trip(&open("signed", secret_keys::AZURE_SAS, &prepare("signed")));
 }

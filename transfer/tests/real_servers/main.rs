@@ -16,6 +16,7 @@ mod benchmark;
 mod buckets;
 mod emulators;
 mod imports;
+mod journal;
 mod lineages;
 mod modules;
 mod one_moment;

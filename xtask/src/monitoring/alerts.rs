@@ -187,17 +187,29 @@ const CERTIFICATES: &[Alert] = &[
 
 // A backup is due while it runs, and while it waits for slots to move. Within the hour, one that
 // fails is tried about ten times. The value is the age of the newest good backup, or 0 without one.
-const BACKUPS: &[Alert] = &[Alert {
-    name: "ValkeyBackupMissing",
-    severity: Warning,
-    minutes: 60,
-    expression: "(time() - max by (@) (valkey_operator_last_backup_timestamp_seconds) \
+const BACKUPS: &[Alert] = &[
+    Alert {
+        name: "ValkeyBackupMissing",
+        severity: Warning,
+        minutes: 60,
+        expression: "(time() - max by (@) (valkey_operator_last_backup_timestamp_seconds) \
                  or 0 * max by (@) (valkey_operator_backup_due)) \
                  and max by (@) (valkey_operator_backup_due) == 1",
-    summary: "A backup of @ is overdue",
-    description: "{{ if $value }}The newest good backup is {{ $value | humanizeDuration }} old.{{ else }}\
+        summary: "A backup of @ is overdue",
+        description: "{{ if $value }}The newest good backup is {{ $value | humanizeDuration }} old.{{ else }}\
                   There is no good backup.{{ end }} The status of the ValkeyCluster has the reason.",
-}];
+    },
+    // The longest interval of the journal is a minute.
+    Alert {
+        name: "ValkeyJournalBehind",
+        severity: Warning,
+        minutes: 5,
+        expression: "max by (@) (valkey_operator_journal_lag_seconds) > 90",
+        summary: "The continuous backup of @ is behind",
+        description: "The writes of the last {{ $value | humanizeDuration }} cannot be restored, and WAITAOF times out. \
+                  The condition ContinuousBackupReady has the reason.",
+    },
+];
 
 const OPERATOR: &[Alert] = &[
     Alert {

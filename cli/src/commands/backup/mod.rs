@@ -20,6 +20,7 @@ use crate::args::{BackupCommand, Output, RequestArguments};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::render::backups::{describe_backup, listed_backups, render_backups};
+use crate::render::journal::Journal;
 use crate::terminal::{Screen, print_line, print_note};
 
 /// Runs the command.
@@ -89,7 +90,17 @@ async fn list_backups(connection: &Connection, name: &str, output: Output) -> Re
     if status.recent.is_empty() {
         print_note(format_args!("{name} has no complete backup yet"));
     } else {
-        print_line(&render_backups(&cluster, &status, &Screen::default().style()).join("\n"));
+        let style = Screen::default().style();
+        let mut lines = render_backups(&cluster, &status, &style);
+        lines.extend(
+            cluster
+                .status
+                .as_ref()
+                .and_then(Journal::of)
+                .into_iter()
+                .flat_map(|journal| journal.render(&style)),
+        );
+        print_line(&lines.join("\n"));
     }
     Ok(true)
 }

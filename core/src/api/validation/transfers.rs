@@ -112,7 +112,7 @@ fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
     ]
 }
 
-fn backup_rules() -> [Placed; 4] {
+fn backup_rules() -> [Placed; 5] {
     let are_names = |list: &str| {
         format!(
             "(!has(self.{list}) || self.{list}.all(n, n.matches('^[0-9]{{8}}T[0-9]{{6}}Z-[-0-9A-Za-z]{{1,8}}$')))"
@@ -142,8 +142,17 @@ fn backup_rules() -> [Placed; 4] {
         rule_at(
             "refill-without-purge",
             SPEC,
-            "!has(self.backup) || !has(self.backup.onShardLoss) || self.backup.onShardLoss != 'Refill' || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance",
-            "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; remove one of them",
+            "!has(self.backup) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance || \
+             (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)",
+            "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance",
+        ),
+        // Earlier releases have stored `StartEmpty` as the default, so it may not be the user's choice.
+        rule_at(
+            "continuous-refills",
+            &["spec", "backup"],
+            "!has(self.continuous) || !self.continuous || (has(oldSelf.continuous) && oldSelf.continuous) || \
+             !has(self.onShardLoss) || self.onShardLoss != 'StartEmpty' || !has(oldSelf.onShardLoss) || oldSelf.onShardLoss != 'StartEmpty'",
+            "backup.onShardLoss is StartEmpty, so a lost shard would not come back from the continuous backup; set it to Refill together with continuous (you can change it back afterwards)",
         ),
     ]
 }

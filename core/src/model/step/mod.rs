@@ -61,13 +61,18 @@ impl Step {
         self.member().map_or_else(|| what.to_owned(), |(pod, _)| format!("{what} {pod}"))
     }
 
-    /// Whether the step only starts or ends a backup. That is no change of the cluster, which stays
-    /// Ready whatever becomes of the step.
+    /// Whether the step only starts or ends a backup or the journal. That is no change of the cluster, which
+    /// stays Ready whatever becomes of the step.
     pub fn is_for_backup(&self) -> bool {
+        matches!(self.transfer_kind(), Some(TransferKind::Backup | TransferKind::Journal(_)))
+    }
+
+    /// Returns the kind of the Pod of a transfer that the step starts or ends.
+    pub fn transfer_kind(&self) -> Option<TransferKind> {
         match self {
-            Self::Api(ApiStep::StartTransfer(task)) => task.work.kind() == TransferKind::Backup,
-            Self::Api(ApiStep::StopTransfer { kind, .. }) => *kind == TransferKind::Backup,
-            _ => false,
+            Self::Api(ApiStep::StartTransfer(task)) => Some(task.work.kind()),
+            Self::Api(ApiStep::StopTransfer { kind, .. }) => Some(*kind),
+            _ => None,
         }
     }
 

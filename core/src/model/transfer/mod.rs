@@ -3,6 +3,7 @@
 
 pub mod catalog;
 mod division;
+pub mod journal;
 mod origin;
 mod pod;
 mod records;
@@ -14,18 +15,19 @@ mod task;
 
 pub use division::Division;
 pub use origin::{LineageCause, Origin};
-pub use pod::{TransferPod, TransferState, Transfers};
-pub use records::{BackupRecord, LastRun, RestoreReason, RestoreRecord, VerificationRecord};
+pub use pod::{JournalContact, TransferPod, TransferState, Transfers};
+pub use records::{BackupRecord, JournalRecord, LastRun, RestoreReason, RestoreRecord, VerificationRecord};
 pub use result::{BackedUp, BackupEntry, HeldBackup, HoldReason, Loaded, TransferResult, Verified};
 pub use schedule::next_scheduled;
 pub use settings::{
     BackupChoice, BackupSettings, Consistency, LATEST, PodSettings, RestoreSettings, Retention, Server,
-    TransferKind, Work,
+    TransferKind, Turn, Work,
 };
 pub use storage::{
     AzureContainer, Bucket, GcsBucket, Place, Proxy, SecretNeed, SecretUse, ServerSideEncryption, Storage,
     secret_keys,
 };
 pub use task::{
-    NodeMemory, Order, Task, TransferPhase, TransferProgress, fingerprint_of, fingerprint_of_owners,
+    JournalLink, NodeMemory, Order, Task, TransferPhase, TransferProgress, fingerprint_of,
+    fingerprint_of_owners,
 };

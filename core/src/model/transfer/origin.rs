@@ -20,6 +20,9 @@ pub struct Origin {
     pub last_good: Option<String>,
     /// The backup that was loaded last, completely or not.
     pub source: Option<String>,
+    /// The time up to which the journal of that backup was replayed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed_until: Option<Moment>,
 }
 
 /// How a lineage has begun. Manifests have these names.

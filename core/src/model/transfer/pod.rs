@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
+use super::journal::JournalReport;
 use super::result::TransferResult;
-use super::settings::{TransferKind, Work};
+use super::settings::{TransferKind, Turn, Work};
 use super::task::{Task, TransferProgress};
 use crate::model::ids::{PodUid, WorkerName};
 
@@ -14,6 +15,19 @@ pub struct Transfers {
     pub backup: Option<TransferPod>,
     /// The Pod that loads closed shards.
     pub restore: Option<TransferPod>,
+    /// The Pods of the journal, in the order of [`Turn::ALL`].
+    pub journals: [Option<TransferPod>; 2],
+    /// The last reply of the [active](Self::active_journal) one, while it runs.
+    pub contact: Option<JournalContact>,
+}
+
+/// What the Pod of the journal has said last.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct JournalContact {
+    /// Its report; `None` if it has not replied to this process yet.
+    pub report: Option<JournalReport>,
+    /// The milliseconds for which it has been asked in vain since.
+    pub silent_ms: u64,
 }
 
 impl Transfers {
@@ -22,7 +36,20 @@ impl Transfers {
         match kind {
             TransferKind::Backup => self.backup.as_ref(),
             TransferKind::Restore => self.restore.as_ref(),
+            TransferKind::Journal(turn) => self.journals.get(turn as usize)?.as_ref(),
         }
+    }
+
+    /// Returns the Pod of the journal that is meant to stay: it has neither ended nor been deleted.
+    pub fn active_journal(&self) -> Option<(Turn, &TransferPod)> {
+        let mut all =
+            Turn::ALL.into_iter().filter_map(|turn| Some((turn, self.of(TransferKind::Journal(turn))?)));
+        all.find(|(_, pod)| !pod.terminating && pod.result().is_none())
+    }
+
+    /// Returns all Pods.
+    pub fn all(&self) -> impl Iterator<Item = &TransferPod> {
+        self.backup.iter().chain(&self.restore).chain(self.journals.iter().flatten())
     }
 
     /// Whether a backup may fork nodes and pause writers now.

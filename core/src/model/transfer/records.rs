@@ -50,6 +50,17 @@ pub struct BackupRecord {
     pub run: LastRun,
     /// The names of the backups that were held after the last successful one.
     pub held: BTreeSet<String>,
+    /// The name of the last successful one.
+    pub newest: Option<String>,
+}
+
+/// What the status has of the journal.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct JournalRecord {
+    /// The last Pod that has failed, unless another has worked since.
+    pub run: Option<LastRun>,
+    /// The last time that could be restored.
+    pub stored_until: Option<Moment>,
 }
 
 /// The last verification of a backup that has ended.

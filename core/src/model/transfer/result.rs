@@ -23,6 +23,8 @@ pub enum TransferResult {
     Loaded(Loaded),
     /// The shards are empty, and are to be loaded after the slots of the task are divided like this.
     NeedsLayout(Division),
+    /// The Pod of the journal has stored what it had, and has ended as it was asked to.
+    Stopped,
     /// It has failed, as the sentence says.
     Failed(String),
 }
@@ -50,7 +52,7 @@ impl TransferResult {
             Self::Verified(verified) => verified.damage.iter_mut().collect(),
             Self::Loaded(loaded) => loaded.warning.iter_mut().collect(),
             Self::Failed(why) => vec![why],
-            Self::NeedsLayout(_) => Vec::new(),
+            Self::NeedsLayout(_) | Self::Stopped => Vec::new(),
         }
     }
 }
@@ -122,7 +124,7 @@ pub enum HoldReason {
 }
 
 /// A backup that was read to check it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verified {
     /// Its name.
@@ -131,6 +133,9 @@ pub struct Verified {
     pub keys: u64,
     /// What is wrong with it; `None` if it is intact.
     pub damage: Option<String>,
+    /// The number of the segments after it, and the time that they reach, if it has a journal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal: Option<(u64, Moment)>,
 }
 
 /// A restore or import that has ended.
@@ -149,6 +154,9 @@ pub struct Loaded {
     pub is_complete: bool,
     /// `NAMESPACE/NAME` of the cluster that has made the backup, unless this one has that name.
     pub cluster: Option<String>,
+    /// The time up to which a journal was replayed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed_until: Option<Moment>,
 }
 
 impl Loaded {

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use serde::{Deserialize, Serialize};
 
 use super::storage::Storage;
+use crate::model::ids::Moment;
 
 /// The name that stands for the newest backup.
 pub const LATEST: &str = "latest";
@@ -24,6 +25,8 @@ pub struct BackupSettings {
     pub consistency: Consistency,
     /// Whether a shard that has lost all copies is loaded from the newest backup.
     pub refills: bool,
+    /// The milliseconds between two segments of the journal; `None` without `spec.backup.continuous`.
+    pub journal_interval_ms: Option<u32>,
     /// The Pod that makes a backup or refills a shard.
     pub pod: PodSettings,
 }
@@ -39,21 +42,49 @@ pub struct RestoreSettings {
     pub pod: PodSettings,
 }
 
-/// The two Pods that a cluster can have besides its members.
+/// The Pods that a cluster can have besides its members.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransferKind {
     /// It makes a backup, or verifies one.
     Backup,
     /// It loads data into closed shards, from a backup or from a server.
     Restore,
+    /// It records the journal.
+    Journal(Turn),
+}
+
+/// The Pods of the journal take turns with two names, because each runs until the next has taken over.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Turn {
+    /// The first name.
+    A,
+    /// The second name.
+    B,
+}
+
+impl Turn {
+    /// Both turns.
+    pub const ALL: [Self; 2] = [Self::A, Self::B];
+}
+
+impl TransferKind {
+    /// Returns the word in the labels of the Pod.
+    pub fn component(self) -> &'static str {
+        match self {
+            Self::Backup => "backup",
+            Self::Restore => "restore",
+            Self::Journal(_) => "journal",
+        }
+    }
 }
 
 impl fmt::Display for TransferKind {
-    /// Writes the word in the name and the labels of the Pod.
+    /// Writes the end of the name of the Pod.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Backup => "backup",
-            Self::Restore => "restore",
+            Self::Backup | Self::Restore => self.component(),
+            Self::Journal(Turn::A) => "journal-a",
+            Self::Journal(Turn::B) => "journal-b",
         })
     }
 }
@@ -89,6 +120,15 @@ pub enum Work {
     },
     /// Loads the data of a running server.
     Import(Server),
+    /// Records the replication streams until another Pod takes over.
+    Journal {
+        /// Where to.
+        storage: Storage,
+        /// The milliseconds between two segments.
+        interval_ms: u32,
+        /// Which name the Pod has.
+        turn: Turn,
+    },
 }
 
 impl Work {
@@ -97,15 +137,17 @@ impl Work {
         match self {
             Self::Backup { .. } | Self::Verify { .. } => TransferKind::Backup,
             Self::Restore { .. } | Self::Import(_) => TransferKind::Restore,
+            Self::Journal { turn, .. } => TransferKind::Journal(*turn),
         }
     }
 
     /// Returns the storage that it uses, if any.
     pub fn storage(&self) -> Option<&Storage> {
         match self {
-            Self::Backup { storage, .. } | Self::Verify { storage, .. } | Self::Restore { storage, .. } => {
-                Some(storage)
-            }
+            Self::Backup { storage, .. }
+            | Self::Verify { storage, .. }
+            | Self::Restore { storage, .. }
+            | Self::Journal { storage, .. } => Some(storage),
             Self::Import(_) => None,
         }
     }
@@ -163,6 +205,8 @@ pub enum BackupChoice {
     LatestOfAny,
     /// The newest intact one of this very cluster, or else the one that it was restored from.
     LatestOwn,
+    /// The state at a time, from a backup among those that the other choice allows, and from its journal.
+    At(Moment, Box<BackupChoice>),
 }
 
 /// A server that is imported: a standalone one, or any node of a cluster.

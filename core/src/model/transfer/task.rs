@@ -37,10 +37,23 @@ pub struct Task {
     /// that are loaded. Other values are left out, since they may be passwords.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub module_limits: BTreeMap<String, String>,
+    /// What a backup or a refill has to know of the journal; `None` if the cluster has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal: Option<JournalLink>,
     /// What to do.
     pub work: Work,
     /// Why and when the Pod was created.
     pub order: Order,
+}
+
+/// The journal of a cluster, as the operator knows it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct JournalLink {
+    /// Whether it has asked for this backup, between those of a schedule.
+    pub is_extra: bool,
+    /// A time that it has reached. If the storage has less, its last segments are missing.
+    pub stored_until: Option<Moment>,
 }
 
 /// What a node may use, in bytes; see [`MemoryBudget`](crate::model::memory_budget::MemoryBudget).
@@ -96,7 +109,7 @@ pub struct TransferProgress {
 impl TransferProgress {
     /// Whether all checks have passed, and keys are on their way.
     pub fn is_loading(&self) -> bool {
-        matches!(self.phase, TransferPhase::Copying | TransferPhase::Following)
+        matches!(self.phase, TransferPhase::Copying | TransferPhase::Replaying | TransferPhase::Following)
     }
 }
 
@@ -110,6 +123,8 @@ pub enum TransferPhase {
     Verifying,
     /// It copies keys.
     Copying,
+    /// It replays a journal, and counts segments instead of keys.
+    Replaying,
     /// It applies the writes of its source.
     Following,
 }

@@ -1,10 +1,16 @@
 //! When the next backup is due, and where one is verified.
 
+use super::journal::journal_report;
 use crate::model::transfer::{BackupRecord, PodSettings, Storage, fingerprint_of, next_scheduled};
 use crate::model::{Desired, Moment, Snapshot};
 
 /// The milliseconds by which the clocks of two operators may differ without being wrong.
 const SKEW_MS: i64 = 60_000;
+
+/// Why a backup is made that the journal asks for.
+pub(crate) const FOR_JOURNAL: &str = "the journal needs it";
+/// The milliseconds for which the journal may not have found the last backup yet.
+const UNSEEN_MS: i64 = 120_000;
 
 /// Returns when the next backup is due, which may be in the past, and why. `None` if there is no
 /// schedule and nothing is left to do.
@@ -21,13 +27,25 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
         return Some((s.now, "a held backup was released"));
     }
-    let planned = next_planned_backup(&s.desired, last)?;
+    let planned = next_planned_backup(&s.desired, last);
+    // One that is due anyway also serves the journal.
+    let for_journal = next_for_journal(s, last).filter(|_| planned.is_none_or(|(at, _)| at > s.now));
+    let planned = for_journal.into_iter().chain(planned).min()?;
     // Otherwise one wrong clock would stop the schedule until its time has come.
     Some(if last.started.since(s.now) > SKEW_MS {
         (s.now, "the last one has a time in the future")
     } else {
         planned
     })
+}
+
+/// After a backup, the cluster rests for as long as that has taken. A storage that is too slow for the
+/// writes would otherwise cause one fork after another.
+fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'static str)> {
+    let report =
+        journal_report(s).filter(|report| report.wants_backup.is_some() && last.run.failures == 0)?;
+    let rest_ms = if report.newest_backup >= last.newest { report.backup_took_ms } else { UNSEEN_MS };
+    Some((last.run.ended.plus_ms(rest_ms.clamp(0, 10 * UNSEEN_MS)), FOR_JOURNAL))
 }
 
 /// Returns when the schedule or a failure calls for the backup after this one, and why.

@@ -14,6 +14,7 @@ pub(crate) mod fences;
 pub mod forks;
 pub mod formation;
 pub(crate) mod given_up;
+pub mod journal;
 pub(crate) mod layout_check;
 pub mod load;
 pub(crate) mod members;

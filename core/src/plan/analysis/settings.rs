@@ -5,12 +5,13 @@ pub(crate) mod host_names;
 
 use std::collections::BTreeMap;
 
-use super::closed_shards::admits_restore;
+use super::closed_shards::{admits_restore, closed_shards, wanted_load};
 use super::forks;
+use super::journal::journal_settings;
 use crate::model::fence::is_setting_of_fence;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
-use crate::model::transfer::{RestoreReason, Work};
+use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
     CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
     SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
@@ -173,7 +174,10 @@ pub(crate) fn restore_settings(
         let imports = is_closed
             && recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create)
             && desired.restore.as_ref().is_some_and(|restore| matches!(restore.work, Work::Import(_)));
-        all.insert(IMPORT_MODE.to_owned(), if imports { "yes" } else { "no" }.to_owned());
+        // The Pod of a restore switches it on by itself if it finds a journal to replay.
+        if imports || !is_closed {
+            all.insert(IMPORT_MODE.to_owned(), if imports { "yes" } else { "no" }.to_owned());
+        }
     }
     if let Some(budget) = forks::member_budget(member, desired)
         && is_closed
@@ -183,7 +187,25 @@ pub(crate) fn restore_settings(
         all.insert(MAXMEMORY.to_owned(), (usual.data + usual.client_buffers).to_string());
     }
     all.retain(|key, _| !desired.config.contains_key(key));
+    let raised = maxmemory_for_replay(v, member).filter(|_| is_closed);
+    all.extend(raised.map(|bytes| (MAXMEMORY.to_owned(), bytes.to_string())));
     all
+}
+
+/// Returns the `maxmemory` of a closed member whose spec sets one, if a journal may be replayed into it. A
+/// node evicts nothing meanwhile, so the data of a full cache needs room beside the buffers of the replay.
+fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
+    let s = v.snapshot;
+    let own = setting_values::parse_bytes(setting_values::without_quotes(s.desired.config.get(MAXMEMORY)?))?;
+    let restores_time = matches!(wanted_load(v)?.work, Work::Restore { choice: BackupChoice::At(..), .. });
+    let may_replay = restores_time || journal_settings(s).is_some();
+    if own == 0 || !may_replay || !closed_shards(v).contains(&member.pod.shard) {
+        return None;
+    }
+    Some(match forks::member_budget(member, &s.desired) {
+        Some(budget) => (budget.data + budget.client_buffers).min(budget.limit),
+        None => own.saturating_add(own / 8),
+    })
 }
 
 /// Whether the operator sets this key on the member whatever the spec says, because a full sync
@@ -191,6 +213,7 @@ pub(crate) fn restore_settings(
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,
+        MAXMEMORY => maxmemory_for_replay(v, member).is_some(),
         SERVE_STALE_DATA => lacks_data(member),
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
         SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),

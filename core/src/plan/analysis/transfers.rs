@@ -2,10 +2,14 @@
 
 use std::net::SocketAddr;
 
+use super::backups::FOR_JOURNAL;
 use super::closed_layout::ClosedLayout;
+use super::journal::journal_settings;
 use super::{forks, tls};
 use crate::model::setting_values::{parse_bytes, without_quotes};
-use crate::model::transfer::{LastRun, NodeMemory, Order, Task, TransferKind, TransferPod, Work};
+use crate::model::transfer::{
+    JournalLink, LastRun, NodeMemory, Order, Task, TransferKind, TransferPod, Work,
+};
 use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Slots, Worker};
 use crate::resources::valkey_conf::CLIENT_PORT;
 use crate::view::ClusterView;
@@ -44,7 +48,12 @@ pub(crate) fn start_step(
         |(name, value): &(String, String)| name.contains('.') && parse_bytes(without_quotes(value)).is_some();
     let module_limits = s.desired.config.clone().into_iter().filter(is_limit).collect();
     let (cluster, origin) = (s.desired.key.clone(), s.recorded.origin.clone());
-    let task = Task { cluster, seeds, tls, memory, slots, reshard_to, origin, module_limits, work, order };
+    let journal = journal_settings(s).map(|backup| JournalLink {
+        is_extra: note == FOR_JOURNAL && backup.schedule.is_some(),
+        stored_until: s.recorded.journal.stored_until,
+    });
+    let task =
+        Task { cluster, seeds, tls, memory, slots, reshard_to, origin, module_limits, journal, work, order };
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
 }
 

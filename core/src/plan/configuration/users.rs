@@ -11,11 +11,12 @@ use crate::model::acl::{
 };
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{BlockReason, NodeReport, NodeStep, Plan, Proposal, Reason};
+use crate::plan::analysis::journal::{has_outdated_journal, journal_settings};
 use crate::plan::analysis::users::{DEFAULT_USER, UserChange, UserRules, user_problems};
 use crate::plan::configuration::password_rotation::{fully_rotated_users, hash_of, rotate_passwords};
 use crate::resources::system_users::{
-    BACKUP_USER, IMPORT_RIGHTS, OPERATOR_USER, REPLICATION_USER, RESTORE_USER, SYSTEM_USERS, transfer_rights,
-    user_rights,
+    BACKUP_USER, IMPORT_RIGHTS, JOURNAL_USER, OPERATOR_USER, REPLICATION_USER, RESTORE_USER, SYSTEM_USERS,
+    transfer_rights, user_rights,
 };
 use crate::view::{ClusterView, Member};
 
@@ -68,7 +69,7 @@ fn apply_system_users<'a>(
     }
 }
 
-/// Admits a restore to closed shards, and a backup to all others. A user that is not wanted any
+/// Admits a restore to closed shards, and backups and the journal to all others. A user that is not wanted any
 /// more is reset, which also takes the rights of its open connections.
 fn apply_transfer_users(
     v: &ClusterView<'_>,
@@ -85,13 +86,16 @@ fn apply_transfer_users(
     // If the status was erased during a restore, the shards stay closed until it has them again.
     let may_be_new = v.snapshot.desired.restore.is_some() && !v.snapshot.recorded.formation_started;
     let pods = &v.snapshot.kubernetes.transfers;
-    for (user, is_wanted, pod) in
-        [(BACKUP_USER, has_backups, &pods.backup), (RESTORE_USER, is_closed, &pods.restore)]
-    {
+    let has_journal = has_backups && journal_settings(v.snapshot).is_some();
+    // A rotation leaves the former password until the Pods have ended that were started with it.
+    for (user, is_wanted, keeps_former) in [
+        (BACKUP_USER, has_backups, pods.backup.is_some()),
+        (RESTORE_USER, is_closed, pods.restore.is_some()),
+        (JOURNAL_USER, has_journal, has_outdated_journal(v.snapshot)),
+    ] {
         if is_wanted {
-            // A Pod reads its password once, so a rotation leaves the former one until it has ended.
             let former =
-                shown.get(user).filter(|_| pod.is_some()).into_iter().flat_map(|line| password_digests(line));
+                shown.get(user).filter(|_| keeps_former).into_iter().flat_map(|line| password_digests(line));
             let digests: BTreeSet<&str> = former.chain([accounts.transfer.as_str()]).collect();
             let rights = transfer_rights(user, !v.snapshot.desired.template.modules.is_empty());
             let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), rights));

@@ -8,6 +8,7 @@ use crate::plan::analysis::closed_layout::shards_joining_refill;
 use crate::plan::analysis::closed_shards::{
     admits_restore, closed_shards, has_lost_its_status, is_unused_shard,
 };
+use crate::plan::analysis::journal::admits_journal;
 use crate::plan::analysis::users::UserRules;
 use crate::view::{ClusterView, Member};
 
@@ -21,7 +22,10 @@ pub(super) fn wait_until_closed(v: &ClusterView<'_>, plan: &mut Plan) {
     // A layout for the load would be made from shards that lack their keys.
     plan.balance_record.take_if(|_| s.recorded.restore.is_some());
     let (closed, users) = (closed_shards(v), UserRules::new(v));
-    let is_closed = |node: &NodeReport| admits_restore(node) == Some(true) && users.has_all_users(node);
+    // The journal must not record a lost shard while it is empty.
+    let is_closed = |node: &NodeReport| {
+        admits_restore(node) == Some(true) && !admits_journal(node) && users.has_all_users(node)
+    };
     let is_refill =
         s.recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::ShardLost);
     let mut to_close = shards_joining_refill(v);

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use crate::model::history::RoleChange;
 use crate::model::plan::FailureBackoff;
+use crate::model::transfer::TransferKind;
 use crate::model::{
     ApiStep, BlockReason, Blocked, Certificates, ExecutionLane, NodeStep, Object, Observed, Plan, PodUid,
     Proposal, Reason, Shard, Stage, Step, StepFailure, StepKind, Waiting,
@@ -164,7 +165,9 @@ impl<'v, 'a> Limits<'v, 'a> {
                 self.migrating.contains(&on.shard) && !self.leaving.contains(&on.shard)
             }
             // It would be stopped as soon as the migration shows.
-            Step::Api(ApiStep::StartTransfer(_)) => step.is_for_backup() && !self.migrating.is_empty(),
+            Step::Api(ApiStep::StartTransfer(task)) => {
+                task.work.kind() == TransferKind::Backup && !self.migrating.is_empty()
+            }
             step => migration_shards(step).into_iter().flatten().any(|shard| self.leaving.contains(&shard)),
         }
     }
@@ -326,7 +329,7 @@ fn goes_on_in_a_pause(v: &ClusterView<'_>, p: &Proposal) -> bool {
         Step::Node(NodeStep::GuardFork { .. }) | Step::Api(ApiStep::RouteService { .. }) => {
             p.why == Reason::Repair
         }
-        _ => false,
+        step => matches!(step.transfer_kind(), Some(TransferKind::Journal(_))),
     }
 }
 

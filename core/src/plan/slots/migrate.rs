@@ -12,6 +12,7 @@ use super::open_slots::stale_slots;
 use crate::model::{MigrationState, NodeReport, Plan, Reason, Role, Shard, Stage, Waiting, valkey_config};
 use crate::plan::algorithms::slot_moves::SlotMove;
 use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::journal::awaits_reader;
 use crate::plan::analysis::members;
 use crate::plan::analysis::reach;
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;
@@ -126,6 +127,9 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     let in_sync = v.staying(shard).filter(|m| is_in_sync_with(m, node)).count();
     if in_sync < usize::from(v.snapshot.desired.replicas) {
         return Some(format!("{in_sync} of {} replicas are in sync", v.snapshot.desired.replicas));
+    }
+    if awaits_reader(v, member) {
+        return Some(format!("the journal does not read {} yet", member.pod.name));
     }
     if !node.state_ok {
         return Some(format!("{} does not report the cluster as ok yet", member.pod.name));

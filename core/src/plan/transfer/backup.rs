@@ -8,6 +8,7 @@
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Slots};
 use crate::plan::analysis::backups::{next_backup, verified_storage};
+use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
 use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
@@ -28,7 +29,8 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
     let (settings, (due, why)) = (s.desired.backup.as_ref()?, next_backup(s)?);
     let is_whole = s.recorded.formation_complete && v.owned_slots().is_all();
-    if due > s.now || !is_whole || more_important_work(v).is_some() {
+    // A backup that is made before the first segment cannot be continued by the journal.
+    if due > s.now || !is_whole || is_journal_starting(v) || more_important_work(v).is_some() {
         return None;
     }
     let BackupSettings { storage, keep, consistency, .. } = settings.clone();

@@ -103,6 +103,7 @@ pub struct Reader<R, W> {
     input: Input<R, W>,
     version: u16,
     database: u64,
+    stream_database: u64,
     /// The value that comes next, if the last entry was a key.
     unread: Option<Unread>,
 }
@@ -125,12 +126,18 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         let version = version.ok_or(RdbError::Damaged("it does not begin with REDIS or VALKEY"))?;
         check_version(version)?;
-        Ok(Self { input, version, database: 0, unread: None })
+        Ok(Self { input, version, database: 0, stream_database: 0, unread: None })
     }
 
     /// Returns the version in the header.
     pub fn version(&self) -> u16 {
         self.version
+    }
+
+    /// Returns the database that the replication stream had selected at the time of the snapshot. It is known
+    /// from the first entry on.
+    pub fn stream_database(&self) -> u64 {
+        self.stream_database
     }
 
     /// Returns the next entry; `None` once at the end, after the checksum was compared.
@@ -165,7 +172,11 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 248 => key.idle_seconds = Some(input.length()?),
                 249 => key.frequency = Some(input.byte()?),
                 // A property of the server.
-                250 => input.skip_strings(2)?,
+                250 if input.string()? == b"repl-stream-db" => {
+                    let number = String::from_utf8(input.string()?).ok().and_then(|text| text.parse().ok());
+                    self.stream_database = number.unwrap_or(0);
+                }
+                250 => input.skip_string()?,
                 // The size of a database.
                 251 => input.skip_lengths(2)?,
                 252 => key.expires_ms = Some(i64::from_le_bytes(input.array()?)),

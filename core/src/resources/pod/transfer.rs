@@ -1,4 +1,4 @@
-//! The Pod of a backup, restore or import. Pure.
+//! The Pod of a backup, restore or import, or of the journal. Pure.
 //!
 //! It runs the image of the operator, with the security context, the pull secrets, the workers and
 //! the metadata of the members. Secrets reach it only as files.
@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
     Affinity, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, KeyToPath,
-    ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec,
-    ResourceFieldSelector, ResourceRequirements, SecretVolumeSource, Volume, VolumeMount,
+    ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodAffinity, PodAffinityTerm,
+    PodSecurityContext, PodSpec, ResourceFieldSelector, ResourceRequirements, SecretVolumeSource, Volume,
+    VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use super::ids::PodIds;
 use super::scheduling::{LINUX, OS};
@@ -28,6 +29,8 @@ pub const TRANSFER: &str = "transfer";
 pub const STATUS_PORT: u16 = 8080;
 /// Path of that report.
 pub const STATUS_PATH: &str = "/status";
+/// Path of the report of the journal.
+pub const JOURNAL_PATH: &str = "/journal";
 /// Directory with one folder for each volume.
 pub const MOUNTS: &str = "/var/run/valkey-transfer";
 
@@ -66,6 +69,8 @@ const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 
 /// Seconds that the Pod gets to end. It has nothing to save.
 const GRACE_SECONDS: i64 = 5;
+/// Seconds for which the Pod of the journal goes on until the next one has taken over.
+pub const JOURNAL_GRACE_SECONDS: i64 = 60;
 
 /// Returns the Pod that does this task with this image of the operator.
 pub fn build_transfer_pod(
@@ -82,7 +87,10 @@ pub fn build_transfer_pod(
     let mount = |volume: &Volume| VolumeMount {
         name: volume.name.clone(),
         mount_path: format!("{MOUNTS}/{}", volume.name),
-        read_only: Some(volume.name != folders::BACKUPS || !matches!(task.work, Work::Backup { .. })),
+        read_only: Some(
+            volume.name != folders::BACKUPS
+                || !matches!(task.work, Work::Backup { .. } | Work::Journal { .. }),
+        ),
         ..VolumeMount::default()
     };
     let container = Container {
@@ -105,17 +113,24 @@ pub fn build_transfer_pod(
     // Otherwise the kubelet changes the group of every file on the volume at each start.
     let policy = security.fs_group_change_policy.clone().or(Some("OnRootMismatch".to_owned()));
     let node_affinity = scheduling.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
+    let affinity =
+        Affinity { node_affinity, pod_affinity: beside_other_transfers(task), pod_anti_affinity: None };
+    let is_journal = matches!(task.work, Work::Journal { .. });
     let linux = (OS.to_owned(), LINUX.to_owned());
     let spec = PodSpec {
         containers: vec![container],
         volumes: Some(volumes),
         restart_policy: Some("Never".to_owned()),
-        affinity: node_affinity.map(|nodes| Affinity { node_affinity: Some(nodes), ..Affinity::default() }),
+        affinity: Some(affinity).filter(|affinity| *affinity != Affinity::default()),
         node_selector: Some([linux].into_iter().chain(scheduling.node_selector.clone()).collect()),
         tolerations: unless_empty(&scheduling.tolerations, Vec::is_empty),
         security_context: Some(PodSecurityContext { fs_group_change_policy: policy, ..security }),
         image_pull_secrets: unless_empty(&template.image_pull_secrets, Vec::is_empty),
-        termination_grace_period_seconds: Some(GRACE_SECONDS),
+        termination_grace_period_seconds: Some(if is_journal {
+            JOURNAL_GRACE_SECONDS
+        } else {
+            GRACE_SECONDS
+        }),
         enable_service_links: Some(false),
         service_account_name: settings.service_account.clone(),
         automount_service_account_token: settings.service_account.is_none().then_some(false),
@@ -124,10 +139,28 @@ pub fn build_transfer_pod(
     Pod { metadata, spec: Some(spec), status: None }
 }
 
+/// The journal keeps its volume mounted, and only the Pods of one worker can share most volumes.
+fn beside_other_transfers(task: &Task) -> Option<PodAffinity> {
+    task.journal.and(task.work.storage()).filter(|storage| matches!(storage.place, Place::Volume(_)))?;
+    let labels = BTreeMap::from([(TRANSFER_OF.to_owned(), task.cluster.uid.clone())]);
+    let pod_affinity_term = PodAffinityTerm {
+        label_selector: Some(LabelSelector { match_labels: Some(labels), match_expressions: None }),
+        topology_key: "kubernetes.io/hostname".to_owned(),
+        ..PodAffinityTerm::default()
+    };
+    Some(PodAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(vec![WeightedPodAffinityTerm {
+            pod_affinity_term,
+            weight: 100,
+        }]),
+        required_during_scheduling_ignored_during_execution: None,
+    })
+}
+
 fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta {
     let (key, kind) = (&desired.key, task.work.kind());
     let version = labels::image_version_label(image);
-    let mut all = labels::recommended_labels("valkey-transfer", &key.name, &version, &kind.to_string());
+    let mut all = labels::recommended_labels("valkey-transfer", &key.name, &version, kind.component());
     all.insert(TRANSFER_OF.to_owned(), key.uid.clone());
     let place = task.work.storage().map(|storage| &storage.place);
     if matches!(place, Some(Place::Azure(container)) if container.secret.is_none()) {

@@ -6,6 +6,8 @@ pub(crate) mod backup_failures;
 pub(crate) mod backup_when_full;
 pub(crate) mod frozen_guard;
 pub(crate) mod import;
+pub(crate) mod point_in_time;
+pub(crate) mod power_cut;
 pub(crate) mod refill;
 pub(crate) mod restore_failures;
 pub(crate) mod restore_layouts;

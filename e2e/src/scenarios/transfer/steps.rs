@@ -5,13 +5,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams};
+use ledger::resp::{Reply, key_slot};
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::api::journal_status::CONTINUOUS_BACKUP_READY;
 
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::load::every_type::{Contents, write_every_type};
-use crate::harness::load::pipelines::Pipelines;
+use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -64,6 +66,33 @@ pub(super) async fn wait_for_backup(cluster: &Cluster, request: &str) -> Result<
 /// Makes a backup of all that is written so far.
 pub(crate) async fn back_up(cluster: &Cluster) -> Result<Duration> {
     wait_for_backup(cluster, &request_backup(cluster).await?).await
+}
+
+/// Waits until the journal stores all writes, and a restore would reach them.
+pub(super) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
+    let is_recording = |cr: &ValkeyCluster| {
+        condition(cr, CONTINUOUS_BACKUP_READY).is_some_and(|ready| ready.status == "True")
+            && cr.status.as_ref().is_some_and(|status| status.restore.is_none())
+    };
+    cluster.says("the journal to store all writes", LIMIT, is_recording).await
+}
+
+/// Sends commands for one key, and `WAITAOF` after them. Returns their replies if the journal has confirmed
+/// them.
+pub(super) async fn write_durably(
+    pipelines: &mut Pipelines,
+    key: &str,
+    commands: &[&[&str]],
+) -> Result<Vec<Reply>> {
+    let all = commands.iter().copied().chain([&["WAITAOF", "0", "1", "10000"][..]]);
+    let all: Vec<Command<'_>> =
+        all.map(|words| Command { slot: key_slot(key), words: words.to_vec() }).collect();
+    let mut replies = pipelines.send(&all).await?;
+    let copies = replies.pop().and_then(|reply| reply.items()?.last()?.number());
+    let mut nested = replies.iter().flat_map(|reply| reply.items().unwrap_or(std::slice::from_ref(reply)));
+    ensure!(nested.all(|reply| reply.error().is_none()), "{replies:?}");
+    ensure!(copies > Some(0), "WAITAOF has returned {copies:?}");
+    Ok(replies)
 }
 
 /// Waits until the Pod `backup` or `restore` of a cluster runs, and returns its name.

@@ -258,6 +258,23 @@ groups:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
       severity: warning
+  - alert: ValkeyJournalBehind
+    annotations:
+      description: >-
+        The writes of the last {{ $value | humanizeDuration }} cannot be restored, and
+        WAITAOF times out. The condition ContinuousBackupReady has the reason.
+      runbook_url: docs/runbooks/ValkeyJournalBehind.md
+      summary: >-
+        The continuous backup of {{ $labels.valkey_namespace }}/{{
+        $labels.valkey_cluster }} is behind
+    expr: >-
+      max by (valkey_namespace, valkey_cluster) (valkey_operator_journal_lag_seconds)
+      > 90
+    for: 5m
+    labels:
+      cluster: "{{ $labels.valkey_cluster }}"
+      namespace: "{{ $labels.valkey_namespace }}"
+      severity: warning
 - name: valkey-operator
   rules:
   - alert: ValkeyOperatorNoLeader

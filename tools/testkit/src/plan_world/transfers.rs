@@ -1,10 +1,12 @@
 //! Parses the lines about backups and restores, and executes the steps that they need.
 
 use valkey_cluster_core::model::balance::Layout;
+use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{
-    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, Division, LastRun, Loaded, PodSettings,
-    RestoreReason, RestoreRecord, RestoreSettings, Retention, Server, Storage, TransferKind, TransferPhase,
-    TransferPod, TransferProgress, TransferResult, TransferState, Verified, Work, fingerprint_of_owners,
+    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, Division, JournalContact, LastRun,
+    Loaded, PodSettings, RestoreReason, RestoreRecord, RestoreSettings, Retention, Server, Storage,
+    TransferKind, TransferPhase, TransferPod, TransferProgress, TransferResult, TransferState, Turn,
+    Verified, Work, fingerprint_of_owners,
 };
 use valkey_cluster_core::model::{
     ApiStep, FailureBackoff, NodeReport, NodeStep, Observed, PodUid, Role, Shard, Snapshot, Step, Target,
@@ -50,8 +52,37 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
         }
         ["transfer", "backup", word] => transfer(s, TransferKind::Backup, word)?,
         ["transfer", "restore", word] => transfer(s, TransferKind::Restore, word)?,
+        ["transfer", "journal-a", word] => transfer(s, TransferKind::Journal(Turn::A), word)?,
+        ["journal", words @ ..] => journal(s, words)?,
         _ => return Err("unknown line".to_owned()),
     }
+    Ok(())
+}
+
+/// Lets the Pod of the journal report that it follows all primaries with slots, except as the words say.
+fn journal(s: &mut Snapshot, words: &[&str]) -> Done {
+    let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
+    let followed =
+        nodes.clone().filter(|node| !node.slots().is_empty()).map(|node| node.id.clone()).collect();
+    let mut report = JournalReport { has_begun: true, is_whole: true, followed, ..JournalReport::default() };
+    let mut silent_ms = 0;
+    for word in words {
+        match pair(word) {
+            ("works", "") => {}
+            ("everywhere", "") => report.followed = nodes.clone().map(|node| node.id.clone()).collect(),
+            ("gap", "") => (report.is_whole, report.wants_backup) = (false, Some("it has a gap".to_owned())),
+            ("refused", "") => report.problem = Some("the storage refuses it".to_owned()),
+            ("silent", ms) => silent_ms = parse(ms)?,
+            ("failures", count) => {
+                let (ended, generation) = (s.now, s.desired.generation);
+                s.recorded.journal.run =
+                    Some(LastRun { ended, failures: parse(count)?, generation, ..LastRun::default() });
+                return Ok(());
+            }
+            _ => return Err(format!("unknown word {word:?}")),
+        }
+    }
+    s.kubernetes.transfers.contact = Some(JournalContact { report: Some(report), silent_ms });
     Ok(())
 }
 
@@ -79,11 +110,13 @@ fn backup(s: &mut Snapshot, words: &[&str]) -> Done {
         keep: Retention::new(7, 0),
         consistency: Consistency::Shard,
         refills: false,
+        journal_interval_ms: None,
         pod: PodSettings::default(),
     });
     for word in words {
         match pair(word) {
             ("refill", "") => settings.refills = true,
+            ("continuous", "") => (settings.refills, settings.journal_interval_ms) = (true, Some(1000)),
             ("schedule", text) => settings.schedule = Some(text.to_owned()),
             ("claim", name) => settings.storage = storage(name),
             ("verify", name) => s.requests.verification = Some(name.to_owned()),
@@ -104,6 +137,7 @@ fn pod_of(s: &mut Snapshot, kind: TransferKind) -> &mut Option<TransferPod> {
     match kind {
         TransferKind::Backup => &mut s.kubernetes.transfers.backup,
         TransferKind::Restore => &mut s.kubernetes.transfers.restore,
+        TransferKind::Journal(turn) => &mut s.kubernetes.transfers.journals[turn as usize],
     }
 }
 
@@ -135,7 +169,11 @@ fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
 fn success(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
     let task = pod.task.as_ref().ok_or("it has no task")?;
     if let Work::Verify { name, .. } = &task.work {
-        return Ok(TransferResult::Verified(Verified { name: name.clone(), keys: 30, damage: None }));
+        return Ok(TransferResult::Verified(Verified {
+            name: name.clone(),
+            keys: 30,
+            ..Verified::default()
+        }));
     }
     if task.work.kind() == TransferKind::Backup {
         let entry = BackupEntry {

@@ -7,7 +7,9 @@ use std::process::Command;
 use testkit::valkey::{Config, PORT, Server, Subnet, programs_by_version};
 use valkey_cluster_core::model::transfer::{self, Order, Origin, Task, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
-use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER, transfer_rights};
+use valkey_cluster_core::resources::system_users::{
+    BACKUP_USER, JOURNAL_USER, RESTORE_USER, transfer_rights,
+};
 use valkey_cluster_transfer::{Access, Connection, Login, Value};
 
 use super::wait_until;
@@ -51,7 +53,9 @@ pub(crate) struct Cluster {
     /// None, or one for each primary.
     pub(crate) replicas: Vec<Server>,
     is_standalone: bool,
-    _subnet: Subnet,
+    program: String,
+    config: Config,
+    subnet: Subnet,
 }
 
 impl Cluster {
@@ -98,7 +102,7 @@ impl Cluster {
             // The test module cannot be loaded beside former data.
             config = config.with_lines("repl-diskless-load on-empty-db");
         }
-        for user in [BACKUP_USER, RESTORE_USER] {
+        for user in [BACKUP_USER, RESTORE_USER, JOURNAL_USER] {
             let rights = transfer_rights(user, has_modules).join(" ");
             config = config.with_lines(&format!("user {user} on >{PASSWORD} {rights}"));
         }
@@ -109,7 +113,20 @@ impl Cluster {
         let mut start = |_| Server::start(Command::new(program), (subnet.next_ip(), PORT).into(), &config);
         let primaries = (0..shards).map(&mut start).collect();
         let replicas = (0..shards * replicas).map(&mut start).collect();
-        Self { primaries, replicas, is_standalone, _subnet: subnet }
+        Self { primaries, replicas, is_standalone, program: program.to_owned(), config, subnet }
+    }
+
+    /// Adds a primary without slots, and waits until all nodes know it.
+    pub(crate) fn add_primary(&mut self) {
+        let new =
+            Server::start(Command::new(&self.program), (self.subnet.next_ip(), PORT).into(), &self.config);
+        let id = call(&new, "CLUSTER MYID").text();
+        for server in self.servers().filter(|server| !server.has_ended()) {
+            call(&new, &format!("CLUSTER MEET {} {PORT}", server.ip));
+            wait_until("the new node is known", || call(server, "CLUSTER NODES").text().contains(&id));
+        }
+        wait_until("the new node serves", || call(&new, "CLUSTER INFO").text().contains("cluster_state:ok"));
+        self.primaries.push(new);
     }
 
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Server> {
@@ -151,6 +168,15 @@ impl Cluster {
         });
     }
 
+    /// Like [`Self::fail_over`], without losing a write.
+    pub(crate) fn hand_over(&mut self, shard: usize) {
+        call(&self.replicas[shard], "CLUSTER FAILOVER");
+        std::mem::swap(&mut self.primaries[shard], &mut self.replicas[shard]);
+        wait_until("the former primary follows", || {
+            call(&self.replicas[shard], "INFO replication").text().contains("master_link_status:up")
+        });
+    }
+
     /// Returns a task for all slots. The functions under test do not read its work.
     pub(crate) fn task(&self) -> Task {
         let uid = "0123abcd-0000".to_owned();
@@ -163,6 +189,7 @@ impl Cluster {
             reshard_to: None,
             origin: Origin::default(),
             module_limits: BTreeMap::new(),
+            journal: None,
             work: Work::Import(transfer::Server::default()),
             order: Order::default(),
         }

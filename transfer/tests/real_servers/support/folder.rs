@@ -13,7 +13,7 @@ use valkey_cluster_core::model::transfer::{
 use valkey_cluster_core::resources::pod::transfer::folders;
 use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER};
 use valkey_cluster_transfer::archive::{Archive, Keys};
-use valkey_cluster_transfer::{Mounts, Progress, Result, Storage, StoredFile};
+use valkey_cluster_transfer::{Listing, Mounts, Progress, Result, Storage, StoredFile};
 
 use super::Cluster;
 
@@ -189,8 +189,8 @@ impl<H: Fn(&str) -> Result<()> + Send + Sync> Storage for Hooked<H> {
         (self.hook)(&format!("delete {path}")).and_then(|()| self.files.delete(path))
     }
 
-    fn folders(&self) -> Result<Vec<String>> {
-        self.files.folders()
+    fn list(&self, path: &str) -> Result<Listing> {
+        self.files.list(path)
     }
 
     fn delete_folder(&self, path: &str) -> Result<()> {

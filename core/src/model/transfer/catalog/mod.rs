@@ -9,6 +9,7 @@
 //! All of this is derived from the manifests, because the cluster is gone when it matters.
 
 mod choice;
+mod journal;
 mod ledger;
 mod retention;
 mod succession;
@@ -20,6 +21,7 @@ pub use ledger::{Continuation, Ledger, Lineage, Position};
 pub use retention::Clocks;
 pub use succession::Contents;
 
+use super::journal::Start;
 use super::origin::LineageCause;
 use super::result::{BackupEntry, HeldBackup, HoldReason};
 use crate::model::ids::{ClusterKey, Moment};
@@ -45,6 +47,8 @@ pub struct Backup {
     pub key_id: Option<String>,
     /// Its lineage. That of a manifest without one has the sequence number 0.
     pub lineage: Lineage,
+    /// Where its replay begins, if the cluster had a journal.
+    pub journal: Option<Start>,
 }
 
 impl Backup {
@@ -69,12 +73,13 @@ impl Backup {
         format!("{}/{}", self.cluster.namespace, self.cluster.name)
     }
 
-    fn is_made_by(&self, cluster: &ClusterKey) -> bool {
+    /// Whether this very cluster has made it.
+    pub fn is_made_by(&self, cluster: &ClusterKey) -> bool {
         self.cluster.uid == cluster.uid
     }
 
     /// Whether this cluster has made it, or another one with its namespace and name.
-    fn has_name_of(&self, cluster: &ClusterKey) -> bool {
+    pub fn has_name_of(&self, cluster: &ClusterKey) -> bool {
         self.cluster.namespace == cluster.namespace && self.cluster.name == cluster.name
     }
 

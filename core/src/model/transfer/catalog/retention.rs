@@ -30,16 +30,22 @@ impl Clocks {
 impl Catalog {
     /// Returns the names of the backups that this cluster is to delete, the oldest first. It deletes only
     /// its own.
+    ///
+    /// The extra backups of a journal are counted apart, so that they displace none of the schedule. They
+    /// go at the latest with the scheduled backup before them.
     pub fn expired(&self, cluster: &ClusterKey, keep: &Retention, now: Clocks) -> Vec<String> {
         let ends = self.ends();
         let is_held = |backup: &Backup| ends.contains(&backup) && !self.is_released(backup);
-        let own = self.newest_first().filter(|backup| backup.is_made_by(cluster));
+        let (mut regular, mut extra, last) = (0, 0, keep.last.max(1));
         let mut expired = Vec::new();
-        for backup in own.skip(usize::try_from(keep.last.max(1)).unwrap_or(usize::MAX)) {
+        for backup in self.made_by(cluster) {
+            let is_surplus = regular >= last || (backup.is_extra() && extra >= last);
             let is_young = keep.days > 0 && !now.agree_on_age(backup, keep.days);
-            if !is_young && !is_held(backup) && !keep.pinned.contains(&backup.name) {
+            if is_surplus && !is_young && !is_held(backup) && !keep.pinned.contains(&backup.name) {
                 expired.push(backup.name.clone());
             }
+            extra += u32::from(backup.is_extra());
+            regular += u32::from(!backup.is_extra());
         }
         expired.reverse();
         expired

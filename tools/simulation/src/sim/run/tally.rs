@@ -59,7 +59,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::RestartOperator => "operator restarted",
         Action::Purge(true) => "spec: keys are dropped",
         Action::Purge(false) => "spec: keys are kept",
-        Action::Transfer(TransferAction::BackUp) => "backup requested",
+        Action::Transfer(TransferAction::BackUp | TransferAction::BackUpContinuously) => "backup requested",
         Action::Transfer(TransferAction::Verify) => "verification requested",
         Action::Transfer(TransferAction::Restore(_)) => "cluster created from a backup",
         Action::Transfer(TransferAction::Kill) => "Pods of transfers killed",

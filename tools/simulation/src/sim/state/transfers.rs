@@ -1,11 +1,12 @@
 //! The Pods of backups and restores, and the storage that they use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use valkey_cluster_operator::model::balance::PerSlot;
 use valkey_cluster_operator::model::transfer::catalog::Catalog;
+use valkey_cluster_operator::model::transfer::journal::{Chunk, Header, Recorder, Snapshot};
 use valkey_cluster_operator::model::transfer::{TransferKind, TransferPod, Transfers};
-use valkey_cluster_operator::model::{Moment, Slots};
+use valkey_cluster_operator::model::{Moment, PodUid, Slots};
 
 /// The data of a complete backup.
 #[derive(Clone, Debug)]
@@ -16,6 +17,35 @@ pub(crate) struct Backup {
     pub bytes: PerSlot,
     /// The slots of each shard.
     pub shards: Vec<Slots>,
+    /// The place of each shard in its stream, if the cluster has a journal.
+    pub snapshots: Vec<Snapshot>,
+}
+
+/// The counters of a node, by slot.
+pub(crate) type Counters = BTreeMap<u16, u64>;
+
+/// The journal of the present cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Journal {
+    /// By replication id, the counters after each change. An index stands for an offset.
+    pub streams: BTreeMap<String, Vec<Counters>>,
+    /// The memory of the running Pod.
+    pub process: Option<JournalProcess>,
+    /// The headers of the stored segments.
+    pub segments: Vec<Header>,
+    /// The counters that `WAITAOF` would have confirmed.
+    pub confirmed: Counters,
+}
+
+/// The memory of a Pod of the journal.
+#[derive(Clone, Debug)]
+pub(crate) struct JournalProcess {
+    pub uid: PodUid,
+    pub recorder: Recorder,
+    /// By replication id, the bytes that it has read since its last segment.
+    pub chunks: BTreeMap<String, Chunk>,
+    /// The replication ids of the primaries that it is connected to.
+    pub linked: BTreeSet<String>,
 }
 
 /// The folder of the backups. It outlasts its clusters.
@@ -42,6 +72,8 @@ pub(crate) struct TransferWorld {
     pub created: u64,
     /// The backups in the storage.
     pub folder: Folder,
+    /// The journal.
+    pub journal: Journal,
     /// The value of the annotation that requests a backup.
     pub request: Option<String>,
     /// The value of the annotation that requests a verification.
@@ -58,6 +90,7 @@ impl TransferWorld {
         match kind {
             TransferKind::Backup => &mut self.pods.backup,
             TransferKind::Restore => &mut self.pods.restore,
+            TransferKind::Journal(turn) => &mut self.pods.journals[turn as usize],
         }
     }
 }

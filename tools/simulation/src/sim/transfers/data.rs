@@ -72,6 +72,7 @@ impl World {
             counters: counters.into_iter().collect(),
             bytes: sizes.collect(),
             shards: primaries.iter().map(|node| node.slots.clone()).collect(),
+            snapshots: self.snapshots_of(&primaries),
         };
         self.tally.one(tally::BACKUPS);
         Ok(TransferResult::BackedUp(self.store_backup(task, keep, backup)))
@@ -93,7 +94,7 @@ impl World {
         }
         let ids: Vec<NodeId> = primaries.iter().map(|node| node.id.clone()).collect();
         let owners = fingerprint_of_owners(primaries.iter().map(|node| (&node.id, &node.slots)));
-        let Some((source, backup)) = backup else {
+        let Some((source, mut backup)) = backup else {
             self.empty(&ids);
             let warning = Some("the storage has no backup".to_owned());
             return Ok(TransferResult::Loaded(Loaded { owners, warning, ..Loaded::default() }));
@@ -110,6 +111,7 @@ impl World {
             }
             LayoutChoice::TooLarge(why) => return Err(why.to_string()),
         }
+        self.replay_journal(&source, &task.slots, &mut backup);
         let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
         self.transfers.is_restore_owed = false;
         self.tally.one(tally::RESTORES);

@@ -10,7 +10,7 @@ use crate::sim::world::World;
 
 impl World {
     /// Returns the present cluster as its manifests name it.
-    fn maker(&self) -> ClusterKey {
+    pub(super) fn maker(&self) -> ClusterKey {
         ClusterKey {
             uid: self.transfers.folder.deleted_clusters.to_string(),
             ..self.resource.desired.key.clone()
@@ -30,6 +30,7 @@ impl World {
             bytes: data.bytes.sum(&task.slots),
             key_id: None,
             lineage: Lineage::default(),
+            journal: self.journal_start(task),
         };
         let folder = &mut self.transfers.folder;
         // Shards here have too few keys for the comparison, so only what the operator knows counts.
@@ -78,6 +79,7 @@ impl World {
             BackupChoice::Named(name) => folder.catalog.find(name),
             BackupChoice::Latest => folder.catalog.latest(&cluster, false)?,
             BackupChoice::LatestOfAny => folder.catalog.latest(&cluster, true)?,
+            BackupChoice::At(..) => return Err("users here restore no point in time".to_owned()),
             BackupChoice::LatestOwn => {
                 folder.catalog.refill_candidates(&cluster, &task.origin).first().copied()
             }
@@ -98,6 +100,6 @@ impl World {
         let mut all = self.transfers.folder.catalog.newest_first();
         let backup =
             all.find(|backup| name == LATEST || backup.name == name).ok_or("there is no such backup")?;
-        Ok(Verified { name: backup.name.clone(), keys: backup.keys, damage: None })
+        Ok(Verified { name: backup.name.clone(), keys: backup.keys, ..Verified::default() })
     }
 }

@@ -1,13 +1,14 @@
-//! Simulates backups, restores and refills. Each is a Pod that gets a task from the operator, runs
+//! Simulates backups, restores, refills and the journal. Each is a Pod that gets a task from the operator, runs
 //! for a while, and ends with a result.
 
 mod data;
 mod folder;
+mod journal;
 mod requests;
 
 use valkey_cluster_operator::model::PodUid;
 use valkey_cluster_operator::model::transfer::{
-    Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Work,
+    Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Turn, Work,
 };
 
 use crate::sim::world::World;
@@ -17,6 +18,13 @@ const STARTING: i64 = 5;
 
 /// Ticks for which a Pod runs. It reads or writes all data in the last one.
 const RUNNING: i64 = 15;
+
+const KINDS: [TransferKind; 4] = [
+    TransferKind::Backup,
+    TransferKind::Restore,
+    TransferKind::Journal(Turn::A),
+    TransferKind::Journal(Turn::B),
+];
 
 impl World {
     /// Creates the Pod for a task, or returns why the step is stale.
@@ -52,8 +60,12 @@ impl World {
 
     /// Advances the Pods by one tick.
     pub(crate) fn run_transfers(&mut self) {
-        for kind in [TransferKind::Backup, TransferKind::Restore] {
+        self.run_journal();
+        for kind in KINDS {
             let Some(pod) = self.transfers.pods.of(kind) else { continue };
+            if let (TransferKind::Journal(_), TransferState::Running(_)) = (kind, &pod.state) {
+                continue;
+            }
             // A quiet plan ignores a backup, which changes the status all the same.
             self.watch.rounds.busy_at = self.now;
             if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
@@ -67,6 +79,7 @@ impl World {
                         self.restore(&task, choice, *may_be_missing)
                     }
                     Work::Import(_) => Err("this world has no other server".to_owned()),
+                    Work::Journal { .. } => unreachable!("the journal has no end of its own"),
                 };
                 self.end_transfer(kind, result.unwrap_or_else(TransferResult::Failed));
             } else if let Some(pod) = self.transfers.pod_mut(kind) {
@@ -104,7 +117,7 @@ impl World {
         } else if self.valkey.nodes.values().any(|node| node.leads() && node.is_closed()) {
             "a shard is closed to users"
         } else {
-            return None;
+            self.unfinished_journal()?
         };
         Some(why.to_owned())
     }

@@ -1,8 +1,8 @@
 //! What a user or the environment does about backups and restores.
 
 use valkey_cluster_operator::model::transfer::{
-    BackupSettings, Consistency, LATEST, PodSettings, RestoreSettings, Retention, Storage, TransferKind,
-    TransferResult, Work,
+    BackupSettings, Consistency, LATEST, PodSettings, RestoreSettings, Retention, Storage, TransferResult,
+    Work,
 };
 
 use crate::sim::run::script::TransferAction;
@@ -16,15 +16,19 @@ fn storage() -> Storage {
 impl World {
     pub(crate) fn apply_transfer_action(&mut self, action: TransferAction) {
         match action {
-            TransferAction::BackUp => {
+            TransferAction::BackUp | TransferAction::BackUpContinuously => {
                 let desired = &mut self.resource.desired;
-                desired.generation += i64::from(desired.backup.is_none());
+                let before = desired.backup.as_ref().map(|backup| backup.journal_interval_ms);
+                let journal_interval_ms =
+                    (action == TransferAction::BackUpContinuously).then_some(1000).or(before.flatten());
+                desired.generation += i64::from(before != Some(journal_interval_ms));
                 desired.backup = Some(BackupSettings {
                     storage: storage(),
                     schedule: None,
                     keep: Retention::new(1, 0),
                     consistency: Consistency::Shard,
                     refills: true,
+                    journal_interval_ms,
                     pod: PodSettings::default(),
                 });
                 self.transfers.request = Some(self.now.to_string());
@@ -32,7 +36,7 @@ impl World {
             TransferAction::Verify => self.transfers.verification = Some(format!("{LATEST} {}", self.now)),
             TransferAction::Restore(shards) => self.create_from_backup(shards),
             TransferAction::Kill => {
-                for kind in [TransferKind::Backup, TransferKind::Restore] {
+                for kind in super::KINDS {
                     self.end_transfer(kind, TransferResult::Failed("its Pod was killed".to_owned()));
                 }
             }

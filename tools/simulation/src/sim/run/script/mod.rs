@@ -81,6 +81,8 @@ pub(crate) fn short_window(by: Measure, is_automatic: bool) -> BalanceSettings {
 pub enum TransferAction {
     /// Sets `spec.backup` with `onShardLoss: Refill`, and requests a backup.
     BackUp,
+    /// The same, with `spec.backup.continuous`.
+    BackUpContinuously,
     /// Requests the verification of the newest backup.
     Verify,
     /// Deletes the cluster, and creates it with this many shards from the newest backup.
@@ -265,7 +267,9 @@ impl Action {
                 | Action::Disrupted(_)
                 | Action::User(..)
                 | Action::Rotate
-                | Action::Transfer(TransferAction::BackUp | TransferAction::Verify)
+                | Action::Transfer(
+                    TransferAction::BackUp | TransferAction::BackUpContinuously | TransferAction::Verify
+                )
                 | Action::Memory(_)
                 | Action::AddWorker
                 | Action::FollowAdvice(_)
@@ -396,6 +400,7 @@ impl fmt::Display for Action {
                 write!(f, "certificate {leaf} {}", authorities.join(" "))
             }
             Action::Transfer(TransferAction::BackUp) => write!(f, "back up"),
+            Action::Transfer(TransferAction::BackUpContinuously) => write!(f, "back up continuously"),
             Action::Transfer(TransferAction::Verify) => write!(f, "verify backup"),
             Action::Transfer(TransferAction::Restore(shards)) => write!(f, "restore into {shards}"),
             Action::Transfer(TransferAction::Kill) => write!(f, "kill transfers"),

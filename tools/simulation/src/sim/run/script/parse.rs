@@ -135,6 +135,7 @@ fn action(text: &str) -> Result<Action, String> {
         ["kill", "primaries", _] => Action::KillPrimaries(short(2)?),
         ["kill", "transfers"] => Action::Transfer(TransferAction::Kill),
         ["back", "up"] => Action::Transfer(TransferAction::BackUp),
+        ["back", "up", "continuously"] => Action::Transfer(TransferAction::BackUpContinuously),
         ["verify", "backup"] => Action::Transfer(TransferAction::Verify),
         ["restore", "into", _] => Action::Transfer(TransferAction::Restore(short(2)?)),
         ["memory", _] => Action::Memory(short(1)?.into()),

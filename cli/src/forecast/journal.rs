@@ -1,0 +1,81 @@
+//! What a spec or a change means for the continuous backup. Pure.
+
+use valkey_cluster_core::model::transfer::BackupSettings;
+use valkey_cluster_core::model::transfer::journal::REPLAY_SINCE;
+use valkey_cluster_core::model::{Desired, known_faults};
+
+/// The seconds of 30 days.
+const MONTH_S: u32 = 2_592_000;
+
+fn journal_of(desired: &Desired) -> Option<(&BackupSettings, u32)> {
+    let backup = desired.backup.as_ref()?;
+    Some((backup, backup.journal_interval_ms? / 1000))
+}
+
+/// Returns the notes about `spec.backup.continuous`. `before` is `None` for a new cluster.
+pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
+    let was = before.and_then(journal_of);
+    let Some((backup, interval_s)) = journal_of(after) else {
+        let off = "writes are no longer stored between backups, and WAITAOF times out";
+        return was.map(|_| off.to_owned()).into_iter().collect();
+    };
+    let mut notes = Vec::new();
+    if was.is_none_or(|(_, former)| former != interval_s) {
+        notes.push(format!(
+            "a Pod stores the writes every {interval_s} s: about {} requests to the storage in a month of writes, and more with \
+             WAITAOF",
+            MONTH_S / interval_s.max(1)
+        ));
+    }
+    if was.is_none_or(|(former, _)| former.storage != backup.storage) {
+        notes.push(
+            "writes can be restored, and WAITAOF confirms them, once the next backup is complete".to_owned(),
+        );
+    }
+    if !backup.refills && was.is_none_or(|(former, _)| former.refills) {
+        notes.push(
+            "a lost shard starts empty although its writes are stored, because onShardLoss is StartEmpty"
+                .to_owned(),
+        );
+    }
+    notes
+}
+
+/// Returns why the journal would not work.
+pub(super) fn obstacle(after: &Desired) -> Option<String> {
+    let version = journal_of(after).and(known_faults::version_of_image(&after.template.image))?;
+    (version < REPLAY_SINCE)
+        .then(|| "backup.continuous needs Valkey 8.1 or newer; choose a newer image".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use valkey_cluster_core::model::transfer::{Consistency, PodSettings, Retention, Storage};
+
+    use super::*;
+
+    fn spec(journal_interval_ms: Option<u32>, image: &str) -> Desired {
+        let backup = BackupSettings {
+            storage: Storage::on_volume("backups", "a/b"),
+            schedule: None,
+            keep: Retention::new(1, 0),
+            consistency: Consistency::Shard,
+            refills: true,
+            journal_interval_ms,
+            pod: PodSettings::default(),
+        };
+        let mut desired = Desired { backup: Some(backup), ..Desired::default() };
+        image.clone_into(&mut desired.template.image);
+        desired
+    }
+
+    #[test]
+    fn the_cost_the_end_and_an_old_server_are_named() {
+        let (off, on) = (spec(None, "valkey:8.0"), spec(Some(10_000), "valkey:8"));
+        assert!(notes(Some(&off), &on).concat().contains("every 10 s: about 259200 requests"));
+        assert!(notes(Some(&on), &off).concat().contains("no longer stored"));
+        assert!(notes(Some(&on), &on).is_empty() && notes(None, &off).is_empty());
+        assert_eq!((obstacle(&off), obstacle(&on)), (None, None));
+        assert!(obstacle(&spec(Some(1000), "valkey:8.0.1")).is_some());
+    }
+}

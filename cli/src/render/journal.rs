@@ -1,0 +1,63 @@
+//! The continuous backup of a cluster.
+
+use valkey_cluster_core::api::ValkeyClusterStatus;
+use valkey_cluster_core::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus};
+
+use super::Style;
+use super::table::{Cell, render_table};
+use super::text::format_count;
+
+/// The journal in the status of a cluster.
+pub struct Journal<'a> {
+    status: &'a ContinuousStatus,
+    /// Whether all writes are being stored.
+    pub is_recording: bool,
+}
+
+impl<'a> Journal<'a> {
+    /// Returns `None` without `spec.backup.continuous`.
+    pub fn of(cluster: &'a ValkeyClusterStatus) -> Option<Self> {
+        let is_recording =
+            cluster.conditions.iter().any(|c| c.type_ == CONTINUOUS_BACKUP_READY && c.status == "True");
+        Some(Self { status: cluster.backup.as_ref()?.continuous.as_ref()?, is_recording })
+    }
+
+    /// Returns the first and the last time of each window.
+    fn windows(&self) -> Vec<[String; 2]> {
+        let all = self.status.windows().into_iter();
+        let mut all: Vec<_> = all.map(|(from, until)| [from.0.to_string(), until.0.to_string()]).collect();
+        if let Some([_, until]) = all.last_mut().filter(|_| self.is_recording) {
+            "now".clone_into(until);
+        }
+        all
+    }
+
+    /// Returns one line about the times that can be restored.
+    pub fn describe(&self) -> String {
+        let windows = self.windows();
+        let (Some([from, _]), Some([_, until])) = (windows.first(), windows.last()) else {
+            return "continuous: no time can be restored yet".to_owned();
+        };
+        let gaps = match self.status.gaps.len() {
+            0 => String::new(),
+            count => format!(", except for {}", format_count(count, "gap")),
+        };
+        format!("continuous: any time from {from} to {until} can be restored{gaps}")
+    }
+
+    /// Returns the tables that `kubectl valkey backup list` prints, each after an empty line.
+    pub fn render(&self, style: &Style) -> Vec<String> {
+        let flushes = self.status.flushes.iter().map(|flush| [flush.command.clone(), flush.before.clone()]);
+        let tables = [
+            (["RESTORABLE FROM", "UNTIL"], self.windows()),
+            (["COMMAND", "POINT IN TIME BEFORE IT"], flushes.collect()),
+        ];
+        let mut lines = Vec::new();
+        for (columns, rows) in tables.into_iter().filter(|(_, rows)| !rows.is_empty()) {
+            let rows: Vec<Vec<Cell>> = rows.into_iter().map(|row| row.map(Cell::from).to_vec()).collect();
+            lines.push(String::new());
+            lines.extend(render_table(style, &columns, &rows));
+        }
+        lines
+    }
+}

@@ -1,0 +1,37 @@
+//! Joins the backups of a cluster with its journal.
+
+use super::{Backup, Catalog};
+use crate::model::ids::ClusterKey;
+use crate::model::transfer::journal::{Bookmark, NeededSegments, Span, Timeline};
+
+impl Backup {
+    /// Whether the journal has asked for it, between the backups of a schedule.
+    pub fn is_extra(&self) -> bool {
+        self.journal.as_ref().is_some_and(|start| start.is_extra)
+    }
+
+    /// Returns the times that can be restored from it.
+    pub fn window(&self, timeline: &Timeline, needed: &NeededSegments) -> Option<Span> {
+        let start = self.journal.as_ref()?;
+        let deleted_from = needed.end_after(&start.bookmark.segment).map(|trim| trim.at);
+        timeline.window_of(start, self.finished_at, deleted_from)
+    }
+}
+
+impl Catalog {
+    /// Returns the backups of this very cluster, the newest first.
+    pub fn made_by<'a>(&'a self, cluster: &ClusterKey) -> impl Iterator<Item = &'a Backup> {
+        self.newest_first().filter(|backup| backup.is_made_by(cluster))
+    }
+
+    /// Returns the segments that the backups of a cluster need, given the trims of its journal.
+    pub fn needed_segments(&self, cluster: &ClusterKey, trims: Vec<Bookmark>) -> NeededSegments {
+        let starts = self.made_by(cluster).filter_map(|backup| backup.journal.as_ref());
+        NeededSegments { starts: starts.map(|start| start.bookmark.segment.clone()).collect(), trims }
+    }
+
+    /// Returns the times that the backups and the journal of a cluster can restore, the oldest first.
+    pub fn windows(&self, cluster: &ClusterKey, timeline: &Timeline, needed: &NeededSegments) -> Vec<Span> {
+        Span::union(self.made_by(cluster).filter_map(|backup| backup.window(timeline, needed)))
+    }
+}

@@ -1,0 +1,319 @@
+//! Decides what a segment says: where to continue each stream, which claims hold, and which writes are
+//! safe once it is stored. The caller reads the streams and keeps their bytes.
+
+mod claims;
+
+use std::collections::BTreeMap;
+
+use super::primary::Primary;
+use super::segment::{Bookmark, Chunk, Claim, Header};
+use super::slot_map::SlotMap;
+use super::timeline::Timeline;
+use super::track::{Base, Track};
+use crate::model::ids::{Moment, NodeId};
+use crate::model::slots::Slots;
+
+/// The milliseconds for which a stream without a reader is remembered. A replica may continue it.
+const REMEMBERED_MS: i64 = 600_000;
+
+/// By replication id, the offset up to which all writes would survive the loss of every Pod.
+pub type Confirmations = BTreeMap<String, u64>;
+
+/// The state of the journal between two segments.
+#[derive(Clone, Debug, Default)]
+pub struct Recorder {
+    /// By replication id.
+    streams: BTreeMap<String, Stream>,
+    /// The observations whose bytes are in no segment yet, the oldest first.
+    pending: Vec<Observation>,
+    /// The number of the last round of observations.
+    round: u64,
+    /// The last claim of each slot.
+    claimed: SlotMap<Holder>,
+    /// The last claim of each slot that a replay from `base` reaches.
+    secured: SlotMap<Holder>,
+    timeline: Timeline,
+    base: Option<Base>,
+    /// Whether the former Pod may still store the bytes that this one has missed.
+    is_taking_over: bool,
+}
+
+/// A track, and what only the running Pod knows of it.
+#[derive(Clone, Debug, Default)]
+struct Stream {
+    track: Track,
+    /// Its primary at the last observation; `None` while it has no reader.
+    primary: Option<Primary>,
+    /// When it last had a reader, or was inherited.
+    needed_at: Moment,
+    /// The end of the last whole command that was read.
+    read: u64,
+    /// The end of the last write that was read.
+    last_write: u64,
+    /// The end of its bytes in closed segments; `None` before its first chunk in this run.
+    closed: Option<u64>,
+    /// The ends and the names of the flushes that are not in the timeline yet.
+    flushes: Vec<(u64, &'static str)>,
+    /// Its last observation in a closed segment.
+    last: Option<Observation>,
+}
+
+/// One primary in one round.
+#[derive(Clone, Debug)]
+struct Observation {
+    round: u64,
+    at: Moment,
+    primary: Primary,
+    claims: Vec<Claim>,
+    /// The offset up to which these claims have its writes. A key that it has got during this round counts
+    /// as the owner has it, so for the target of a migration this is the offset of the round before.
+    covered: u64,
+    /// Whether a primary with a higher epoch has some of its slots, so that it may have been replaced.
+    is_outranked: bool,
+}
+
+/// Who has claimed a slot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Holder {
+    /// The replication id of the owner.
+    id: String,
+    /// The end of its stream.
+    offset: u64,
+    /// 0 for a claim of the former Pod.
+    round: u64,
+    at: Moment,
+    has_importer: bool,
+}
+
+impl Recorder {
+    /// Continues after the last segment of the former Pod, if there is one. [`Self::end_takeover`] has to
+    /// follow then.
+    pub fn after(last: Option<&Header>, now: Moment) -> Self {
+        let Some(last) = last else { return Self::default() };
+        let stream = |track: &Track| Stream {
+            track: track.clone(),
+            needed_at: now,
+            read: track.end,
+            ..Stream::default()
+        };
+        let (mut claimed, mut tracks) = (SlotMap::default(), Vec::from_iter(&last.tracks));
+        tracks.sort_by_key(|track| track.seen_at);
+        for Track { id, end, seen_at, slots, .. } in tracks {
+            claimed.set(
+                slots,
+                Holder { id: id.clone(), offset: *end, round: 0, at: *seen_at, has_importer: false },
+            );
+        }
+        Self {
+            streams: last.tracks.iter().map(|track| (track.id.clone(), stream(track))).collect(),
+            claimed,
+            timeline: last.timeline.clone(),
+            is_taking_over: true,
+            ..Self::default()
+        }
+    }
+
+    /// Takes the very last segment of the former Pod. There is no gap where it reaches the offset at which
+    /// this one has begun.
+    pub fn end_takeover(&mut self, last: Option<&Header>) {
+        self.is_taking_over = false;
+        let Some(last) = last else { return };
+        self.timeline.merge(&last.timeline);
+        for former in &last.tracks {
+            let Some(Stream { track, .. }) = self.streams.get_mut(&former.id) else { continue };
+            if !track.is_settled && former.end >= track.since {
+                let Track { since, empty, is_settled, .. } = *former;
+                *track =
+                    Track { since, empty, is_settled, ancestors: former.ancestors.clone(), ..track.clone() };
+            }
+        }
+    }
+
+    /// Sets the newest snapshot. Returns whether it is another one than before.
+    pub fn set_base(&mut self, base: Option<Base>) -> bool {
+        let is_new = self.base != base;
+        self.base = base;
+        is_new
+    }
+
+    /// Whether this primary has a stream of the journal, or continues one.
+    pub fn knows(&self, primary: &Primary) -> bool {
+        self.known_part_of(primary).is_some()
+    }
+
+    /// Whether a new reader of this primary has to wait for the next segment. Its stream would begin anew,
+    /// and the writes that are still in memory would lose their claims.
+    pub fn has_claims_before_gap(&self, primary: &Primary) -> bool {
+        let Some(stream) = self.streams.get(&primary.end.id) else { return false };
+        let has_pending = self.pending.iter().any(|seen| seen.primary.end.id == primary.end.id);
+        Some(stream.read) < primary.backlog_from && stream.last_write > stream.track.end && has_pending
+    }
+
+    /// Returns the offset from which a reader of this primary is to read; `None` if it has no backlog. If
+    /// the backlog lacks some bytes, the stream begins anew at its end.
+    pub fn resume(&mut self, primary: &Primary, now: Moment) -> Option<u64> {
+        let backlog_from = primary.backlog_from?;
+        let known =
+            self.known_part_of(primary).filter(|known| known.read >= backlog_from.max(known.track.since));
+        let stream = known.unwrap_or_else(|| {
+            let mut track = Track::beginning_at(&primary.end, now);
+            // How long these slots have been arriving is unknown, so the whole stream counts.
+            track.note_incoming(&primary.incoming, 0);
+            // What was missed counts as a write, so that a segment has the claim that no replay reaches.
+            Stream { track, read: primary.end.offset, last_write: primary.end.offset, ..Stream::default() }
+        });
+        let from = stream.read;
+        self.pending.retain(|seen| {
+            seen.primary.end.id != primary.end.id || seen.primary.end.offset >= stream.track.since
+        });
+        self.streams.insert(primary.end.id.clone(), Stream { needed_at: now, ..stream });
+        Some(from)
+    }
+
+    fn known_part_of(&self, primary: &Primary) -> Option<Stream> {
+        if let Some(same) = self.streams.get(&primary.end.id) {
+            return Some(same.clone());
+        }
+        let branch = primary.branch.as_ref()?;
+        let former = self.streams.get(&branch.id)?;
+        Some(Stream {
+            track: former.track.continued_as(&primary.end.id, branch),
+            read: former.read.min(branch.offset),
+            last_write: former.last_write.min(branch.offset),
+            flushes: former.flushes.iter().copied().filter(|(end, _)| *end <= branch.offset).collect(),
+            ..Stream::default()
+        })
+    }
+
+    /// Notes that a stream was read up to the end of a command, and where its last write has ended.
+    pub fn note_read(&mut self, id: &str, (end, last_write): (u64, u64), flushes: &[(u64, &'static str)]) {
+        if let Some(stream) = self.streams.get_mut(id) {
+            (stream.read, stream.last_write) = (end, stream.last_write.max(last_write));
+            stream.flushes.extend(flushes);
+        }
+    }
+
+    /// Notes that the reader of a stream has ended.
+    pub fn note_unlinked(&mut self, id: &str, now: Moment) {
+        if let Some(stream) = self.streams.get_mut(id) {
+            (stream.primary, stream.needed_at) = (None, now);
+        }
+    }
+
+    /// Whether a stream with a reader has writes that no closed segment claims.
+    pub fn has_open_writes(&self) -> bool {
+        self.linked().any(|(stream, _)| stream.last_write > stream.track.end)
+    }
+
+    /// Whether a stream has had writes since its primary was last observed.
+    pub fn has_unobserved_writes(&self) -> bool {
+        self.linked().any(|(stream, primary)| stream.last_write > primary.end.offset)
+    }
+
+    /// Whether the stream of this primary was read up to its observed end.
+    pub fn has_read(&self, primary: &Primary) -> bool {
+        self.streams.get(&primary.end.id).is_some_and(|stream| stream.read >= primary.end.offset)
+    }
+
+    /// Returns the end of the last write that was read of a stream.
+    pub fn last_write(&self, id: &str) -> u64 {
+        self.streams.get(id).map_or(0, |stream| stream.last_write)
+    }
+
+    /// Closes a segment with these chunks. Returns its header, and what may be confirmed once it is stored.
+    pub fn close_segment(&mut self, bookmark: Bookmark, chunks: Vec<Chunk>) -> (Header, Confirmations) {
+        for chunk in &chunks {
+            if let Some(stream) = self.streams.get_mut(&chunk.id) {
+                stream.closed = stream.closed.max(Some(chunk.end()));
+            }
+        }
+        let claims = self.release_claims(bookmark.at);
+        if self.secured.slots_where(|_| true).is_all() {
+            self.timeline.complete_until =
+                self.secured.within(&Slots::all()).map(|(_, holder)| holder.at).min();
+        }
+        let confirmations = self.confirm();
+        let tracks = self.streams.values().map(|stream| stream.track.clone()).collect();
+        self.forget_old_streams(bookmark.at);
+        (Header { bookmark, chunks, claims, tracks, timeline: self.timeline.clone() }, confirmations)
+    }
+
+    fn forget_old_streams(&mut self, now: Moment) {
+        let (claimed, pending) = (&self.claimed, &self.pending);
+        self.streams.retain(|id, stream| {
+            stream.primary.is_some()
+                || now.since(stream.needed_at) < REMEMBERED_MS
+                || !claimed.slots_where(|holder| holder.id == *id).is_empty()
+                || pending.iter().any(|seen| seen.primary.end.id == *id)
+        });
+    }
+
+    /// A write is safe when its slot is, whoever has that slot by now. So a primary waits for the claims of
+    /// the slots that it has given away, and of those that it is getting.
+    fn confirm(&mut self) -> Confirmations {
+        let mut confirmed = Confirmations::new();
+        let Some(base) = &self.base else { return confirmed };
+        for Stream { track, last, .. } in self.streams.values_mut() {
+            let Some(seen) = last.as_ref().filter(|seen| !seen.is_outranked) else { continue };
+            let safe = self.secured.slots_where(|holder| holder.round >= seen.round);
+            if track.is_reached_from(base) && track.written_to.is_subset(&safe) {
+                track.written_to = seen.primary.slots.or(&seen.primary.incoming);
+                confirmed.insert(track.id.clone(), seen.covered);
+            }
+        }
+        confirmed
+    }
+
+    fn is_reached(&self, id: &str) -> bool {
+        let both = self.streams.get(id).zip(self.base.as_ref());
+        both.is_some_and(|(stream, base)| stream.track.is_reached_from(base))
+    }
+
+    fn linked(&self) -> impl Iterator<Item = (&Stream, &Primary)> {
+        self.streams.values().filter_map(|stream| Some((stream, stream.primary.as_ref()?)))
+    }
+
+    /// Returns the primaries whose streams are being recorded from an observed offset on.
+    pub fn followed(&self) -> impl Iterator<Item = &NodeId> {
+        self.linked().map(|(_, primary)| &primary.node)
+    }
+
+    /// Returns the slots whose streams are being recorded.
+    pub fn followed_slots(&self) -> Slots {
+        self.linked().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))
+    }
+
+    /// Returns the tracks of the primaries that have readers, and whose keys count.
+    fn serving(&self) -> impl Iterator<Item = &Track> {
+        let serves = |(_, primary): &(_, &Primary)| !primary.slots.is_empty() || !primary.incoming.is_empty();
+        self.linked().filter(serves).map(|(stream, _)| &stream.track)
+    }
+
+    /// Whether all slots are being recorded, and a replay from the newest snapshot reaches their primaries.
+    pub fn is_whole(&self) -> bool {
+        self.followed_slots().is_all()
+            && !self.has_open_gap()
+            && self.serving().all(|track| self.is_reached(&track.id))
+    }
+
+    /// Whether only a new snapshot makes the writes of some primary restorable. The closed segments then
+    /// have the gap.
+    pub fn needs_snapshot(&self) -> bool {
+        self.has_open_gap() || self.serving().any(|track| track.is_settled && !self.is_reached(&track.id))
+    }
+
+    /// A snapshot that has begun before a gap was recorded has no window after it, whatever its offsets are.
+    fn has_open_gap(&self) -> bool {
+        self.base.as_ref().is_some_and(|base| self.timeline.has_gap_after(&base.start))
+    }
+
+    /// Whether the cluster has fewer shards than its newest snapshot, which may no longer fit into them.
+    pub fn has_shrunk(&self) -> bool {
+        self.is_whole() && self.base.as_ref().is_some_and(|base| self.serving().count() < base.shards.len())
+    }
+
+    /// Whether the next segment would tell something new about a stream, even without writes.
+    pub fn has_unsettled_stream(&self) -> bool {
+        !self.is_taking_over && self.serving().any(|track| !track.is_settled)
+    }
+}

@@ -1,0 +1,203 @@
+//! Turns observations into claims, and releases each claim when a segment has its bytes.
+
+use std::collections::BTreeMap;
+
+use super::{Holder, Observation, Recorder, Stream};
+use crate::model::ids::Moment;
+use crate::model::lost_writes::StreamPosition;
+use crate::model::slots::Slots;
+use crate::model::transfer::journal::primary::Primary;
+use crate::model::transfer::journal::segment::{Claim, Importer};
+use crate::model::transfer::journal::timeline::{Flush, Span};
+use crate::model::transfer::journal::track::Emptiness;
+
+/// The most observations that wait for a slow storage. Later writes are recorded without times.
+const MOST_PENDING: usize = 20_000;
+/// The milliseconds between two observations from which the journal has looked away.
+const UNOBSERVED_MS: i64 = 2_000;
+
+impl Recorder {
+    /// Takes one round of observations of the primaries that have readers. `importers` has the targets of
+    /// key-by-key migrations once more, observed after all others. `at` is a time after both.
+    pub fn observe(&mut self, primaries: &[Primary], importers: &[Primary], at: Moment) {
+        self.round += 1;
+        let earlier: BTreeMap<String, u64> =
+            self.linked().map(|(_, primary)| (primary.end.id.clone(), primary.end.offset)).collect();
+        for primary in primaries.iter().chain(importers) {
+            let Some(stream) = self.streams.get_mut(&primary.end.id) else { continue };
+            let before = stream.primary.as_ref().map_or(stream.track.end, |before| before.end.offset);
+            stream.track.note_incoming(&primary.incoming, before);
+            stream.primary = Some(primary.clone());
+        }
+        // An importer's later view stands for it, unless it has to be earlier than that of its own target.
+        for first in primaries {
+            let later = importers.iter().find(|later| later.node == first.node && later.outgoing.is_empty());
+            let mut observation = self.observation_of(later.unwrap_or(first), importers, at);
+            if !observation.primary.incoming.is_empty() {
+                observation.covered = earlier.get(&first.end.id).copied().unwrap_or(0);
+            }
+            if self.pending.len() < MOST_PENDING {
+                self.pending.push(observation);
+            }
+        }
+    }
+
+    fn observation_of(&self, primary: &Primary, importers: &[Primary], at: Moment) -> Observation {
+        let higher = self.linked().map(|(_, other)| other).filter(|other| other.epoch > primary.epoch);
+        let owned = higher.fold(primary.slots.clone(), |left, other| left.minus(&other.slots));
+        let claim =
+            |slots, importer| Claim { at, slots, owner: primary.end.clone(), importer, starts_over: false };
+        let whole = primary.outgoing.values().fold(owned.clone(), |left, open| left.minus(open));
+        let mut claims = vec![claim(whole, None)];
+        for target in importers {
+            let (Some(open), Some(stream)) =
+                (primary.outgoing.get(&target.node), self.streams.get(&target.end.id))
+            else {
+                continue;
+            };
+            for (group, since) in &stream.track.importing {
+                let importer = Importer { end: target.end.clone(), since: *since };
+                claims.push(claim(group.and(open).and(&owned), Some(importer)));
+            }
+        }
+        claims.retain(|claim| !claim.slots.is_empty());
+        let is_outranked = owned != primary.slots;
+        Observation {
+            round: self.round,
+            at,
+            primary: primary.clone(),
+            claims,
+            covered: primary.end.offset,
+            is_outranked,
+        }
+    }
+
+    /// Returns the claims whose bytes the closed segments have, without those that say nothing new.
+    pub(super) fn release_claims(&mut self, closed_at: Moment) -> Vec<Claim> {
+        let mut released = Vec::new();
+        for seen in std::mem::take(&mut self.pending) {
+            let mut importers = seen.claims.iter().filter_map(|claim| claim.importer.as_ref());
+            if self.is_closed(&seen.primary.end) && importers.all(|importer| self.is_closed(&importer.end)) {
+                self.advance_track(&seen);
+                self.settle(&seen);
+                for claim in &seen.claims {
+                    let lost = self.start_over(claim, seen.round, closed_at);
+                    let rest = Claim { slots: claim.slots.minus(&lost.slots), ..claim.clone() };
+                    released
+                        .extend([lost, rest].into_iter().filter_map(|part| self.release(part, seen.round)));
+                }
+            } else {
+                self.pending.push(seen);
+            }
+        }
+        let pending = std::mem::take(&mut self.pending);
+        self.pending = pending.into_iter().filter(|seen| self.may_be_released(seen)).collect();
+        released
+    }
+
+    fn is_closed(&self, position: &StreamPosition) -> bool {
+        self.streams.get(&position.id).is_some_and(|stream| stream.closed >= Some(position.offset))
+    }
+
+    /// The bytes of an observation never come if a reader has ended before them.
+    fn may_be_released(&self, seen: &Observation) -> bool {
+        let may_come = |position: &StreamPosition| {
+            let stream = self.streams.get(&position.id);
+            stream.is_some_and(|stream| stream.primary.is_some() || stream.read >= position.offset)
+        };
+        let mut importers = seen.claims.iter().filter_map(|claim| claim.importer.as_ref());
+        may_come(&seen.primary.end) && importers.all(|importer| may_come(&importer.end))
+    }
+
+    /// Moves the end of a track to an observation.
+    fn advance_track(&mut self, seen: &Observation) {
+        let Some(stream) = self.streams.get_mut(&seen.primary.end.id) else { return };
+        if stream.last.as_ref().is_some_and(|last| last.round > seen.round) {
+            return;
+        }
+        let (track, offset) = (&mut stream.track, seen.primary.end.offset);
+        let has_writes = stream.last_write > track.end;
+        if has_writes && seen.at.since(track.seen_at) > UNOBSERVED_MS {
+            self.timeline.add_untimed(Span { from: track.seen_at, until: seen.at });
+        }
+        for (_, command) in stream.flushes.extract_if(.., |(end, _)| *end <= offset) {
+            self.timeline.add_flush(Flush { before: track.seen_at, command: command.to_owned() });
+        }
+        if seen.primary.is_empty {
+            (track.empty, track.is_settled) = (Some(Emptiness { offset, at: seen.at }), true);
+        }
+        // With a new epoch, it may have got any slot and given it away again between two observations.
+        let known = if track.epoch == seen.primary.epoch { &track.written_to } else { &Slots::all() };
+        track.written_to = known.or(&seen.primary.slots).or(&seen.primary.incoming);
+        (track.end, track.seen_at, track.epoch) = (offset, seen.at, seen.primary.epoch);
+        track.slots = seen.primary.slots.clone();
+        track.server_version = seen.primary.version.to_string();
+        stream.last = Some(seen.clone());
+    }
+
+    /// Enters a claim for the slots that have no later one. Returns it unless it repeats the last.
+    fn release(&mut self, mut claim: Claim, round: u64) -> Option<Claim> {
+        claim.slots = claim.slots.minus(&self.claimed.slots_where(|holder| holder.round > round));
+        if claim.slots.is_empty() {
+            return None;
+        }
+        let (id, has_importer) = (claim.owner.id.clone(), claim.importer.is_some());
+        let last_write = self.last_write(&id);
+        let unchanged = self.claimed.slots_where(|holder| {
+            holder.round > 0 && holder.id == id && holder.offset >= last_write && !holder.has_importer
+        });
+        let is_news = has_importer || !claim.slots.is_subset(&unchanged);
+        let is_reached = self.is_reached(&id)
+            && claim.importer.as_ref().is_none_or(|importer| self.is_reached(&importer.end.id));
+        let holder = Holder { id, offset: claim.owner.offset, round, at: claim.at, has_importer };
+        if is_reached {
+            self.secured.set(&claim.slots.minus(&self.started_over()), holder.clone());
+        }
+        self.claimed.set(&claim.slots, holder);
+        is_news.then_some(claim)
+    }
+
+    /// Returns the part of a claim whose slots turn up on another shard some time after their own has
+    /// vanished, and records its gap. In a migration the former owner is still there, so their keys were lost.
+    fn start_over(&mut self, claim: &Claim, round: u64, closed_at: Moment) -> Claim {
+        let owner = self.streams.get(&claim.owner.id).map(|stream| &stream.track);
+        let has_vanished = |holder: &Holder| {
+            let Some(former) = self.streams.get(&holder.id) else { return false };
+            let mut present = self.linked().map(|(stream, _)| &stream.track).chain(owner);
+            let is_old = holder.round < round && claim.at.since(holder.at) > UNOBSERVED_MS;
+            is_old && !present.any(|track| track.is_related_to(&former.track))
+        };
+        let slots = claim.slots.and(&self.claimed.slots_where(has_vanished));
+        if !slots.is_empty() {
+            let from = self.last_safe_time(&slots).unwrap_or(claim.at);
+            self.timeline.add_gap(Span { from, until: closed_at });
+            self.timeline.started_over = Some((closed_at, slots.or(&self.started_over())));
+        }
+        Claim { slots, starts_over: true, ..claim.clone() }
+    }
+
+    /// Returns the slots that have started over since the newest snapshot. Before that is known, all that have.
+    fn started_over(&self) -> Slots {
+        match &self.base {
+            Some(base) => self.timeline.started_over_after(&base.start),
+            None => self.timeline.started_over.clone().map(|(_, slots)| slots).unwrap_or_default(),
+        }
+    }
+
+    /// Records the gap before a stream that continues no other, when it is first seen with keys that count.
+    fn settle(&mut self, seen: &Observation) {
+        let slots = seen.primary.slots.or(&seen.primary.incoming);
+        let Some(Stream { track, .. }) = self.streams.get_mut(&seen.primary.end.id) else { return };
+        if track.is_settled || self.is_taking_over || slots.is_empty() {
+            return;
+        }
+        track.is_settled = true;
+        if let Some(from) = self.last_safe_time(&slots) {
+            self.timeline.add_gap(Span { from, until: seen.at });
+        }
+    }
+
+    fn last_safe_time(&self, slots: &Slots) -> Option<Moment> {
+        self.secured.within(slots).map(|(_, holder)| holder.at).min().or(self.timeline.complete_until)
+    }
+}

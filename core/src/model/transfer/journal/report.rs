@@ -1,0 +1,34 @@
+//! What the Pod of the journal tells the operator, as JSON.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::timeline::{Flush, Span};
+use crate::model::ids::NodeId;
+
+/// The state of a running journal. No data depends on its arrival.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct JournalReport {
+    /// Whether it has stored a segment, so that a snapshot can refer to it.
+    pub has_begun: bool,
+    /// Whether all slots are recorded, and the newest snapshot leads to their last writes.
+    pub is_whole: bool,
+    /// The primaries whose streams it reads.
+    pub followed: BTreeSet<NodeId>,
+    /// The milliseconds for which the oldest write that cannot be restored has waited.
+    pub lag_ms: u64,
+    /// What keeps it from storing writes.
+    pub problem: Option<String>,
+    /// Why it asks for a snapshot.
+    pub wants_backup: Option<String>,
+    /// The newest snapshot of the cluster that it has found.
+    pub newest_backup: Option<String>,
+    /// The milliseconds that it has taken.
+    pub backup_took_ms: i64,
+    /// The times that can be restored, the oldest first.
+    pub windows: Vec<Span>,
+    /// The flushes in them.
+    pub flushes: Vec<Flush>,
+}

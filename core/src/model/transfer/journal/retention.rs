@@ -1,0 +1,57 @@
+//! Decides which segments the kept snapshots need.
+//!
+//! A snapshot needs all segments from its start on, up to the start of the first later snapshot that was
+//! deleted. A *trim* records that place. So a pinned snapshot keeps the writes of its own period, and not
+//! those of years.
+
+use super::segment::{Bookmark, SegmentId};
+
+/// The segments of one cluster that stay.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NeededSegments {
+    /// The starts of the kept snapshots.
+    pub starts: Vec<SegmentId>,
+    /// The starts of deleted snapshots from which segments may be missing.
+    pub trims: Vec<Bookmark>,
+}
+
+impl NeededSegments {
+    /// Returns the last segment that a replay from this start can count on; `None` if there is no end.
+    pub fn end_after(&self, start: &SegmentId) -> Option<&Bookmark> {
+        self.trims.iter().filter(|trim| trim.segment > *start).min()
+    }
+
+    /// Whether deleting the snapshot with this start ends the replay of a kept one, so that it needs a trim.
+    pub fn needs_trim_at(&self, deleted: &SegmentId) -> bool {
+        let is_cut_short = |start: &SegmentId| {
+            start < deleted && self.end_after(start).is_none_or(|end| end.segment > *deleted)
+        };
+        self.starts.iter().any(is_cut_short)
+    }
+
+    /// Whether any of the segments from `first` to `last` is needed.
+    pub fn has_any(&self, first: &SegmentId, last: &SegmentId) -> bool {
+        self.starts
+            .iter()
+            .any(|start| start <= last && self.end_after(start).is_none_or(|end| end.segment >= *first))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(sequence: u64) -> SegmentId {
+        SegmentId { run: "1".to_owned(), sequence }
+    }
+
+    #[test]
+    fn a_pinned_snapshot_keeps_the_segments_of_its_own_period() {
+        let mut needed = NeededSegments { starts: vec![id(100), id(700)], trims: Vec::new() };
+        assert!(!needed.needs_trim_at(&id(50)) && needed.needs_trim_at(&id(300)));
+        needed.trims.push(Bookmark { segment: id(300), ..Bookmark::default() });
+        assert!(!needed.needs_trim_at(&id(500)));
+        let kept = (0..9).filter(|hundred| needed.has_any(&id(hundred * 100), &id(hundred * 100 + 99)));
+        assert_eq!(kept.collect::<Vec<_>>(), [1, 2, 3, 7, 8]);
+    }
+}

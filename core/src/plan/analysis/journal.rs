@@ -1,0 +1,79 @@
+//! The state of the journal, as far as other decisions depend on it. None of them waits for a journal that
+//! does not work.
+
+use crate::model::acl::is_on;
+use crate::model::transfer::journal::{JournalReport, REPLAY_SINCE};
+use crate::model::transfer::{BackupSettings, TransferState, fingerprint_of};
+use crate::model::{Fingerprint, NodeReport, Snapshot, Version};
+use crate::resources::system_users::JOURNAL_USER;
+use crate::view::{ClusterView, Member};
+
+/// The milliseconds without a reply from which the Pod of the journal counts as gone.
+pub(crate) const SILENT_MS: u64 = 10_000;
+/// The milliseconds for which others wait for a new Pod.
+const PATIENCE_MS: i64 = 60_000;
+
+/// Returns `spec.backup` if it asks for a journal.
+pub fn journal_settings(s: &Snapshot) -> Option<&BackupSettings> {
+    s.desired.backup.as_ref().filter(|backup| backup.journal_interval_ms.is_some())
+}
+
+/// Returns what the Pod of the journal says, unless it has fallen silent.
+pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
+    let contact = s.kubernetes.transfers.contact.as_ref().filter(|contact| contact.silent_ms < SILENT_MS)?;
+    journal_settings(s).and(contact.report.as_ref())
+}
+
+/// Identifies all for which the Pod is replaced, including its password and the release of the operator.
+pub(crate) fn journal_essentials(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
+    let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
+    let process = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
+    fingerprint_of(&(&settings.storage, &settings.pod, settings.journal_interval_ms, process))
+}
+
+/// Whether a Pod of the journal was started with other [essentials](journal_essentials).
+pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
+    let Some(essentials) = journal_settings(s).map(|settings| journal_essentials(s, settings)) else {
+        return false;
+    };
+    let mut tasks = s.kubernetes.transfers.journals.iter().flatten().filter_map(|pod| pod.task.as_ref());
+    tasks.any(|task| task.order.settings != essentials)
+}
+
+/// Whether the Pod of the journal may log in to the node.
+pub(crate) fn admits_journal(node: &NodeReport) -> bool {
+    node.users.as_ref().and_then(|users| users.get(JOURNAL_USER)).is_some_and(|line| is_on(line))
+}
+
+/// Returns the version of a node that is too old to replay a journal, if there is one.
+pub(crate) fn too_old_version(v: &ClusterView<'_>) -> Option<Version> {
+    v.responding().map(|(_, node)| node.version).min().filter(|oldest| *oldest < REPLAY_SINCE)
+}
+
+/// Whether the journal is about to store its first segment, and nothing is known to prevent that.
+pub(crate) fn is_journal_starting(v: &ClusterView<'_>) -> bool {
+    let s = v.snapshot;
+    if journal_settings(s).is_none() || s.recorded.journal.run.is_some() || too_old_version(v).is_some() {
+        return false;
+    }
+    let Some((_, pod)) = s.kubernetes.transfers.active_journal() else { return true };
+    let is_new = pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at) < PATIENCE_MS);
+    let is_stuck = matches!(pod.state, TransferState::Pending(Some(_)));
+    is_new
+        && !is_stuck
+        && journal_report(s).is_none_or(|report| !report.has_begun && report.problem.is_none())
+}
+
+/// Whether the primary of a new shard should get its reader before its first slots. Otherwise their writes
+/// could not be restored until the next backup.
+pub(crate) fn awaits_reader(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
+    let s = v.snapshot;
+    let Some(node) = primary.node().filter(|node| node.slots().is_empty()) else { return false };
+    if s.recorded.restore.is_some() {
+        return false;
+    }
+    match journal_report(s).filter(|report| report.has_begun) {
+        Some(report) => report.is_whole && report.problem.is_none() && !report.followed.contains(&node.id),
+        None => is_journal_starting(v),
+    }
+}

@@ -1,0 +1,99 @@
+//! The journal: keeps one Pod that records the replication streams.
+//!
+//! Every replacement works in the same way, whoever has deleted the Pod. It goes on while it terminates, the
+//! next one starts under the other name, and the first ends when it finds the next one in the storage.
+
+use crate::model::backoff::doubled_delay;
+use crate::model::transfer::{LastRun, TransferKind, TransferPod, TransferResult, Turn, Work};
+use crate::model::{Moment, NodeReport, Plan, Proposal, Slots};
+use crate::plan::analysis::journal::{
+    SILENT_MS, admits_journal, journal_essentials, journal_report, journal_settings, too_old_version,
+};
+use crate::plan::analysis::members;
+use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
+use crate::view::ClusterView;
+
+/// The delay after the second failure in a row, in milliseconds. It doubles with each further one.
+const FIRST_DELAY_MS: i64 = 5_000;
+/// The longest delay after a failure, in milliseconds.
+const LONGEST_DELAY_MS: i64 = 60_000;
+/// The milliseconds after which a Pod that does not find a primary is replaced by one with new addresses.
+const LOST_MS: u64 = 120_000;
+
+pub(crate) fn keep_journal(v: &ClusterView<'_>) -> Plan {
+    let (s, mut plan) = (v.snapshot, Plan::default());
+    for kind in Turn::ALL.map(TransferKind::Journal) {
+        let obsolete = s.kubernetes.transfers.of(kind).and_then(|pod| why_obsolete(v, pod));
+        plan.steps.extend(stop_step(v, kind, s.recorded.journal.run.as_ref(), obsolete));
+    }
+    plan.steps.extend(start_journal(v));
+    plan
+}
+
+fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> {
+    let s = v.snapshot;
+    let Some(settings) = journal_settings(s) else { return Some("spec.backup.continuous is off") };
+    match pod.result() {
+        // It stays until the status has the failure.
+        Some(TransferResult::Failed(_)) => None,
+        Some(_) => Some("another Pod has taken over"),
+        // Without the Secret, the essentials are not known.
+        None if s.secrets.system_users.is_none() => None,
+        None if has_other_settings(pod, &journal_essentials(s, settings)) => {
+            Some("its settings have changed")
+        }
+        None if has_fallen_silent(v) => Some("it no longer replies"),
+        None if has_lost_its_way(v, pod) => Some("it does not find all primaries"),
+        None => None,
+    }
+}
+
+/// A Pod that has never replied may only be out of the operator's reach.
+fn has_fallen_silent(v: &ClusterView<'_>) -> bool {
+    let contact = v.snapshot.kubernetes.transfers.contact.as_ref();
+    contact.is_some_and(|contact| contact.report.is_some() && contact.silent_ms >= SILENT_MS)
+}
+
+fn has_lost_its_way(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
+    let s = v.snapshot;
+    let Some((report, task)) = journal_report(s).zip(pod.task.as_ref()) else { return false };
+    let has_had_time = report.lag_ms.min(s.now.since(task.order.at).max(0).unsigned_abs()) > LOST_MS;
+    let is_missed = |node: &NodeReport| admits_journal(node) && !report.followed.contains(&node.id);
+    has_had_time && report.problem.is_none() && v.responding_owners().any(is_missed)
+}
+
+fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
+    let (s, pods) = (v.snapshot, &v.snapshot.kubernetes.transfers);
+    let settings = journal_settings(s)?;
+    let has_unread_failure = pods.journals.iter().flatten().any(|pod| {
+        let is_recorded = s.recorded.journal.run.as_ref().is_some_and(|run| run.pod == pod.uid.as_str());
+        matches!(pod.result(), Some(TransferResult::Failed(_))) && !pod.terminating && !is_recorded
+    });
+    let is_delayed =
+        s.recorded.journal.run.as_ref().is_some_and(|run| s.now < repeated_at(run, s.desired.generation));
+    if pods.active_journal().is_some()
+        || has_unread_failure
+        || is_delayed
+        || members::has_just_found_no_room(v)
+    {
+        return None;
+    }
+    if !s.recorded.formation_complete
+        || too_old_version(v).is_some()
+        || !v.responding_owners().any(admits_journal)
+    {
+        return None;
+    }
+    let turn = Turn::ALL.into_iter().find(|turn| pods.of(TransferKind::Journal(*turn)).is_none())?;
+    let work =
+        Work::Journal { storage: settings.storage.clone(), interval_ms: settings.journal_interval_ms?, turn };
+    start_step(v, work, Slots::all(), journal_essentials(s, settings), "spec.backup.continuous is on")
+}
+
+/// The first failure is repeated at once, while the backlogs still have the writes.
+fn repeated_at(run: &LastRun, generation: i64) -> Moment {
+    match run.failures.checked_sub(2).filter(|_| run.generation == generation) {
+        Some(doublings) => run.ended.plus_ms(doubled_delay(FIRST_DELAY_MS, doublings, LONGEST_DELAY_MS)),
+        None => Moment(i64::MIN),
+    }
+}

@@ -1,0 +1,197 @@
+//! Reads the commands of a replication stream from bytes that arrive in pieces of any size.
+
+use super::error::ValkeyError;
+
+/// The longest line with a length, in bytes: a sign, 20 digits and the end of the line.
+const LONGEST_LINE: usize = 23;
+/// The bytes of the name of a command that tell its [`Kind`].
+const LONGEST_NAME: usize = 9;
+
+/// What a command means for the journal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// `PING`.
+    Heartbeat,
+    /// `REPLCONF GETACK`: a client waits in `WAIT` or `WAITAOF`, or the server shuts down.
+    AckRequest,
+    /// `FLUSHALL` or `FLUSHDB`, with that name.
+    Flush(&'static str),
+    /// Any other command.
+    Write,
+}
+
+impl Kind {
+    fn of(name: &[u8]) -> Self {
+        let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
+        match name.len() {
+            4 if is("PING") => Self::Heartbeat,
+            7 if is("FLUSHDB") => Self::Flush("FLUSHDB"),
+            8 if is("FLUSHALL") => Self::Flush("FLUSHALL"),
+            8 if is("REPLCONF") => Self::AckRequest,
+            _ => Self::Write,
+        }
+    }
+}
+
+/// Finds the ends and the kinds of commands, and keeps none of their bytes.
+#[derive(Clone, Debug, Default)]
+pub struct Scanner {
+    /// The offset of the next byte.
+    offset: u64,
+    /// The beginning of a line whose end has not arrived.
+    line: Vec<u8>,
+    /// The words of the present command that have not ended.
+    words_left: u64,
+    /// The bytes of the present word that have not arrived, with the end of its line.
+    bytes_left: u64,
+    /// The beginning of the first word.
+    name: Vec<u8>,
+    is_in_name: bool,
+}
+
+impl Scanner {
+    /// Begins between two commands, after so many bytes.
+    pub fn at(offset: u64) -> Self {
+        Self { offset, ..Self::default() }
+    }
+
+    /// Takes the next bytes, and calls `ended` with the kind and the end of each command that ends in them.
+    ///
+    /// # Errors
+    /// If they are not commands.
+    pub fn scan(&mut self, mut bytes: &[u8], mut ended: impl FnMut(Kind, u64)) -> Result<(), ValkeyError> {
+        while !bytes.is_empty() {
+            let is_in_word = self.bytes_left > 0;
+            let used = if is_in_word { self.take_word(bytes) } else { self.take_line(bytes)? };
+            bytes = bytes.get(used..).unwrap_or_default();
+            self.offset = self.offset.saturating_add(used as u64);
+            if is_in_word && self.bytes_left == 0 {
+                (self.words_left, self.is_in_name) = (self.words_left - 1, false);
+                if self.words_left == 0 {
+                    ended(Kind::of(&self.name), self.offset);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn take_word(&mut self, bytes: &[u8]) -> usize {
+        let left = usize::try_from(self.bytes_left).unwrap_or(usize::MAX);
+        let used = left.min(bytes.len());
+        if self.is_in_name {
+            let wanted = used.min(left.saturating_sub(2)).min(LONGEST_NAME - self.name.len());
+            self.name.extend_from_slice(bytes.get(..wanted).unwrap_or_default());
+        }
+        self.bytes_left -= used as u64;
+        used
+    }
+
+    fn take_line(&mut self, bytes: &[u8]) -> Result<usize, ValkeyError> {
+        let (sign, known) = (if self.words_left == 0 { b'*' } else { b'$' }, self.line.len());
+        let found = if known == 0 { read_length(bytes, sign)? } else { None };
+        let (length, size) = if let Some(found) = found {
+            found
+        } else {
+            self.line.extend(bytes.iter().take(LONGEST_LINE));
+            let Some(found) = read_length(&self.line, sign)? else { return Ok(bytes.len()) };
+            self.line.clear();
+            found
+        };
+        if self.words_left > 0 {
+            self.bytes_left = length.saturating_add(2);
+        } else if length > 0 {
+            self.name.clear();
+            (self.words_left, self.is_in_name) = (length, true);
+        } else {
+            return Err(not_a_command());
+        }
+        Ok(size - known)
+    }
+}
+
+/// Puts the words of the first command into `words`, and returns its size in bytes; `None` if its end has
+/// not arrived.
+///
+/// # Errors
+/// If the bytes are not a command.
+pub fn split_command<'a>(bytes: &'a [u8], words: &mut Vec<&'a [u8]>) -> Result<Option<usize>, ValkeyError> {
+    words.clear();
+    let Some((count, mut size)) = read_length(bytes, b'*')? else { return Ok(None) };
+    if count == 0 {
+        return Err(not_a_command());
+    }
+    for _ in 0..count {
+        let Some((length, line)) = read_length(bytes.get(size..).unwrap_or_default(), b'$')? else {
+            return Ok(None);
+        };
+        let start = size + line;
+        let end = start.saturating_add(usize::try_from(length).unwrap_or(usize::MAX));
+        size = end.saturating_add(2);
+        let Some(word) = bytes.get(start..end).filter(|_| size <= bytes.len()) else { return Ok(None) };
+        words.push(word);
+    }
+    Ok(Some(size))
+}
+
+/// Returns the number in a line such as `$12`, and the size of the line; `None` if it is not complete.
+fn read_length(bytes: &[u8], sign: u8) -> Result<Option<(u64, usize)>, ValkeyError> {
+    let mut number: u64 = 0;
+    for (at, byte) in bytes.iter().enumerate() {
+        match byte {
+            _ if at == 0 && *byte == sign => {}
+            b'0'..=b'9' if (1..LONGEST_LINE - 2).contains(&at) => {
+                number = number.saturating_mul(10).saturating_add(u64::from(byte - b'0'));
+            }
+            b'\r' if at > 1 => {
+                return match bytes.get(at + 1) {
+                    None => Ok(None),
+                    Some(b'\n') => Ok(Some((number, at + 2))),
+                    Some(_) => Err(not_a_command()),
+                };
+            }
+            _ => return Err(not_a_command()),
+        }
+    }
+    Ok(None)
+}
+
+fn not_a_command() -> ValkeyError {
+    ValkeyError::Protocol("the replication stream has bytes that are not a command".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STREAM: &[u8] =
+        b"*1\r\n$4\r\nping\r\n*3\r\n$3\r\nSET\r\n$0\r\n\r\n$18\r\n*1\r\n$8\r\nFLUSHALL\r\n\r\n\
+                            *1\r\n$8\r\nflushall\r\n*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
+
+    #[test]
+    fn commands_are_found_in_pieces_of_any_size_and_not_in_values() {
+        let expected = [
+            (Kind::Heartbeat, 114),
+            (Kind::Write, 158),
+            (Kind::Flush("FLUSHALL"), 176),
+            (Kind::AckRequest, 213),
+        ];
+        for size in 1..=STREAM.len() {
+            let (mut scanner, mut found) = (Scanner::at(100), Vec::new());
+            for piece in STREAM.chunks(size) {
+                scanner.scan(piece, |kind, end| found.push((kind, end))).unwrap();
+            }
+            assert_eq!(found, expected, "pieces of {size}");
+        }
+    }
+
+    #[test]
+    fn a_command_is_split_only_when_it_is_whole() {
+        let (set, mut words) = (STREAM.get(14..).unwrap(), Vec::new());
+        for cut in 0..44 {
+            assert_eq!(split_command(set.get(..cut).unwrap(), &mut words), Ok(None));
+        }
+        assert_eq!(split_command(set, &mut words), Ok(Some(44)));
+        assert_eq!(words, [&b"SET"[..], b"", b"*1\r\n$8\r\nFLUSHALL\r\n"]);
+        assert!(split_command(b"+OK\r\n", &mut words).is_err());
+    }
+}

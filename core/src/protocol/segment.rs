@@ -1,0 +1,81 @@
+//! The layout of a segment of the journal, around its compression and encryption.
+//!
+//! ```text
+//! file    = envelope as JSON, newline, content (compressed, perhaps encrypted)
+//! content = header as JSON, newline, the bytes of the chunks
+//! ```
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::model::transfer::journal::{Chunk, Header};
+
+/// The highest format that this release reads and writes.
+pub const FORMAT: u32 = 1;
+
+/// The first line of a segment, which is never compressed or encrypted.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Envelope {
+    /// The version of the format.
+    pub format: u32,
+    /// Identifies the encryption key, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_id: Option<String>,
+    /// The salt of the segment's own key, in hexadecimal digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub salt: Option<String>,
+}
+
+/// The content of a segment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Segment {
+    /// Its header.
+    pub header: Header,
+    content: Vec<u8>,
+    header_size: usize,
+}
+
+impl Segment {
+    /// Parses a content that was decrypted and decompressed.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn parse(content: Vec<u8>) -> Result<Self, String> {
+        let (header, header_size): (Header, _) = first_line(&content)?;
+        let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
+        if listed != (content.len() - header_size) as u64 {
+            return Err("it has other bytes than its header lists".to_owned());
+        }
+        Ok(Self { header, content, header_size })
+    }
+
+    /// Returns the chunks with their bytes.
+    pub fn chunks(&self) -> impl Iterator<Item = (&Chunk, &[u8])> {
+        let mut rest = self.content.get(self.header_size..).unwrap_or_default();
+        self.header.chunks.iter().filter_map(move |chunk| {
+            let (bytes, later) = rest.split_at_checked(usize::try_from(chunk.length).ok()?)?;
+            rest = later;
+            Some((chunk, bytes))
+        })
+    }
+}
+
+/// Returns a value as a line of JSON.
+pub fn json_line(value: &impl Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(value).unwrap_or_default();
+    line.push(b'\n');
+    line
+}
+
+/// Parses the first line as JSON. Also returns its size in bytes.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn first_line<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), String> {
+    let line = bytes.split_inclusive(|byte| *byte == b'\n').next().filter(|line| line.ends_with(b"\n"));
+    let line = line.ok_or("it has no first line")?;
+    let value =
+        serde_json::from_slice(line).map_err(|error| format!("its first line is damaged: {error}"))?;
+    Ok((value, line.len()))
+}

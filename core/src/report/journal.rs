@@ -1,0 +1,189 @@
+//! The status of the continuous backup, with its condition, events and gauge.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+
+use super::transfer_runs::{EndedRun, ended_run, recorded_run};
+use super::types::{api_time, moment_of};
+use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period};
+use crate::api::{StatusReason, ValkeyClusterStatus};
+use crate::model::event::EventNote;
+use crate::model::transfer::journal::{JournalReport, Span};
+use crate::model::transfer::{
+    JournalRecord, RestoreReason, TransferKind, TransferResult, TransferState, Work,
+};
+use crate::model::{Moment, Snapshot, StepResult};
+use crate::plan::analysis::journal::{SILENT_MS, journal_report, journal_settings, too_old_version};
+use crate::resources::labels::transfer_pod_name;
+use crate::view::ClusterView;
+
+/// The milliseconds by which the last restorable time has to advance before the status is written for it.
+const SHOWN_STEP_MS: i64 = 30_000;
+/// The milliseconds beyond the interval for which writes may wait, as during a failover.
+const TOLERATED_LAG_MS: u64 = 15_000;
+
+const RECORDING: &str = "Recording";
+const STARTING: &str = "JournalStarting";
+
+/// Returns `status.backup.continuous` after this pass.
+pub(super) fn continuous_status(
+    s: &Snapshot,
+    done: &[StepResult],
+    previous: Option<&ValkeyClusterStatus>,
+) -> Option<ContinuousStatus> {
+    journal_settings(s)?;
+    let mut status =
+        previous.and_then(|previous| previous.backup.as_ref()?.continuous.clone()).unwrap_or_default();
+    let active = s.kubernetes.transfers.active_journal();
+    status.pod = active.map(|(turn, _)| transfer_pod_name(&s.desired.key.name, TransferKind::Journal(turn)));
+    let is_journal = |work: &Work| matches!(work, Work::Journal { .. });
+    if let Some(EndedRun { result: TransferResult::Failed(why), run, .. }) =
+        ended_run(s, done, is_journal, s.recorded.journal.run.as_ref())
+    {
+        (status.last_error, status.last_run) = (Some(why), Some(run));
+    } else if let Some(report) = journal_report(s).filter(|report| report.has_begun) {
+        // A failed Pod that is still there would count again.
+        if s.kubernetes.transfers.journals.iter().flatten().all(|pod| pod.result().is_none()) {
+            (status.last_error, status.last_run) = (None, None);
+        }
+        show_windows(&mut status, report);
+    }
+    Some(status)
+}
+
+/// The status has whole seconds, so windows are rounded inwards.
+fn show_windows(status: &mut ContinuousStatus, report: &JournalReport) {
+    let rounded = |window: &Span| (api_time(window.from.plus_ms(999)), api_time(window.until));
+    let windows: Vec<(Time, Time)> =
+        report.windows.iter().map(rounded).filter(|(from, until)| from <= until).collect();
+    // A new Pod has not read the backups yet.
+    let (Some((first, _)), Some((_, last))) = (windows.first(), windows.last()) else { return };
+    let pairs = windows.iter().zip(windows.iter().skip(1));
+    let gaps =
+        pairs.map(|((_, from), (until, _))| Period { from: from.clone(), until: until.clone() }).collect();
+    let flushes = report
+        .flushes
+        .iter()
+        .map(|flush| Flush { command: flush.command.clone(), before: flush.before.rfc_3339() });
+    let new = ContinuousStatus {
+        first_restorable_time: Some(first.clone()),
+        gaps,
+        flushes: flushes.collect(),
+        ..status.clone()
+    };
+    let shown = status.last_restorable_time.as_ref().map(moment_of);
+    let is_close = shown.is_some_and(|shown| (0..SHOWN_STEP_MS).contains(&moment_of(last).since(shown)));
+    if new != *status || !is_close || !report.is_whole {
+        *status = ContinuousStatus { last_restorable_time: Some(last.clone()), ..new };
+    }
+}
+
+/// Reads back what later passes need.
+pub(super) fn recorded_journal(status: &ValkeyClusterStatus) -> JournalRecord {
+    let Some(status) = status.backup.as_ref().and_then(|backup| backup.continuous.as_ref()) else {
+        return JournalRecord::default();
+    };
+    JournalRecord {
+        run: status.last_run.as_ref().map(recorded_run),
+        stored_until: status.last_restorable_time.as_ref().map(moment_of),
+    }
+}
+
+/// Returns the condition `ContinuousBackupReady`: whether it holds, its reason and its message.
+pub(super) fn journal_readiness(
+    v: &ClusterView<'_>,
+    status: &ContinuousStatus,
+    previous: Option<&ValkeyClusterStatus>,
+) -> (bool, String, String) {
+    let s = v.snapshot;
+    if let Some(why) = interruption(v, status) {
+        return (
+            false,
+            StatusReason::JournalInterrupted.to_string(),
+            format!("Writes are not being stored: {why}"),
+        );
+    }
+    if journal_report(s).is_some_and(|report| report.is_whole) {
+        return (true, RECORDING.to_owned(), "All writes are being stored".to_owned());
+    }
+    let is_running = |state: &TransferState| matches!(state, TransferState::Running(_));
+    let has_pod = s.kubernetes.transfers.journals.iter().flatten().any(|pod| is_running(&pod.state));
+    match previous.and_then(condition_in) {
+        // A failover, or a Pod that takes over from another, changes nothing.
+        Some(before) if has_pod && before.reason == RECORDING => {
+            (true, before.reason.clone(), before.message.clone())
+        }
+        _ => (
+            false,
+            STARTING.to_owned(),
+            "Writes are stored once the journal and a backup have begun".to_owned(),
+        ),
+    }
+}
+
+/// Returns why writes are not stored, unless the journal is only starting.
+fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String> {
+    let (s, pods) = (v.snapshot, &v.snapshot.kubernetes.transfers);
+    if let Some(old) = too_old_version(v) {
+        return Some(format!("Valkey {old} cannot replay a journal; set spec.image to 8.1 or newer"));
+    }
+    if let Some(TransferState::Pending(Some(problem))) = pods.active_journal().map(|(_, pod)| &pod.state) {
+        return Some(problem.clone());
+    }
+    if pods.contact.as_ref().is_some_and(|contact| contact.silent_ms >= SILENT_MS) {
+        return Some("the Pod of the journal does not reply to the operator on port 8080".to_owned());
+    }
+    let Some(report) = journal_report(s).filter(|report| report.has_begun || report.problem.is_some()) else {
+        return status.last_error.clone();
+    };
+    let interval_ms = journal_settings(s)?.journal_interval_ms?;
+    let is_late = report.lag_ms > u64::from(interval_ms) + TOLERATED_LAG_MS;
+    let has_worked = status.last_restorable_time.is_some();
+    match &report.wants_backup {
+        _ if report.problem.is_some() => report.problem.clone(),
+        _ if report.is_whole => is_late.then(|| "the storage is too slow for them".to_owned()),
+        Some(why) if has_worked => Some(format!("{why}, and waits for the next backup")),
+        None if is_late && !is_following_all(v, report) => {
+            Some("the journal cannot read every primary".to_owned())
+        }
+        Some(_) | None => None,
+    }
+}
+
+fn is_following_all(v: &ClusterView<'_>, report: &JournalReport) -> bool {
+    v.owned_slots().is_all() && v.responding_owners().all(|node| report.followed.contains(&node.id))
+}
+
+fn condition_in(status: &ValkeyClusterStatus) -> Option<&Condition> {
+    status.conditions.iter().find(|condition| condition.type_ == CONTINUOUS_BACKUP_READY)
+}
+
+/// Returns the event of a journal that has just been interrupted, or has begun to work.
+pub(super) fn journal_event(
+    status: &ValkeyClusterStatus,
+    previous: Option<&ValkeyClusterStatus>,
+) -> Option<EventNote> {
+    let (now, before) = (condition_in(status)?, previous.and_then(condition_in));
+    if now.reason == STARTING || before.is_some_and(|before| before.reason == now.reason) {
+        return None;
+    }
+    let warning = now.reason != RECORDING;
+    let reason = if warning { now.reason.clone() } else { "JournalRecording".to_owned() };
+    Some(EventNote { warning, reason, note: now.message.clone(), pod: None })
+}
+
+/// Returns the age in seconds of the oldest write that cannot be restored yet. Without a word from the Pod,
+/// that is any write since the last restorable time.
+pub(super) fn journal_lag(s: &Snapshot, status: &ValkeyClusterStatus) -> Option<i64> {
+    let continuous = status.backup.as_ref()?.continuous.as_ref()?;
+    // A new cluster has no writes of its own while it is loaded.
+    if s.recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create) {
+        return None;
+    }
+    let since: Moment = match journal_report(s).filter(|report| !report.windows.is_empty()) {
+        Some(report) => return i64::try_from(report.lag_ms / 1000).ok(),
+        None => moment_of(
+            continuous.last_restorable_time.as_ref().unwrap_or(&condition_in(status)?.last_transition_time),
+        ),
+    };
+    Some((s.now.since(since) / 1000).max(0))
+}

@@ -1,0 +1,392 @@
+//! Records random histories of a cluster, with failovers that lose writes, slots that move key by key, slow
+//! readers and Pods that crash. Whenever the power fails, a replay has every confirmed write.
+//!
+//! Each slot has one counter, and each command is one byte of a stream.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use valkey_cluster_core::model::lost_writes::StreamPosition;
+use valkey_cluster_core::model::transfer::journal::{
+    Base, Bookmark, Chunk, Header, Leg, Primary, Recorder, Routes, SegmentId, Snapshot, Start,
+};
+use valkey_cluster_core::model::{Moment, NodeId, Slots, Version};
+
+const SHARDS: usize = 3;
+/// The slots with a counter.
+const COUNTERS: u16 = 6;
+
+type Counters = BTreeMap<u16, u64>;
+/// Sets a counter, or deletes it.
+type Command = (u16, Option<u64>);
+
+#[derive(Default)]
+struct Shard {
+    id: String,
+    branch: Option<StreamPosition>,
+    stream: Vec<Command>,
+    /// The length of the stream that its replica has.
+    replicated: usize,
+    epoch: u64,
+    slots: Slots,
+}
+
+#[derive(Default)]
+struct Pod {
+    recorder: Recorder,
+    /// By replication id, the offset up to which it has read.
+    links: BTreeMap<String, u64>,
+    chunks: Vec<(Chunk, Vec<Command>)>,
+}
+
+struct History {
+    random: StdRng,
+    now: Moment,
+    shards: Vec<Shard>,
+    /// The slot that is being moved, its source and its target.
+    open: Option<(u16, usize, usize)>,
+    pod: Pod,
+    segments: Vec<(Header, Vec<Vec<Command>>)>,
+    backup: Option<(Base, Vec<Snapshot>, Vec<Counters>)>,
+    confirmed: Counters,
+    confirmations: usize,
+}
+
+fn apply(counters: &mut Counters, commands: &[Command]) {
+    for (slot, value) in commands {
+        match value {
+            Some(value) => counters.insert(*slot, *value),
+            None => counters.remove(slot),
+        };
+    }
+}
+
+fn state_of(commands: &[Command]) -> Counters {
+    let mut counters = Counters::new();
+    apply(&mut counters, commands);
+    counters
+}
+
+fn only(slot: u16) -> Slots {
+    [slot].into_iter().collect()
+}
+
+fn index(offset: u64) -> usize {
+    usize::try_from(offset).unwrap()
+}
+
+impl History {
+    fn new(seed: u64) -> Self {
+        let mut shards: Vec<Shard> = (0..SHARDS)
+            .map(|at| Shard { id: format!("{at}"), epoch: at as u64, ..Shard::default() })
+            .collect();
+        shards[0].slots = Slots::all().minus(&only(1));
+        shards[1].slots = only(1);
+        Self {
+            random: StdRng::seed_from_u64(seed),
+            now: Moment(0),
+            shards,
+            open: None,
+            pod: Pod::default(),
+            segments: Vec::new(),
+            backup: None,
+            confirmed: Counters::new(),
+            confirmations: 0,
+        }
+    }
+
+    fn owner_of(&self, slot: u16) -> usize {
+        self.shards.iter().position(|shard| shard.slots.contains(slot)).unwrap()
+    }
+
+    fn write(&mut self) {
+        let slot = self.random.random_range(0..COUNTERS);
+        let holder = match self.open {
+            Some((open, from, to))
+                if open == slot && !state_of(&self.shards[from].stream).contains_key(&slot) =>
+            {
+                to
+            }
+            _ => self.owner_of(slot),
+        };
+        let value = state_of(&self.shards[holder].stream).get(&slot).map_or(1, |value| value + 1);
+        self.shards[holder].stream.push((slot, Some(value)));
+    }
+
+    /// Opens a slot, moves its key, or closes it.
+    fn migrate(&mut self) {
+        let Some((slot, from, to)) = self.open else {
+            let (slot, to) = (self.random.random_range(0..COUNTERS), self.random.random_range(0..SHARDS));
+            self.open = Some((slot, self.owner_of(slot), to)).filter(|(_, from, to)| from != to);
+            return;
+        };
+        if let Some(value) = state_of(&self.shards[from].stream).get(&slot) {
+            self.shards[to].stream.push((slot, Some(*value)));
+            self.shards[from].stream.push((slot, None));
+        } else {
+            self.shards[from].slots = self.shards[from].slots.minus(&only(slot));
+            self.shards[to].slots = self.shards[to].slots.or(&only(slot));
+            self.shards[to].epoch = self.next_epoch();
+            self.open = None;
+        }
+        // `MIGRATE` and `SETSLOT` are not lost by a failover here.
+        for end in [from, to] {
+            self.shards[end].replicated = self.shards[end].stream.len();
+        }
+    }
+
+    fn next_epoch(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.epoch).max().unwrap() + 1
+    }
+
+    fn fail_over(&mut self, at: usize) {
+        let (epoch, shard) = (self.next_epoch(), &mut self.shards[at]);
+        let former = std::mem::replace(&mut shard.id, format!("{at}.{epoch}"));
+        shard.stream.truncate(shard.replicated);
+        self.pod.links.remove(&former);
+        self.pod.recorder.note_unlinked(&former, self.now);
+        (shard.epoch, shard.branch) =
+            (epoch, Some(StreamPosition { id: former, offset: shard.replicated as u64 }));
+    }
+
+    fn primary(&self, at: usize) -> Primary {
+        let (shard, node) = (&self.shards[at], |at: usize| NodeId::new(at.to_string()));
+        let outgoing = self.open.filter(|open| open.1 == at).map(|(slot, _, to)| (node(to), only(slot)));
+        let incoming = self.open.filter(|open| open.2 == at).map(|(slot, ..)| only(slot)).unwrap_or_default();
+        Primary {
+            node: node(at),
+            version: Version::new(9, 1, 0),
+            end: StreamPosition { id: shard.id.clone(), offset: shard.stream.len() as u64 },
+            branch: shard.branch.clone(),
+            backlog_from: Some((shard.stream.len() as u64).saturating_sub(12)),
+            epoch: shard.epoch,
+            slots: shard.slots.clone(),
+            outgoing: outgoing.into_iter().collect(),
+            is_empty: shard.slots.is_empty() && incoming.is_empty(),
+            incoming,
+        }
+    }
+
+    /// Observes the primaries one after another, while the cluster goes on. Some do not reply.
+    fn round(&mut self) {
+        let mut seen = Vec::new();
+        let first = self.random.random_range(0..SHARDS);
+        for at in (0..SHARDS).map(|at| (at + first) % SHARDS) {
+            seen.extend(self.random.random_bool(0.9).then(|| (at, self.primary(at))));
+            self.go_on();
+        }
+        let targets: BTreeSet<&NodeId> =
+            seen.iter().flat_map(|(_, primary)| primary.outgoing.keys()).collect();
+        let again = (0..SHARDS).map(|at| self.primary(at)).filter(|primary| targets.contains(&primary.node));
+        let is_linked = |primary: &Primary| self.pod.links.contains_key(&primary.end.id);
+        let again: Vec<Primary> = again.filter(is_linked).collect();
+        let (linked, new): (Vec<Primary>, _) =
+            seen.into_iter().map(|(_, primary)| primary).partition(is_linked);
+        self.pod.recorder.observe(&linked, &again, self.now);
+        for primary in new {
+            let from = self.pod.recorder.resume(&primary, self.now).unwrap();
+            self.pod.links.insert(primary.end.id.clone(), from);
+            self.pod.chunks.push((Chunk { id: primary.end.id, from, length: 0 }, Vec::new()));
+        }
+    }
+
+    fn go_on(&mut self) {
+        match self.random.random_range(0..4) {
+            0 => self.write(),
+            1 => self.migrate(),
+            _ => {}
+        }
+    }
+
+    fn read(&mut self, at: usize) {
+        let shard = &self.shards[at];
+        let Some(read) = self.pod.links.get_mut(&shard.id) else { return };
+        let (from, end) = (std::mem::replace(read, shard.stream.len() as u64), shard.stream.len() as u64);
+        self.pod.recorder.note_read(&shard.id, (end, end), &[]);
+        self.pod.chunks.push((
+            Chunk { id: shard.id.clone(), from, length: end - from },
+            shard.stream[index(from)..].to_vec(),
+        ));
+    }
+
+    fn store_segment(&mut self) {
+        self.pod.recorder.set_base(self.backup.as_ref().map(|(base, ..)| base.clone()));
+        let segment = SegmentId { run: String::new(), sequence: self.segments.len() as u64 };
+        let (chunks, commands) = std::mem::take(&mut self.pod.chunks).into_iter().unzip();
+        let bookmark = Bookmark { segment, at: self.now, ..Bookmark::default() };
+        let (header, confirmations) = self.pod.recorder.close_segment(bookmark, chunks);
+        self.segments.push((header, commands));
+        for shard in &self.shards {
+            let Some(offset) = confirmations.get(&shard.id) else { continue };
+            let written = &shard.stream[..index(*offset).min(shard.replicated)];
+            for (slot, value) in written.iter().filter_map(|(slot, value)| Some((*slot, (*value)?))) {
+                let known = self.confirmed.entry(slot).or_default();
+                self.confirmations += usize::from(value > *known);
+                *known = value.max(*known);
+            }
+        }
+    }
+
+    fn back_up(&mut self) {
+        let Some((last, _)) = self.segments.last() else { return };
+        let start = Start { bookmark: last.bookmark.clone(), is_extra: false };
+        let primaries = (0..SHARDS).map(|at| (at, self.primary(at))).filter(|(_, primary)| !primary.is_empty);
+        let snapshots: Vec<Snapshot> = primaries
+            .map(|(shard, primary)| Snapshot {
+                shard,
+                position: primary.end,
+                slots: primary.slots,
+                imported_slots: primary.incoming,
+            })
+            .collect();
+        // The snapshots are those of the replicas, which have caught up.
+        self.shards.iter_mut().for_each(|shard| shard.replicated = shard.stream.len());
+        let base =
+            Base { start, shards: snapshots.iter().map(|snapshot| snapshot.position.clone()).collect() };
+        self.backup =
+            Some((base, snapshots, self.shards.iter().map(|shard| state_of(&shard.stream)).collect()));
+    }
+
+    fn crash_pod(&mut self) {
+        let last = self.segments.last().map(|(header, _)| header);
+        self.pod = Pod { recorder: Recorder::after(last, self.now), ..Pod::default() };
+        self.pod.recorder.end_takeover(last);
+    }
+
+    /// Replays a leg from nothing but the backup and the segments.
+    fn play(&self, leg: &Leg, snapshots: &[Counters], first: usize) -> Counters {
+        let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
+        let (mut counters, mut next) =
+            (snapshot.map(|at| snapshots[at].clone()).unwrap_or_default(), leg.route.start());
+        for (chunk, commands) in
+            self.segments[first..].iter().flat_map(|(header, all)| header.chunks.iter().zip(all))
+        {
+            let is_next = |at: u64| {
+                leg.route
+                    .pieces
+                    .iter()
+                    .any(|piece| piece.id == chunk.id && (piece.from..piece.until).contains(&at))
+            };
+            while (chunk.from..chunk.end()).contains(&next) && is_next(next) {
+                if next >= leg.since {
+                    apply(&mut counters, &[commands[index(next - chunk.from)]]);
+                }
+                next += 1;
+            }
+        }
+        assert_eq!(next, leg.route.end(), "the segments lack a part of {leg:?}");
+        counters.retain(|slot, _| leg.slots.contains(*slot));
+        counters
+    }
+
+    /// Returns what a refill of all slots would have, and whether it would call itself complete.
+    fn refill(&self) -> Option<(Counters, bool)> {
+        let (base, snapshots, states) = self.backup.as_ref()?;
+        let (mut routes, first) = (Routes::new(snapshots, None), index(base.start.bookmark.segment.sequence));
+        self.segments[first..].iter().for_each(|(header, _)| routes.add(header));
+        let replay = routes.replay(&Slots::all());
+        let legs = replay.importers.iter().chain(&replay.owners);
+        Some((legs.flat_map(|leg| self.play(leg, states, first)).collect(), replay.behind.is_empty()))
+    }
+
+    /// Returns what the last segments say about a slot.
+    fn describe(&self, slot: u16) -> String {
+        let mut lines = vec![format!("{:?}", self.backup.as_ref().map(|(base, ..)| base))];
+        for (header, commands) in self.segments.iter().rev().take(6).rev() {
+            lines.push(format!("segment {}", header.bookmark.segment.sequence));
+            lines.extend(header.chunks.iter().zip(commands).map(|chunk| format!("  {chunk:?}")));
+            let claims = header.claims.iter().filter(|claim| claim.slots.contains(slot));
+            lines.extend(claims.map(|claim| {
+                format!("  {:?} {:?} {:?}", claim.at, claim.owner, (&claim.importer, claim.starts_over))
+            }));
+        }
+        lines.join("\n")
+    }
+
+    fn step(&mut self) {
+        self.now = self.now.plus_ms(20);
+        let shard = self.random.random_range(0..SHARDS);
+        match self.random.random_range(0..100) {
+            0..20 => self.go_on(),
+            20..40 => self.round(),
+            40..70 => self.read(shard),
+            70..82 => self.store_segment(),
+            82..94 => self.shards[shard].replicated = self.shards[shard].stream.len(),
+            94..97 => self.fail_over(shard),
+            97 => self.crash_pod(),
+            _ => self.back_up(),
+        }
+    }
+
+    /// Lets the journal read and store all of a cluster at rest.
+    fn catch_up(&mut self) {
+        self.now = self.now.plus_ms(20);
+        let all: Vec<Primary> = (0..SHARDS).map(|at| self.primary(at)).collect();
+        for primary in
+            all.iter().filter(|primary| !self.pod.links.contains_key(&primary.end.id)).collect::<Vec<_>>()
+        {
+            let from = self.pod.recorder.resume(primary, self.now).unwrap();
+            self.pod.links.insert(primary.end.id.clone(), from);
+        }
+        self.pod.recorder.observe(&all, &all, self.now);
+        (0..SHARDS).for_each(|at| self.read(at));
+        self.store_segment();
+    }
+
+    /// Also makes the backup that it asks for.
+    fn settle(&mut self) {
+        for _ in 0..4 {
+            self.catch_up();
+            if self.pod.recorder.needs_snapshot() {
+                self.back_up();
+            }
+        }
+    }
+}
+
+#[test]
+fn every_confirmed_write_survives_a_power_cut_at_any_time() {
+    let (seeds, mut confirmations) = (std::env::var("SEEDS").map_or(100, |text| text.parse().unwrap()), 0);
+    for seed in 0..seeds {
+        let mut history = History::new(seed);
+        for step in 0..400 {
+            history.step();
+            let Some((counters, _)) = history.refill() else { continue };
+            for (slot, value) in &history.confirmed {
+                assert!(
+                    counters.get(slot) >= Some(value),
+                    "seed {seed}, step {step}: slot {slot} lacks {value}\n{}",
+                    history.describe(*slot)
+                );
+            }
+        }
+        confirmations += history.confirmations;
+        history.settle();
+        let present: Counters = history.shards.iter().flat_map(|shard| state_of(&shard.stream)).collect();
+        assert!(history.pod.recorder.is_whole(), "seed {seed}: the journal does not recover");
+        assert_eq!(history.refill(), Some((present, true)), "seed {seed}");
+    }
+    assert!(confirmations as u64 > 10 * seeds, "only {confirmations} writes were confirmed");
+}
+
+#[test]
+fn a_shard_that_restarts_empty_does_not_continue_the_journal_even_for_a_new_pod() {
+    for crashes in [false, true] {
+        let mut history = History::new(0);
+        history.shards[1].stream.push((1, Some(7)));
+        history.settle();
+        history.pod.links.remove("1");
+        history.pod.recorder.note_unlinked("1", history.now);
+        if crashes {
+            history.crash_pod();
+        }
+        history.now = history.now.plus_ms(3_000);
+        history.shards[1] = Shard { id: "new".to_owned(), ..Shard::default() };
+        history.catch_up();
+        (history.shards[1].slots, history.shards[1].epoch) = (only(1), 9);
+        (0..2).for_each(|_| history.catch_up());
+        assert_eq!(history.refill(), Some((Counters::from([(1, 7)]), false)));
+        assert!(history.pod.recorder.needs_snapshot());
+    }
+}

@@ -1,0 +1,233 @@
+//! A client writes a history while the cluster goes through every kind of change. Restores to random times
+//! equal a second cluster that has had the same writes until then.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use k8s_openapi::jiff::Timestamp;
+use ledger::resp::key_slot;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::api::annotations::ROTATE;
+use valkey_cluster_operator::api::journal_status::ContinuousStatus;
+use valkey_cluster_operator::model::Moment;
+
+use super::steps::{
+    LIMIT, condition, contents_when_ready, delete_cluster, patch, wait_for_journal, write_durably,
+};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{cordon_worker, kill_server};
+use crate::harness::load::every_type::Contents;
+use crate::harness::load::pipelines::{Command, Pipelines};
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "the journal has no gap through a failover, an upgrade, scaling and a drain, and restores any time",
+    run: |context| run(context).boxed_local(),
+};
+
+const OLDER: &str = "docker.io/valkey/valkey:8.1.1";
+const NEWER: &str = "docker.io/valkey/valkey:9.1.2";
+const LIBRARY: &str = include_str!("point_in_time/step.lua");
+/// The keys of one step, after their hash tag.
+const KEYS: [&str; 10] =
+    ["last", "text", "list", "set", "sorted", "hash", "stream", "estimate", "session", "former"];
+/// The number of hash tags. Each change moves some of them.
+const TAGS: usize = 16;
+/// The pause after each step.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The times at which a step was the last one.
+type Period = (Moment, Moment);
+
+fn now() -> Moment {
+    Moment(Timestamp::now().as_millisecond())
+}
+
+async fn run(context: &TestContext) -> Result<()> {
+    for last_image in [OLDER, NEWER] {
+        let namespace = context.namespace().await?;
+        let bucket = BackupStorage::bucket(context, &namespace).await?;
+        let backup = json!({ "storage": bucket.spec, "continuous": true });
+        let spec = json!({ "shards": 2, "replicas": 1, "image": OLDER, "backup": backup });
+        let cluster = if last_image == NEWER {
+            context.apply_tls(&namespace, "demo", spec).await?
+        } else {
+            context.apply(&namespace, "demo", spec).await?
+        };
+        wait_for_journal(&cluster).await?;
+        load_library(&cluster).await?;
+        let is_changing = Cell::new(true);
+        let changes = change(context, &cluster, last_image).inspect(|_| is_changing.set(false));
+        let (result, periods) = futures::join!(changes, write_history(&cluster, &is_changing));
+        let periods = result.and(periods)?;
+        let status = continuous_status(&cluster.get().await?).context("it has no journal")?;
+        ensure!(status.gaps.is_empty() && bucket.backups()?.len() == 1, "there was a gap: {status:?}");
+        undo_a_flush(context, &cluster, &bucket, last_image).await?;
+        compare_random_times(context, (&namespace, &bucket, last_image), &periods).await?;
+        context.say(format_args!("{last_image}: 10 random times of {} steps equal the model", periods.len()));
+        context.clean().await?;
+    }
+    Ok(())
+}
+
+fn continuous_status(cr: &ValkeyCluster) -> Option<ContinuousStatus> {
+    cr.status.as_ref()?.backup.as_ref()?.continuous.clone()
+}
+
+async fn load_library(cluster: &Cluster) -> Result<()> {
+    cluster.ready(Instant::now(), LIMIT).await?;
+    for primary in cluster.primaries().await? {
+        Server::of_pod(cluster, &primary).await?.call(&["FUNCTION", "LOAD", LIBRARY]).await?;
+    }
+    Ok(())
+}
+
+async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result<()> {
+    let settle = async |shards| {
+        cluster.ready(Instant::now(), LIMIT).await?;
+        cluster.whole(shards, 1, LIMIT).await.map(drop)
+    };
+    let upgrade = json!({ "image": image, "resources": { "limits": { "memory": "256Mi" } } });
+    let members = cluster.uids().await?;
+    patch(cluster, json!({ "spec": upgrade })).await?;
+    eventually("all members to be replaced", LIMIT, async || {
+        ensure!(cluster.uids().await?.is_disjoint(&members), "some are left");
+        Ok(())
+    })
+    .await?;
+    settle(2).await?;
+    kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
+    settle(2).await?;
+    for shards in [4, 3] {
+        patch(cluster, json!({ "spec": { "shards": shards } })).await?;
+        settle(shards).await?;
+    }
+    patch(cluster, json!({ "metadata": { "annotations": { ROTATE: "1" } } })).await?;
+    let pod = eventually("the next Pod of the journal", LIMIT, async || {
+        let name = continuous_status(&cluster.get().await?)
+            .and_then(|status| status.pod)
+            .context("there is none")?;
+        ensure!(name.ends_with("-b"), "it is {name}");
+        cluster.pod_api().get(&name).await?.spec.and_then(|spec| spec.node_name).context("it has no worker")
+    });
+    let worker = pod.await?;
+    let cordon = cordon_worker(context, &worker).await?;
+    let own = format!("--pod-selector=app.kubernetes.io/instance={}", cluster.name);
+    context.kubectl(&["drain", &worker, &own, "--ignore-daemonsets", "--timeout=170s"]).await?;
+    settle(3).await?;
+    cordon.repair()
+}
+
+/// Returns the words of a step, and one of its keys.
+fn step(number: usize, soon: Moment) -> (Vec<String>, String) {
+    let keys = KEYS.map(|name| format!("{{{}}}{name}", number % TAGS));
+    let start = ["FCALL".to_owned(), "step".to_owned(), keys.len().to_string()];
+    let words = start.into_iter().chain(keys.clone()).chain([(number + 1).to_string(), soon.0.to_string()]);
+    (words.collect(), format!("{{{}}}", number % TAGS))
+}
+
+/// Writes one step after another, each in a transaction, until the changes are over.
+async fn write_history(cluster: &Cluster, goes_on: &Cell<bool>) -> Result<Vec<Period>> {
+    let mut periods = Vec::new();
+    while goes_on.get() {
+        eventually("a step to be confirmed", LIMIT, async || {
+            let (words, key) = step(periods.len(), now().plus_ms(20_000));
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            let mut pipelines = Pipelines::new(cluster, Duration::from_secs(15)).await?;
+            write_durably(&mut pipelines, &key, &[&["MULTI"], &words, &["EXEC"]]).await
+        })
+        .await?;
+        let from = now();
+        tokio::time::sleep(PAUSE).await;
+        periods.push((from, now().plus_ms(-1)));
+    }
+    Ok(periods)
+}
+
+async fn restore(
+    context: &TestContext,
+    place: (&str, &BackupStorage, &str),
+    shards: u16,
+    time: &str,
+) -> Result<Cluster> {
+    let (namespace, bucket, image) = place;
+    let backup = json!({ "storage": bucket.spec, "pointInTime": time });
+    let spec = json!({ "shards": shards, "image": image, "restore": { "backup": backup } });
+    context.apply(namespace, "past", spec).await
+}
+
+/// Flushes the cluster, and finds the way back with the plugin. The cluster is deleted then.
+async fn undo_a_flush(
+    context: &TestContext,
+    cluster: &Cluster,
+    bucket: &BackupStorage,
+    image: &str,
+) -> Result<()> {
+    let (before, place) = (Contents::of(cluster).await?, (cluster.namespace.as_str(), bucket, image));
+    for primary in cluster.primaries().await? {
+        Server::of_pod(cluster, &primary).await?.call(&["FLUSHALL"]).await?;
+    }
+    let flush = |cr: &ValkeyCluster| continuous_status(cr)?.flushes.pop();
+    cluster.says("the flush to be listed", LIMIT, |cr| flush(cr).is_some()).await?;
+    let time = flush(&cluster.get().await?).context("the flush is gone")?.before;
+    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
+    let (list, verified) =
+        (plugin.run(&["backup", "list", "demo"])?, plugin.run(&["backup", "verify", "demo"])?);
+    ensure!(
+        list.contains(&time) && verified.contains("segments of its journal are intact"),
+        "{list}\n{verified}"
+    );
+    context.say(format_args!("\n{list}\n{verified}\n{}", plugin.run(&["status", "demo"])?));
+    delete_cluster(context, cluster).await?;
+
+    let past = restore(context, place, 1, "2020-01-01T00:00:00Z").await?;
+    let names_windows = |cr: &ValkeyCluster| {
+        condition(cr, "Degraded").is_some_and(|c| c.message.contains("to a time from 20"))
+    };
+    past.says("the windows to be named", LIMIT, names_windows).await?;
+    patch(&past, json!({ "spec": { "restore": { "backup": { "pointInTime": time } } } })).await?;
+    before.equal(&contents_when_ready(&past).await?)?;
+    delete_cluster(context, &past).await
+}
+
+async fn compare_random_times(
+    context: &TestContext,
+    place: (&str, &BackupStorage, &str),
+    periods: &[Period],
+) -> Result<()> {
+    let model = context.apply(place.0, "model", json!({ "shards": 1, "image": place.2 })).await?;
+    load_library(&model).await?;
+    let (mut random, mut pipelines) =
+        (StdRng::seed_from_u64(context.seed()?), Pipelines::new(&model, LIMIT).await?);
+    let chosen: Vec<&Period> = periods.choose_multiple(&mut random, 10).collect();
+    ensure!(chosen.len() == 10, "the history has only {} steps", periods.len());
+    for (number, period) in periods.iter().enumerate() {
+        let (words, key) = step(number, now().plus_ms(20_000));
+        pipelines
+            .send(&[Command { slot: key_slot(&key), words: words.iter().map(String::as_str).collect() }])
+            .await?;
+        if chosen.contains(&period) {
+            let time = Moment(random.random_range(period.0.0..=period.1.0)).rfc_3339();
+            let past = restore(context, place, random.random_range(1..=3), &time).await?;
+            Contents::of(&model)
+                .await?
+                .equal(&contents_when_ready(&past).await?)
+                .with_context(|| format!("at {time}"))?;
+            Server::primary(&past, 0).await?.call(&["FUNCTION", "DELETE", "history"]).await?;
+            delete_cluster(context, &past).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! All workers lose their power under a write load. With a continuous backup, the cluster comes back by
+//! itself.
+
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use futures::future::{join, join_all};
+use ledger::resp::{Reply, key_slot};
+use serde_json::json;
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use super::steps::{LIMIT, contents_when_ready, filled_cluster, wait_for_journal, write_durably};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::{FaultGuard, cut_worker, power_off};
+use crate::harness::load::every_type::Contents;
+use crate::harness::load::pipelines::{Command, Pipelines};
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "all workers lose their power, and the cluster returns with every write that WAITAOF has confirmed",
+    run: |context| run(context).boxed_local(),
+};
+
+/// Hash tags, one for each of three shards.
+const TAGS: [&str; 3] = ["b", "c", "a"];
+/// The most time of writes that may be lost although they were acknowledged.
+const LOST: Duration = Duration::from_secs(2);
+/// Limit for a reply. A writer ends when its node is silent for so long.
+const SILENT: Duration = Duration::from_secs(12);
+
+/// The values of a counter that a client has seen, each with its time.
+type Acknowledged = RefCell<Vec<(i64, Instant)>>;
+
+async fn run(context: &TestContext) -> Result<()> {
+    let namespace = context.namespace().await?;
+    let bucket = BackupStorage::bucket(context, &namespace).await?;
+    let spec =
+        json!({ "shards": 3, "replicas": 1, "backup": { "storage": bucket.spec, "continuous": true } });
+    let cluster = filled_cluster(context, &namespace, spec).await?;
+    let typed = Contents::of(&cluster).await?;
+    for round in 0..context.times(1, 10) {
+        wait_for_journal(&cluster).await?;
+        // `WAITAOF` makes the journal store the other writes as well, so it has a pause in every second round.
+        cut_the_power(context, &cluster, round % 2 == 0).await?;
+        typed.are_in(&contents_when_ready(&cluster).await?)?;
+    }
+    wait_for_journal(&cluster).await.map(drop)
+}
+
+async fn cut_the_power(context: &TestContext, cluster: &Cluster, waits_to_the_end: bool) -> Result<()> {
+    let (sandbox, workers) = (context.sandbox("takes the power from all workers")?, context.workers().await?);
+    let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
+    let before = last_restore(&cluster.get().await?);
+    let counters: Vec<(String, bool, Acknowledged)> = (TAGS
+        .iter()
+        .flat_map(|tag| [(tag, true), (tag, false)]))
+    .map(|(tag, is_durable)| (format!("{{{tag}}}durable:{is_durable}"), is_durable, Acknowledged::default()))
+    .collect();
+    let most = if waits_to_the_end { usize::MAX } else { 10 };
+    let writers = counters
+        .iter()
+        .map(|(key, is_durable, seen)| count_up(cluster, key, is_durable.then_some(most), seen));
+    let cut = async {
+        eventually("all writers to write", LIMIT, async || {
+            let has_written = |(_, is_durable, seen): &(_, bool, Acknowledged)| {
+                seen.borrow().len() >= if *is_durable { 10 } else { 300 }
+            };
+            ensure!(counters.iter().all(has_written), "some have not");
+            Ok(())
+        })
+        .await?;
+        // Ending the processes of a worker takes a while, so all lose their network first.
+        let cables = workers.iter().map(|worker| cut_worker(sandbox, worker)).collect::<Result<Vec<_>>>()?;
+        let off = workers.iter().map(|worker| power_off(sandbox, worker)).collect::<Result<Vec<_>>>()?;
+        cables.into_iter().try_for_each(FaultGuard::repair).map(|()| off)
+    };
+    let (_, off) = join(join_all(writers), cut).await;
+    let began = Instant::now();
+    off?.into_iter().try_for_each(FaultGuard::repair)?;
+    let is_back = |cr: &ValkeyCluster| {
+        last_restore(cr) != before && cr.status.as_ref().is_some_and(|s| s.restore.is_none())
+    };
+    cluster.says("the cluster to be refilled", LIMIT, is_back).await?;
+    cluster.ready(began, LIMIT).await?;
+    let took = began.elapsed().as_secs_f64();
+    let restore = last_restore(&cluster.get().await?).context("the restore is gone from the status")?;
+    ensure!(restore.warning.is_none(), "the refill warns: {restore:?}");
+    let (confirmed, lost) = compare(cluster, &counters).await?;
+    context.say(format_args!(
+        "Ready {took:.1} s after the power returned; all {confirmed} confirmed writes are there, and {:.2} s of other writes were lost",
+        lost.as_secs_f64()
+    ));
+    ensure!(lost <= context.bound(LOST), "{lost:?} of writes were lost");
+    Ok(())
+}
+
+/// Increments a counter until its node is gone. With `durable`, at most so often, and with `WAITAOF`.
+async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, seen: &Acknowledged) -> Result<()> {
+    let mut pipelines = Pipelines::new(cluster, SILENT).await?;
+    while durable.is_none_or(|most| seen.borrow().len() < most) {
+        let replies = if durable.is_some() {
+            write_durably(&mut pipelines, key, &[&["INCR", key]]).await?
+        } else {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            pipelines.send(&[Command { slot: key_slot(key), words: vec!["INCR", key] }]).await?
+        };
+        seen.borrow_mut()
+            .push((replies.first().and_then(Reply::number).context("it was refused")?, Instant::now()));
+    }
+    Ok(())
+}
+
+/// Returns the number of confirmed writes, and the longest time of other writes that a counter has lost.
+async fn compare(cluster: &Cluster, counters: &[(String, bool, Acknowledged)]) -> Result<(usize, Duration)> {
+    let (mut pipelines, mut confirmed, mut lost) = (Pipelines::new(cluster, LIMIT).await?, 0, Duration::ZERO);
+    for (key, is_durable, seen) in counters {
+        let replies = pipelines.send(&[Command { slot: key_slot(key), words: vec!["GET", key] }]).await?;
+        let value: i64 =
+            replies.first().and_then(Reply::text).with_context(|| format!("{key} is gone"))?.parse()?;
+        let seen = seen.borrow();
+        let missing: Vec<&(i64, Instant)> =
+            seen.iter().filter(|(acknowledged, _)| *acknowledged > value).collect();
+        ensure!(
+            !is_durable || missing.is_empty(),
+            "{key} is {value}, and lacks {} confirmed writes",
+            missing.len()
+        );
+        confirmed += if *is_durable { seen.len() } else { 0 };
+        if let (Some((_, first)), Some((_, last))) = (missing.first(), missing.last()) {
+            lost = lost.max(*last - *first);
+        }
+    }
+    Ok((confirmed, lost))
+}

@@ -1,0 +1,283 @@
+//! The files of one cluster's journal.
+//!
+//! ```text
+//! journal/UID8/RUN/HUNDRED/SEQUENCE.seg
+//! journal/UID8/trims/RUN_SEQUENCE_TIME
+//! ```
+//!
+//! A folder has a hundred segments, so that the last one is found with a few requests, and old ones are
+//! deleted together.
+
+use std::io::{Read as _, Write as _};
+use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::mpsc::sync_channel;
+
+use ring::rand::{SecureRandom as _, SystemRandom};
+use valkey_cluster_core::model::transfer::journal::{Bookmark, Header, NeededSegments, SegmentId};
+use valkey_cluster_core::model::{ClusterKey, Moment};
+use valkey_cluster_core::protocol::segment::{Envelope, FORMAT, Segment, first_line, json_line};
+
+use super::Archive;
+use super::manifest::Encryption;
+use super::names::OF_UID;
+use crate::error::{Error, Result};
+use crate::parallel::map_parallel;
+
+/// The most bytes of streams in one segment.
+pub(crate) const LARGEST_SEGMENT: usize = 16 << 20;
+/// The most bytes that a segment may unpack to, with its header.
+const LARGEST_CONTENT: u64 = 128 << 20;
+/// The segments in one folder.
+const IN_FOLDER: u64 = 100;
+/// The level of zstd. A client may be waiting for the segment.
+const LEVEL: i32 = 1;
+/// How many damaged segments at the end of a run are passed over to find a header.
+const PASSED_OVER: u64 = 8;
+/// The memory of the Pod for each segment that is read at a time, in bytes.
+const MEMORY_OF_READ: u64 = 128 << 20;
+
+/// The words of the error for a segment whose key is gone.
+const UNKNOWN_KEY: &str = "a key that is not given";
+
+/// Consecutive segments of one run.
+pub(crate) type Stretch = (String, RangeInclusive<u64>);
+
+/// The journal of one cluster.
+pub(crate) struct Journal<'a> {
+    archive: &'a Archive,
+    root: String,
+}
+
+impl Archive {
+    pub(crate) fn journal_of(&self, cluster: &ClusterKey) -> Journal<'_> {
+        Journal {
+            archive: self,
+            root: format!("journal/{}", cluster.uid.chars().take(OF_UID).collect::<String>()),
+        }
+    }
+}
+
+impl Journal<'_> {
+    /// Returns the names of the runs, the oldest first.
+    pub(crate) fn runs(&self) -> Result<Vec<String>> {
+        let mut folders = self.archive.storage.list(&self.root)?.folders;
+        folders.retain(|name| number_of_run(name).is_some());
+        Ok(folders)
+    }
+
+    /// Returns the name for a run after these. It has a random part, because two Pods may start at once.
+    pub(crate) fn run_after(runs: &[String]) -> Result<String> {
+        let number = runs.last().and_then(|last| number_of_run(last)).unwrap_or(0) + 1;
+        let mut random = [0; 4];
+        SystemRandom::new()
+            .fill(&mut random)
+            .map_err(|_| Error::Refused("there are no random numbers".to_owned()))?;
+        Ok(format!("{number:08}-{}", hex::encode(random)))
+    }
+
+    fn path_of(&self, id: &SegmentId) -> String {
+        format!("{}/{}", self.root, name_of(id))
+    }
+
+    /// Returns the number of the last segment of a run, if it has one.
+    pub(crate) fn last_in(&self, run: &str) -> Result<Option<u64>> {
+        let (storage, run) = (&self.archive.storage, format!("{}/{run}", self.root));
+        for folder in storage.list(&run)?.folders.iter().rev() {
+            let files = storage.list(&format!("{run}/{folder}"))?.files;
+            if let Some(last) = files.iter().rev().find_map(|name| name.strip_suffix(".seg")?.parse().ok()) {
+                return Ok(Some(last));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the last header of these runs that can be read, and whether damaged segments follow it.
+    pub(crate) fn last_header(&self, runs: &[String]) -> Result<(Option<Header>, bool)> {
+        let mut is_damaged = false;
+        for run in runs.iter().rev() {
+            let Some(last) = self.last_in(run)? else { continue };
+            for sequence in (last.saturating_sub(PASSED_OVER)..=last).rev() {
+                match self.read(&SegmentId { run: run.clone(), sequence }) {
+                    Err(Error::Damaged(why)) => tracing::warn!(why, "passing over a segment"),
+                    read => return Ok((Some(read?.header), is_damaged)),
+                }
+                is_damaged = true;
+            }
+        }
+        Ok((None, is_damaged))
+    }
+
+    /// Returns the header after which a Pod continues. No replay gets past a segment that is damaged or whose
+    /// key is gone, so the header then has no stream to continue, and the next backup comes after a gap.
+    pub(crate) fn header_to_continue(&self, runs: &[String]) -> Result<Option<Header>> {
+        let readable = match self.last_header(runs) {
+            Ok((last, false)) => return Ok(last),
+            Ok((earlier, true)) => earlier,
+            Err(Error::Refused(why)) if why.contains(UNKNOWN_KEY) => None,
+            Err(error) => return Err(error),
+        };
+        let mut header = Header { tracks: Vec::new(), ..readable.unwrap_or_default() };
+        header.timeline.complete_until.get_or_insert_default();
+        Ok(Some(header))
+    }
+
+    /// Returns the file of a segment. `chunks` has the bytes that the header lists, in pieces of any size.
+    pub(crate) fn pack(&self, header: &Header, chunks: &[Vec<u8>]) -> Result<Vec<u8>> {
+        let (line, mut encoder) = (json_line(header), zstd::Encoder::new(Vec::new(), LEVEL)?);
+        encoder.include_checksum(true)?;
+        encoder.set_pledged_src_size(Some(
+            [&line].into_iter().chain(chunks).map(|bytes| bytes.len() as u64).sum(),
+        ))?;
+        [&line].into_iter().chain(chunks).try_for_each(|bytes| encoder.write_all(bytes))?;
+        let (mut content, mut envelope) =
+            (encoder.finish()?, Envelope { format: FORMAT, ..Envelope::default() });
+        if let Some(keys) = &self.archive.keys {
+            let (cipher, salt) = keys.new_cipher()?;
+            cipher.seal(0, &name_of(&header.bookmark.segment), &mut content)?;
+            (envelope.key_id, envelope.salt) = (Some(keys.encryption()?.key_id), Some(salt));
+        }
+        Ok([json_line(&envelope), content].concat())
+    }
+
+    pub(crate) fn write(&self, id: &SegmentId, file: Vec<u8>) -> Result<()> {
+        self.archive.storage.put(&self.path_of(id), file)
+    }
+
+    /// Reads a segment, and checks that it is as it was written.
+    pub(crate) fn read(&self, id: &SegmentId) -> Result<Segment> {
+        let path = self.path_of(id);
+        let damaged = |why: &dyn std::fmt::Display| Error::Damaged(format!("{path} is damaged: {why}"));
+        let file = self.archive.storage.get(&path)?;
+        let mut file = file.ok_or_else(|| Error::Damaged(format!("{path} is missing")))?.bytes;
+        let (envelope, size): (Envelope, _) = first_line(&file).map_err(|why| damaged(&why))?;
+        if envelope.format > FORMAT {
+            return Err(Error::Refused(format!(
+                "{path} has format {}, which a later release has written; upgrade the operator",
+                envelope.format
+            )));
+        }
+        let stored = file.get_mut(size..).unwrap_or_default();
+        let packed = match envelope.key_id {
+            None => &*stored,
+            Some(key_id) => {
+                let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
+                let cipher = keys.and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt)).ok_or_else(|| {
+                    Error::Refused(format!(
+                        "{path} is encrypted with {UNKNOWN_KEY}; put it into the Secret of storage.encryption.secretName"
+                    ))
+                })?;
+                cipher.open(0, &name_of(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
+            }
+        };
+        let mut content = Vec::new();
+        let unpacked = zstd::Decoder::with_buffer(packed)?.take(LARGEST_CONTENT).read_to_end(&mut content);
+        unpacked.map_err(|error| damaged(&error))?;
+        let segment = Segment::parse(content).map_err(|why| damaged(&why))?;
+        if segment.header.bookmark.segment != *id {
+            return Err(damaged(&format!("it is {}", segment.header.bookmark.segment)));
+        }
+        Ok(segment)
+    }
+
+    /// Returns the segments that should exist from `first` on, up to `last` or else to the end.
+    pub(crate) fn stretches(&self, first: &SegmentId, last: Option<&SegmentId>) -> Result<Vec<Stretch>> {
+        let end_of = |run: &String| match last {
+            Some(last) if last.run == *run => Ok(Some(last.sequence)),
+            _ => self.last_in(run),
+        };
+        let end = end_of(&first.run)?.unwrap_or(0).max(first.sequence);
+        let mut all = vec![(first.run.clone(), first.sequence..=end)];
+        for run in self.runs()? {
+            if run > first.run && last.is_none_or(|last| run <= last.run) {
+                all.extend(end_of(&run)?.map(|end| (run, 0..=end)));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Passes segments to `take` in their order, until it has enough. The next ones are read meanwhile.
+    pub(crate) fn read_all(
+        &self,
+        stretches: &[Stretch],
+        mut take: impl FnMut(&Segment) -> Result<ControlFlow<()>>,
+    ) -> Result<()> {
+        let at_a_time = usize::try_from(self.archive.memory_limit / MEMORY_OF_READ).unwrap_or(0).clamp(1, 16);
+        let mut ids = stretches
+            .iter()
+            .flat_map(|(run, range)| range.clone().map(|sequence| SegmentId { run: run.clone(), sequence }));
+        let (sender, batches) = sync_channel(0);
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                loop {
+                    let batch: Vec<SegmentId> = ids.by_ref().take(at_a_time).collect();
+                    // An error comes after the segments before it.
+                    let read = map_parallel(&batch, at_a_time, |id, _| Ok(self.read(id)));
+                    if batch.is_empty() || sender.send(read).is_err() {
+                        return;
+                    }
+                }
+            });
+            for batch in batches {
+                for segment in batch? {
+                    if take(&segment?)?.is_break() {
+                        return Ok(());
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the places from which segments may have been deleted.
+    pub(crate) fn trims(&self) -> Result<Vec<Bookmark>> {
+        let files = self.archive.storage.list(&format!("{}/trims", self.root))?.files;
+        Ok(files.iter().filter_map(|name| parse_trim(name)).collect())
+    }
+
+    pub(crate) fn add_trim(&self, trim: &Bookmark) -> Result<()> {
+        self.archive.storage.put(&self.path_of_trim(trim), b"\n".to_vec())
+    }
+
+    fn path_of_trim(&self, Bookmark { segment, at, .. }: &Bookmark) -> String {
+        format!("{}/trims/{}_{}_{}", self.root, segment.run, segment.sequence, at.0)
+    }
+
+    /// Deletes the folders in which no segment is needed, the oldest first.
+    pub(crate) fn delete_all_but(&self, needed: &NeededSegments) -> Result<()> {
+        let storage = &self.archive.storage;
+        for run in self.runs()? {
+            let (path, id) =
+                (format!("{}/{run}", self.root), |sequence| SegmentId { run: run.clone(), sequence });
+            if !needed.has_any(&id(0), &id(u64::MAX)) {
+                storage.delete_folder(&path)?;
+                continue;
+            }
+            for folder in storage.list(&path)?.folders {
+                let Ok(first) = folder.parse().map(|number: u64| number.saturating_mul(IN_FOLDER)) else {
+                    continue;
+                };
+                if !needed.has_any(&id(first), &id(first.saturating_add(IN_FOLDER - 1))) {
+                    storage.delete_folder(&format!("{path}/{folder}"))?;
+                }
+            }
+        }
+        let mut unused =
+            needed.trims.iter().filter(|trim| needed.starts.iter().all(|start| *start >= trim.segment));
+        unused.try_for_each(|trim| storage.delete(&self.path_of_trim(trim)))
+    }
+}
+
+/// Returns the path of a segment in the journal of its cluster.
+fn name_of(id: &SegmentId) -> String {
+    format!("{}/{:08}/{:010}.seg", id.run, id.sequence / IN_FOLDER, id.sequence)
+}
+
+fn number_of_run(name: &str) -> Option<u64> {
+    name.split_once('-').filter(|(digits, _)| digits.len() == 8)?.0.parse().ok()
+}
+
+fn parse_trim(name: &str) -> Option<Bookmark> {
+    let [run, sequence, at] = name.split('_').collect::<Vec<_>>()[..] else { return None };
+    let segment = SegmentId { run: run.to_owned(), sequence: sequence.parse().ok()? };
+    Some(Bookmark { segment, at: Moment(at.parse().ok()?), ..Bookmark::default() })
+}

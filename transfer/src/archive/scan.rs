@@ -1,0 +1,82 @@
+//! Reads the journal after a backup once, which checks every byte, and plans its replay.
+
+use std::ops::ControlFlow;
+
+use valkey_cluster_core::model::transfer::TransferPhase;
+use valkey_cluster_core::model::transfer::journal::{Header, NeededSegments, Replay, Routes, Start};
+use valkey_cluster_core::model::{Moment, Slots, Version};
+
+use super::journal::Stretch;
+use super::{Archive, Manifest};
+use crate::error::{Error, Result};
+use crate::progress::Progress;
+
+/// What the journal has after a backup.
+pub(crate) struct Scan {
+    pub(crate) replay: Replay,
+    /// The intact segments that the replay reads.
+    pub(crate) stretches: Vec<Stretch>,
+    /// The header of the last of them.
+    pub(crate) last: Option<Header>,
+    /// The newest Valkey that has written to them.
+    pub(crate) version: Option<Version>,
+    /// What is wrong with the next one.
+    pub(crate) damage: Option<String>,
+}
+
+impl Scan {
+    pub(crate) fn segments(&self) -> u64 {
+        self.stretches.iter().map(|(_, range)| range.end() - range.start() + 1).sum()
+    }
+
+    /// Returns the last time at which the intact segments have all slots.
+    pub(crate) fn complete_until(&self) -> Option<Moment> {
+        self.last.as_ref()?.timeline.complete_until
+    }
+
+    fn add(&mut self, header: &Header) {
+        let id = &header.bookmark.segment;
+        match self.stretches.last_mut() {
+            Some((run, range)) if *run == id.run => *range = *range.start()..=id.sequence,
+            _ => self.stretches.push((id.run.clone(), id.sequence..=id.sequence)),
+        }
+        let versions = header.tracks.iter().filter_map(|track| track.server_version.parse().ok());
+        self.version = self.version.max(versions.max());
+        self.last = Some(header.clone());
+    }
+}
+
+impl Archive {
+    /// Plans the replay of some slots up to `until`, or else up to the last stored write. It ends early at
+    /// a segment that is missing or damaged.
+    pub(crate) fn scan(
+        &self,
+        (manifest, start): (&Manifest, &Start),
+        (slots, until): (&Slots, Option<Moment>),
+        progress: &Progress,
+    ) -> Result<Scan> {
+        progress.begin(TransferPhase::Verifying, 0);
+        let (journal, first) = (self.journal_of(&manifest.cluster), &start.bookmark.segment);
+        let needed = NeededSegments { starts: Vec::new(), trims: journal.trims()? };
+        let stretches = journal.stretches(first, needed.end_after(first).map(|trim| &trim.segment))?;
+        let mut routes = Routes::new(&manifest.snapshots(), until);
+        let mut scan = Scan {
+            replay: Replay::default(),
+            stretches: Vec::new(),
+            last: None,
+            version: None,
+            damage: None,
+        };
+        let read = journal.read_all(&stretches, |segment| {
+            routes.add(&segment.header);
+            scan.add(&segment.header);
+            let has_passed = until.is_some() && scan.complete_until() > until;
+            Ok(if has_passed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        });
+        match read {
+            Err(Error::Damaged(why)) => scan.damage = Some(why),
+            read => read?,
+        }
+        Ok(Scan { replay: routes.replay(slots), ..scan })
+    }
+}

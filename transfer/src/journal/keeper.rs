@@ -1,0 +1,150 @@
+//! Watches the storage beside the main loop: for new backups, for the end of the former Pod, and for the
+//! beginning of the next one. Each look costs a request, so it looks often only while it expects something.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::ClusterKey;
+use valkey_cluster_core::model::transfer::journal::Base;
+
+use super::surroundings::{Event, Findings, Surroundings};
+use crate::archive::{Archive, BackupName};
+use crate::error::Result;
+
+/// Time between two checks of what is due.
+const TICK: Duration = Duration::from_millis(50);
+/// Time between two looks when something has just become expected. It grows with the wait.
+const SOON: Duration = Duration::from_millis(250);
+/// Time between two looks otherwise.
+const SELDOM: Duration = Duration::from_mins(1);
+/// How long the former Pod may take to store its last segment.
+const TAKEOVER: Duration = Duration::from_secs(20);
+
+/// What the main loop expects.
+#[derive(Default)]
+pub(super) struct Expectations {
+    /// It has stored a segment, which tells the former Pod to end.
+    pub(super) has_begun: AtomicBool,
+    /// It waits for a backup.
+    pub(super) backup: AtomicBool,
+    /// Another reader is at a primary, which may be the former Pod or the next one.
+    pub(super) has_rival: AtomicBool,
+}
+
+pub(super) struct Keeper {
+    pub(super) cluster: ClusterKey,
+    /// The run of this Pod.
+    pub(super) run: String,
+    pub(super) surroundings: Arc<dyn Surroundings>,
+    pub(super) expectations: Arc<Expectations>,
+    pub(super) events: Sender<Event>,
+}
+
+/// The times of one kind of look.
+#[derive(Default)]
+struct Pace {
+    last: Option<Instant>,
+    expected_since: Option<Instant>,
+}
+
+impl Pace {
+    fn is_due(&mut self, is_expected: bool) -> bool {
+        let now = Instant::now();
+        self.expected_since = is_expected.then(|| self.expected_since.unwrap_or(now));
+        let pause = self.expected_since.map_or(SELDOM, |since| ((now - since) / 20).clamp(SOON, SELDOM));
+        let is_due = self.last.is_none_or(|last| last + pause <= now);
+        if is_due {
+            self.last = Some(now);
+        }
+        is_due
+    }
+}
+
+impl Keeper {
+    /// Runs until the main loop has ended.
+    pub(super) fn run(self) {
+        let (mut backups, mut runs, mut takeover) = (Pace::default(), Pace::default(), Pace::default());
+        // The names in the folder at the last reading, without a backup that was running.
+        let mut known: Option<Vec<BackupName>> = None;
+        let (mut begun_at, mut has_taken_over, mut has_read) = (None, false, false);
+        while Arc::strong_count(&self.expectations) > 1 {
+            let expects = |flag: &AtomicBool| flag.load(SeqCst);
+            // In this order: the round before the first segment has looked for rivals.
+            let has_begun = expects(&self.expectations.has_begun);
+            let has_rival = expects(&self.expectations.has_rival);
+            if backups.is_due(expects(&self.expectations.backup) || !has_read) {
+                has_read |= self.attempt(|archive| self.look_for_backups(archive, &mut known));
+            }
+            if has_begun && !has_taken_over {
+                let has_waited = begun_at.get_or_insert_with(Instant::now).elapsed() > TAKEOVER;
+                if (!has_rival || has_waited) && takeover.is_due(true) {
+                    has_taken_over = self.attempt(|archive| self.take_over(archive));
+                }
+            }
+            if runs.is_due(has_rival) {
+                self.attempt(|archive| self.look_for_successor(archive));
+            }
+            std::thread::sleep(TICK);
+        }
+    }
+
+    /// Returns whether the look has succeeded.
+    fn attempt(&self, look: impl FnOnce(&Archive) -> Result<Option<Event>>) -> bool {
+        match self.surroundings.archive().and_then(|archive| look(&archive)) {
+            Ok(event) => event.is_none_or(|event| self.events.send(event).is_ok()),
+            Err(error) => {
+                tracing::warn!(%error, "failed to look into the storage");
+                false
+            }
+        }
+    }
+
+    fn look_for_backups(
+        &self,
+        archive: &Archive,
+        known: &mut Option<Vec<BackupName>>,
+    ) -> Result<Option<Event>> {
+        let names = archive.names()?;
+        if known.as_ref() == Some(&names) {
+            return Ok(None);
+        }
+        let newest = names.iter().rfind(|name| name.is_of(&self.cluster.uid));
+        let is_running = newest.is_some_and(|name| matches!(archive.manifest(&name.to_string()), Ok(None)));
+        let others: Vec<BackupName> =
+            names.iter().filter(|name| !is_running || Some(*name) != newest).cloned().collect();
+        if known.as_ref() == Some(&others) {
+            return Ok(None);
+        }
+        let catalog = archive.catalog()?;
+        let needed = catalog.needed_segments(&self.cluster, archive.journal_of(&self.cluster).trims()?);
+        let newest = catalog.made_by(&self.cluster).next();
+        let manifest = newest.map(|backup| archive.manifest(&backup.name)).transpose()?.flatten();
+        let sizes = manifest.iter().flat_map(|manifest| &manifest.shards).flat_map(|file| &file.slot_bytes);
+        let base_bytes = sizes.copied().fold(0, u64::saturating_add);
+        let base = manifest.and_then(|manifest| {
+            let shards = manifest.snapshots().into_iter().map(|snapshot| snapshot.position).collect();
+            Some(Base { start: manifest.journal?, shards })
+        });
+        *known = Some(others);
+        Ok(Some(Event::Found(Box::new(Findings { catalog, needed, base, base_bytes }))))
+    }
+
+    fn take_over(&self, archive: &Archive) -> Result<Option<Event>> {
+        let journal = archive.journal_of(&self.cluster);
+        let mut runs = journal.runs()?;
+        runs.retain(|run| *run < self.run);
+        Ok(Some(Event::TookOver(journal.header_to_continue(&runs)?.map(Box::new))))
+    }
+
+    fn look_for_successor(&self, archive: &Archive) -> Result<Option<Event>> {
+        let journal = archive.journal_of(&self.cluster);
+        for run in journal.runs()?.iter().filter(|run| **run > self.run) {
+            if journal.last_in(run)?.is_some() {
+                return Ok(Some(Event::Superseded));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,156 @@
+//! Keeps a connection to every node, so that a promoted replica is noticed at once. A node that does not
+//! reply holds up the others only once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::NodeId;
+
+use super::sighting::{Sighting, ask, read_reply};
+use super::surroundings::{Event, Surroundings};
+use crate::error::{Error, Result};
+use crate::node::Connection;
+
+/// How long a round waits for the replies.
+const REPLY: Duration = Duration::from_millis(250);
+/// The pause between two attempts to connect to an address.
+const REDIAL: Duration = Duration::from_millis(200);
+/// For how long an address is tried after a node has last listed it.
+const LISTED: Duration = Duration::from_secs(30);
+/// Time between two questions to a replica while all slots have their primaries.
+const OF_REPLICAS: Duration = Duration::from_millis(500);
+
+/// The nodes of the cluster, by their addresses.
+pub(super) struct Nodes {
+    surroundings: Arc<dyn Surroundings>,
+    events: Sender<Event>,
+    all: BTreeMap<String, Node>,
+    /// When any node has last replied.
+    pub(super) heard_at: Instant,
+    /// Why the last attempt to reach one has failed.
+    pub(super) last_error: Option<Error>,
+}
+
+struct Node {
+    state: State,
+    /// The id of its last reply, or else the one that it is listed with.
+    id: Option<NodeId>,
+    listed_at: Instant,
+}
+
+enum State {
+    Closed { retry_at: Instant },
+    Dialing,
+    Open { connection: Connection, ask_at: Instant },
+}
+
+impl Nodes {
+    pub(super) fn new(
+        seeds: impl Iterator<Item = String>,
+        surroundings: Arc<dyn Surroundings>,
+        events: Sender<Event>,
+    ) -> Self {
+        let now = Instant::now();
+        let all = seeds.map(|address| (address, Node::listed(now))).collect();
+        Self { surroundings, events, all, heard_at: now, last_error: None }
+    }
+
+    /// Takes the end of an attempt to connect.
+    pub(super) fn dialed(&mut self, address: &str, connection: Result<Connection>) {
+        let (Some(node), now) = (self.all.get_mut(address), Instant::now()) else { return };
+        node.state = match connection {
+            Ok(connection) => State::Open { connection, ask_at: now },
+            Err(error) => {
+                self.last_error = Some(error);
+                State::Closed { retry_at: now + REDIAL }
+            }
+        };
+    }
+
+    /// Returns the primaries that reply. With `is_searching`, every replica is asked whether it is one now.
+    pub(super) fn survey(&mut self, is_searching: bool) -> Vec<Sighting> {
+        let now = Instant::now();
+        let sightings = self.ask_where(|_, ask_at| is_searching || ask_at <= now);
+        self.dial();
+        sightings
+    }
+
+    /// Asks these primaries once more.
+    pub(super) fn ask_again(&mut self, ids: &BTreeSet<&NodeId>) -> Vec<Sighting> {
+        self.ask_where(|id, _| id.is_some_and(|id| ids.contains(id)))
+    }
+
+    fn ask_where(&mut self, is_due: impl Fn(Option<&NodeId>, Instant) -> bool) -> Vec<Sighting> {
+        let mut asked = Vec::new();
+        for node in self.all.values_mut() {
+            if let State::Open { connection, ask_at } = &mut node.state
+                && is_due(node.id.as_ref(), *ask_at)
+            {
+                let sent = ask(connection);
+                asked.push((node, sent));
+            }
+        }
+        let deadline = Instant::now() + REPLY;
+        let (mut sightings, mut listed, mut replied) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+        for (node, sent) in asked {
+            let State::Open { connection, ask_at } = &mut node.state else { continue };
+            let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+            let reply =
+                sent.and_then(|()| connection.set_read_limit(left)).and_then(|()| read_reply(connection));
+            let now = Instant::now();
+            match reply {
+                // With stable addresses, two of them lead to each node.
+                Ok(reply) if !replied.insert(reply.id.clone()) => {
+                    (node.id, node.state) = (Some(reply.id), State::Closed { retry_at: now });
+                }
+                Ok(reply) => {
+                    *ask_at = if reply.sighting.is_some() { now } else { now + OF_REPLICAS };
+                    (node.id, node.listed_at, self.heard_at) = (Some(reply.id), now, now);
+                    sightings.extend(reply.sighting);
+                    listed.extend(reply.listed.into_iter().map(|(id, address)| (address, id)));
+                }
+                Err(error) => {
+                    node.state = State::Closed { retry_at: now + REDIAL };
+                    self.last_error = Some(error);
+                }
+            }
+        }
+        let now = Instant::now();
+        for (address, id) in listed {
+            let node = self.all.entry(address).or_insert_with(|| Node::listed(now));
+            if !matches!(node.state, State::Open { .. }) {
+                (node.id, node.listed_at) = (Some(id), now);
+            }
+        }
+        sightings
+    }
+
+    fn dial(&mut self) {
+        let now = Instant::now();
+        self.all
+            .retain(|_, node| !matches!(node.state, State::Closed { .. }) || now < node.listed_at + LISTED);
+        let open = self.all.values().filter(|node| matches!(node.state, State::Open { .. }));
+        let reached: BTreeSet<NodeId> = open.filter_map(|node| node.id.clone()).collect();
+        for (address, node) in &mut self.all {
+            let is_due = matches!(node.state, State::Closed { retry_at } if retry_at <= now);
+            if !is_due || node.id.as_ref().is_some_and(|id| reached.contains(id)) {
+                continue;
+            }
+            node.state = State::Dialing;
+            let (address, surroundings, events) =
+                (address.clone(), Arc::clone(&self.surroundings), self.events.clone());
+            std::thread::spawn(move || {
+                let connection = surroundings.access().and_then(|access| Connection::open(&address, &access));
+                drop(events.send(Event::Dialed(address, connection)));
+            });
+        }
+    }
+}
+
+impl Node {
+    fn listed(now: Instant) -> Self {
+        Self { state: State::Closed { retry_at: now }, id: None, listed_at: now }
+    }
+}

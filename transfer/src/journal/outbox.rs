@@ -1,0 +1,131 @@
+//! Collects the pieces of all streams into segments, and stores one segment at a time on a thread of its own.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::transfer::journal::{Bookmark, Chunk, Confirmations, Header, Recorder};
+use valkey_cluster_core::model::{ClusterKey, Moment};
+
+use super::link::{Intake, Piece};
+use super::surroundings::Event;
+use crate::archive::LARGEST_SEGMENT;
+use crate::error::Result;
+
+/// The pause before a segment is sent again.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The bytes on their way to the storage.
+pub(super) struct Outbox {
+    intake: Arc<Intake>,
+    uploads: Sender<(Header, Vec<Vec<u8>>)>,
+    /// The pieces that are in no segment yet, each with the time of its arrival.
+    queue: VecDeque<(Instant, Piece)>,
+    queued_bytes: usize,
+    /// The next segment, with the totals before it.
+    next: Bookmark,
+    /// The segment that is being stored.
+    pub(super) upload: Option<Upload>,
+}
+
+/// A segment that is closed.
+pub(super) struct Upload {
+    pub(super) header: Header,
+    pub(super) confirmations: Confirmations,
+    pub(super) closed_at: Instant,
+    /// Whether a primary needed a snapshot then. The segment has its gap.
+    pub(super) needs_snapshot: bool,
+    /// When its first write arrived.
+    first_write: Option<Instant>,
+    memory: usize,
+}
+
+impl Outbox {
+    pub(super) fn new(cluster: ClusterKey, first: Bookmark, intake: Arc<Intake>) -> Self {
+        let (uploads, segments) = channel::<(Header, Vec<Vec<u8>>)>();
+        let shared = Arc::clone(&intake);
+        std::thread::spawn(move || {
+            for (header, chunks) in segments {
+                // Later segments are useless without this one.
+                while let Err(error) = store(&shared, &cluster, &header, &chunks) {
+                    tracing::warn!(%error, "failed to store a segment");
+                    if shared.events.send(Event::NotStored(error.to_string())).is_err() {
+                        return;
+                    }
+                    std::thread::sleep(RETRY);
+                }
+                drop(chunks);
+                drop(shared.events.send(Event::Stored));
+            }
+        });
+        Self { intake, uploads, queue: VecDeque::new(), queued_bytes: 0, next: first, upload: None }
+    }
+
+    pub(super) fn push(&mut self, piece: Piece) {
+        self.queued_bytes += piece.memory();
+        self.queue.push_back((Instant::now(), piece));
+    }
+
+    /// Whether enough bytes wait for a whole segment, or for a good part of the memory.
+    pub(super) fn is_full(&self) -> bool {
+        self.queued_bytes >= LARGEST_SEGMENT.min(self.intake.limit / 4)
+    }
+
+    /// Returns when the oldest write arrived that is not stored.
+    pub(super) fn oldest_write(&self) -> Option<Instant> {
+        self.upload.as_ref().and_then(|upload| upload.first_write).or_else(|| self.first_queued_write())
+    }
+
+    pub(super) fn first_queued_write(&self) -> Option<Instant> {
+        self.queue.iter().find(|(_, piece)| piece.last_write > 0).map(|(arrived, _)| *arrived)
+    }
+
+    /// Closes a segment with the oldest pieces, and begins to store it.
+    pub(super) fn close_segment(&mut self, recorder: &mut Recorder, at: Moment) -> &Header {
+        let (first_write, mut memory) = (self.first_queued_write(), 0);
+        let mut chunks: Vec<(Chunk, Vec<Vec<u8>>)> = Vec::new();
+        while let Some((_, piece)) = self.queue.pop_front_if(|_| memory < LARGEST_SEGMENT) {
+            memory += piece.memory();
+            let Piece { id, from, bytes, .. } = piece;
+            let length = bytes.len() as u64;
+            match chunks
+                .iter_mut()
+                .rfind(|(chunk, _)| chunk.id == id)
+                .filter(|(chunk, _)| chunk.end() == from)
+            {
+                Some((chunk, pieces)) => {
+                    chunk.length += length;
+                    pieces.push(bytes);
+                }
+                None => chunks.push((Chunk { id, from, length }, vec![bytes])),
+            }
+        }
+        self.queued_bytes -= memory;
+        let (chunks, pieces): (Vec<Chunk>, Vec<Vec<Vec<u8>>>) = chunks.into_iter().unzip();
+        self.next.segments += 1;
+        self.next.bytes += chunks.iter().map(|chunk| chunk.length).sum::<u64>();
+        let (header, confirmations) = recorder.close_segment(Bookmark { at, ..self.next.clone() }, chunks);
+        self.next.segment.sequence += 1;
+        drop(self.uploads.send((header.clone(), pieces.into_iter().flatten().collect())));
+        let (closed_at, needs_snapshot) = (Instant::now(), recorder.needs_snapshot());
+        &self
+            .upload
+            .insert(Upload { header, confirmations, closed_at, needs_snapshot, first_write, memory })
+            .header
+    }
+
+    /// Takes the news that the segment is stored, and returns it.
+    pub(super) fn take_stored(&mut self) -> Option<Upload> {
+        let upload = self.upload.take()?;
+        self.intake.waiting.fetch_sub(upload.memory, SeqCst);
+        Some(upload)
+    }
+}
+
+fn store(intake: &Intake, cluster: &ClusterKey, header: &Header, chunks: &[Vec<u8>]) -> Result<()> {
+    let archive = intake.surroundings.archive()?;
+    let journal = archive.journal_of(cluster);
+    journal.write(&header.bookmark.segment, journal.pack(header, chunks)?)
+}

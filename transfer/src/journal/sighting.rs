@@ -1,0 +1,116 @@
+//! Reads what the journal has to know of a node, with commands that the node executes together.
+
+use std::collections::BTreeMap;
+
+use valkey_cluster_core::model::fence::WriteCondition;
+use valkey_cluster_core::model::transfer::journal::{Primary, Replica, Replicas};
+use valkey_cluster_core::model::writes::{MAX_LAG, MIN_REPLICAS};
+use valkey_cluster_core::model::{NodeId, Slots};
+use valkey_cluster_core::protocol::{Direction, Flag, Info, NodeLine, Replication, parse_cluster_nodes};
+
+use crate::error::{Error, Result};
+use crate::node::{Connection, Value, address_of};
+
+/// A primary, as it has just described itself.
+pub(super) struct Sighting {
+    pub(super) address: String,
+    pub(super) primary: Primary,
+    pub(super) replicas: Replicas,
+    /// The number of its readers that are no replicas, such as the journal.
+    pub(super) readers: u64,
+    /// Whether it waits for its replicas before it ends.
+    pub(super) is_shutting_down: bool,
+    pub(super) clients: Clients,
+}
+
+/// What shows whether a client waits in `WAITAOF`.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Clients {
+    /// The clients in any blocking command.
+    pub(super) blocked: u64,
+    /// The calls of `WAITAOF` that have ended.
+    pub(super) waitaof_calls: u64,
+    /// The calls of `CLIENT KILL`, with which the operator renews the fence.
+    pub(super) kill_calls: u64,
+}
+
+/// The reply of any node.
+pub(super) struct Reply {
+    pub(super) id: NodeId,
+    /// The addresses of the nodes that it knows.
+    pub(super) listed: Vec<(NodeId, String)>,
+    /// `None` for a replica.
+    pub(super) sighting: Option<Sighting>,
+}
+
+/// Sends the commands in one packet, so that the offset and the slots are of one instant.
+pub(super) fn ask(node: &mut Connection) -> Result<()> {
+    let commands: [&[&str]; 3] = [
+        &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
+        &["CLUSTER", "NODES"],
+        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG],
+    ];
+    node.send_all(commands)
+}
+
+pub(super) fn read_reply(node: &mut Connection) -> Result<Reply> {
+    let info = Info::parse(&node.expect_reply()?.text())?;
+    let lines = parse_cluster_nodes(&node.expect_reply()?.text())?;
+    let words: Vec<String> = node.expect_reply()?.items().iter().map(Value::text).collect();
+    let settings = words.as_chunks::<2>().0.iter().cloned().map(<(_, _)>::from).collect();
+    let incomplete = || Error::Interrupted("its reply is incomplete".to_owned());
+    let own = lines.iter().find(|line| line.has_flag(Flag::Myself)).ok_or_else(incomplete)?;
+    let others = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
+    let listed = others.filter_map(|line| Some((line.id.clone(), address_of(line, node)?))).collect();
+    let Replication::Primary { replicas, .. } = info.replication()? else {
+        return Ok(Reply { id: own.id.clone(), listed, sighting: None });
+    };
+    let is_replica = |line: &NodeLine| line.primary.as_ref() == Some(&own.id) && !line.has_flag(Flag::Failed);
+    let online = replicas.iter().filter(|replica| replica.online);
+    let sighting = Sighting {
+        address: node.address().to_owned(),
+        primary: primary_of(own, &info)?,
+        replicas: Replicas {
+            online: online
+                .map(|line| Replica { offset: line.offset, lag_s: line.lag.max(0).unsigned_abs() })
+                .collect(),
+            has_any: lines.iter().any(is_replica),
+            condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
+        },
+        readers: info.count("connected_slaves").saturating_sub(replicas.len() as u64),
+        is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
+        clients: Clients {
+            blocked: info.count("blocked_clients"),
+            waitaof_calls: info.calls("waitaof"),
+            kill_calls: info.calls("client|kill"),
+        },
+    };
+    Ok(Reply { id: own.id.clone(), listed, sighting: Some(sighting) })
+}
+
+fn primary_of(own: &NodeLine, info: &Info) -> Result<Primary> {
+    let (mut outgoing, mut incoming) = (BTreeMap::<NodeId, Vec<u16>>::new(), Vec::new());
+    for open in &own.open_slots {
+        match open.direction {
+            Direction::Migrating => outgoing.entry(open.other.clone()).or_default().push(open.slot),
+            Direction::Importing => incoming.push(open.slot),
+        }
+    }
+    // The keys of a running atomic migration are not counted (measured on Valkey 9.1.2).
+    let has_keys = info.keys()? > 0 || info.count("mem_cluster_slot_import") > 0;
+    let history = info.write_history();
+    Ok(Primary {
+        node: own.id.clone(),
+        version: info.version()?,
+        end: history.end,
+        branch: history.branch,
+        backlog_from: info
+            .flag("repl_backlog_active")
+            .then(|| info.count("repl_backlog_first_byte_offset").saturating_sub(1)),
+        epoch: own.epoch,
+        is_empty: !has_keys && own.slots.is_empty() && own.open_slots.is_empty(),
+        slots: own.slots.clone(),
+        outgoing: outgoing.into_iter().map(|(target, slots)| (target, Slots::from_iter(slots))).collect(),
+        incoming: incoming.into_iter().collect(),
+    })
+}

@@ -1,0 +1,96 @@
+//! What is in the storage and what is wrong, as the report for the operator has it.
+
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::transfer::journal::{JournalReport, Recorder, Span};
+use valkey_cluster_core::model::{ClusterKey, Moment};
+
+use super::outbox::{Outbox, Upload};
+use super::surroundings::Findings;
+
+/// The time for one segment from which the storage counts as a problem.
+const SLOW: Duration = Duration::from_secs(5);
+/// A replay of so many times the size of the snapshot takes much longer than loading a new one.
+const REPLAY_FACTOR: u64 = 4;
+/// A replay of fewer bytes takes seconds, however small the snapshot is.
+const SHORT_REPLAY: u64 = 1 << 30;
+/// The number of segments whose requests take about a minute.
+const MANY_SEGMENTS: u64 = 10_000;
+
+/// What the journal has achieved.
+pub(super) struct Standing {
+    pub(super) cluster: ClusterKey,
+    pub(super) started_at: Moment,
+    /// The last segment of this Pod that is stored.
+    pub(super) stored: Option<Upload>,
+    /// `None` until the backups were read.
+    pub(super) findings: Option<Findings>,
+    /// Why the storage refuses the present segment.
+    pub(super) refusal: Option<String>,
+    /// Why a primary is not followed, if it is known.
+    pub(super) obstacle: Option<String>,
+}
+
+impl Standing {
+    /// Returns why a snapshot is needed. The storage has the gap by then, so that the snapshot comes after it.
+    pub(super) fn wanted_backup(&self, recorder: &Recorder) -> Option<&'static str> {
+        let (stored, findings) = self.stored.as_ref().zip(self.findings.as_ref())?;
+        if stored.needs_snapshot && recorder.needs_snapshot() {
+            let why = if findings.base.is_some() {
+                "the journal has a gap"
+            } else {
+                "the journal has no backup to begin with"
+            };
+            return Some(why);
+        }
+        let (first, last) = (&findings.base.as_ref()?.start.bookmark, &stored.header.bookmark);
+        if recorder.has_shrunk() {
+            return Some("the newest backup has more shards than the cluster");
+        }
+        let most_bytes = findings.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY);
+        let is_long = last.bytes.saturating_sub(first.bytes) > most_bytes
+            || last.segments.saturating_sub(first.segments) > MANY_SEGMENTS;
+        is_long.then_some("replaying the journal would take long")
+    }
+
+    pub(super) fn report(&self, recorder: &Recorder, outbox: &Outbox, now: Moment) -> JournalReport {
+        let timeline = self.stored.as_ref().map(|stored| &stored.header.timeline);
+        let windows = match (timeline, &self.findings) {
+            (Some(timeline), Some(found)) => found.catalog.windows(&self.cluster, timeline, &found.needed),
+            _ => Vec::new(),
+        };
+        let has_base =
+            self.stored.as_ref().is_some_and(|stored| !stored.needs_snapshot) && !windows.is_empty();
+        let is_whole = has_base && recorder.is_whole();
+        let lag_ms = if is_whole {
+            outbox
+                .oldest_write()
+                .map_or(0, |arrived| arrived.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
+        } else {
+            now.since(timeline.and_then(|all| all.complete_until).unwrap_or(self.started_at))
+                .max(0)
+                .unsigned_abs()
+        };
+        let is_listed = |before: Moment| windows.iter().any(|window: &Span| window.contains(before));
+        let flushes = timeline.iter().flat_map(|all| &all.flushes).filter(|flush| is_listed(flush.before));
+        let newest = self.findings.as_ref().and_then(|found| found.catalog.made_by(&self.cluster).next());
+        JournalReport {
+            has_begun: self.stored.is_some(),
+            is_whole,
+            followed: recorder.followed().cloned().collect(),
+            lag_ms,
+            problem: self.problem(outbox.upload.as_ref().map(|upload| upload.closed_at)),
+            wants_backup: self.wanted_backup(recorder).map(str::to_owned),
+            newest_backup: newest.map(|backup| backup.name.clone()),
+            backup_took_ms: newest.map_or(0, |backup| backup.finished_at.since(backup.started_at)),
+            flushes: flushes.cloned().collect(),
+            windows,
+        }
+    }
+
+    fn problem(&self, upload_since: Option<Instant>) -> Option<String> {
+        let is_slow = upload_since.is_some_and(|since| since.elapsed() > SLOW);
+        let slow = is_slow.then(|| "the storage is slow or does not answer".to_owned());
+        self.refusal.clone().or(slow).or_else(|| self.obstacle.clone())
+    }
+}

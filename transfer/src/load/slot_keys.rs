@@ -1,0 +1,86 @@
+//! Lists and deletes the keys of some slots. The slots of one shard of the source may share their new
+//! primaries with others.
+
+use valkey_cluster_core::model::Slots;
+
+use super::KeySet;
+use super::targets::{Targets, wait_for_replicas};
+use crate::error::Result;
+use crate::node::{Connection, Value};
+
+/// The slots whose keys are asked for at a time.
+const SLOTS_AT_A_TIME: usize = 64;
+/// The keys that are asked for in each of them.
+const KEYS_AT_A_TIME: usize = 200;
+
+impl Targets<'_> {
+    /// Returns all keys of a few slots.
+    pub(crate) fn list_keys(&self, slots: &Slots) -> Result<KeySet> {
+        let lists = self.on_each(|target, node| {
+            let mut found = Vec::new();
+            for database in node.info(&["keyspace"])?.used_databases() {
+                node.call(&["SELECT", &database.to_string()])?;
+                for slot in target.shard.slots.and(slots).iter() {
+                    let all =
+                        node.call(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &i32::MAX.to_string()])?;
+                    found.push((u64::from(database), names_in(&all).map(<[u8]>::to_vec).collect::<Vec<_>>()));
+                }
+            }
+            Ok(found)
+        })?;
+        let mut all = KeySet::new();
+        for (database, names) in lists.into_iter().flatten() {
+            all.entry(database).or_default().extend(names);
+        }
+        Ok(all)
+    }
+
+    /// Deletes the keys of these slots in one database, or else in all.
+    pub(crate) fn delete_keys(&self, slots: &Slots, database: Option<u64>) -> Result<()> {
+        let deleted = self.on_each(|target, node| {
+            let concerned = target.shard.slots.and(slots);
+            if concerned.is_empty() || target.interruption.get().is_some() {
+                return Ok(());
+            }
+            node.call(&["CLIENT", "IMPORT-SOURCE", "ON"])?;
+            let used = node.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
+            for number in used.filter(|number| database.is_none_or(|only| only == *number)) {
+                node.call(&["SELECT", &number.to_string()])?;
+                if concerned == target.shard.slots {
+                    node.call(&["FLUSHDB", "SYNC"])?;
+                } else {
+                    delete_by_slot(node, concerned.iter().collect())?;
+                }
+            }
+            wait_for_replicas(node)
+        });
+        deleted.map(drop)
+    }
+}
+
+fn delete_by_slot(node: &mut Connection, mut left: Vec<u16>) -> Result<()> {
+    while !left.is_empty() {
+        let slots = left.split_off(left.len().saturating_sub(SLOTS_AT_A_TIME));
+        let question = |slot: &u16| {
+            ["CLUSTER".to_owned(), "GETKEYSINSLOT".to_owned(), slot.to_string(), KEYS_AT_A_TIME.to_string()]
+        };
+        let questions: Vec<[String; 4]> = slots.iter().map(question).collect();
+        node.send_all(questions.iter().map(<[_; 4]>::as_slice))?;
+        let replies = slots.iter().map(|_| node.expect_reply()).collect::<Result<Vec<Value>>>()?;
+        let mut deletions = Vec::new();
+        for (slot, keys) in slots.iter().zip(&replies).filter(|(_, keys)| !keys.items().is_empty()) {
+            deletions.push([&b"DEL"[..]].into_iter().chain(names_in(keys)).collect::<Vec<_>>());
+            left.extend((keys.items().len() == KEYS_AT_A_TIME).then_some(slot));
+        }
+        node.send_all(deletions.iter().map(Vec::as_slice))?;
+        deletions.iter().try_for_each(|_| node.expect_reply().map(drop))?;
+    }
+    Ok(())
+}
+
+fn names_in(reply: &Value) -> impl Iterator<Item = &[u8]> {
+    reply
+        .items()
+        .iter()
+        .filter_map(|key| if let Value::Text(name) = key { Some(name.as_slice()) } else { None })
+}

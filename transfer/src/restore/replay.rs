@@ -1,0 +1,131 @@
+//! Repeats the writes of a journal on closed shards that have its snapshots.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use valkey_cluster_core::model::transfer::TransferPhase;
+use valkey_cluster_core::model::transfer::journal::{Chunk, Leg, Piece};
+use valkey_cluster_core::protocol::replication_stream::split_command;
+
+use crate::archive::{Journal, Scan};
+use crate::error::{Error, Result};
+use crate::load::{Routed, Router, Targets, Writer};
+use crate::progress::Progress;
+
+/// One leg that is being replayed.
+pub(super) struct Player<'a> {
+    leg: &'a Leg,
+    router: Router<'a>,
+    /// The offset of the next byte that it needs.
+    next: u64,
+    /// The beginning of a command that goes on in the next chunk.
+    unfinished: Vec<u8>,
+    /// The names of the commands without a key, which were left out.
+    keyless: BTreeSet<String>,
+}
+
+/// Replays these legs side by side. Returns the names of the commands that were left out.
+pub(super) fn replay(
+    (journal, scan): (&Journal<'_>, &Scan),
+    mut players: Vec<Player<'_>>,
+    targets: &Targets<'_>,
+    progress: &Progress,
+) -> Result<BTreeSet<String>> {
+    if players.iter().all(Player::has_ended) {
+        return Ok(BTreeSet::new());
+    }
+    progress.begin(TransferPhase::Replaying, scan.segments());
+    let mut writer = Writer::new(targets, 1, true);
+    journal.read_all(&scan.stretches, |segment| {
+        for (chunk, bytes) in segment.chunks() {
+            players.iter_mut().try_for_each(|player| player.take(chunk, bytes, targets, &mut writer))?;
+        }
+        writer.keep_alive()?;
+        progress.add_keys(1);
+        Ok(if players.iter().all(Player::has_ended) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        })
+    })?;
+    if let Some(player) = players.iter().find(|player| !player.has_ended()) {
+        return Err(Error::Damaged(format!("the journal lacks writes to the slots {}", player.leg.slots)));
+    }
+    writer.finish()?;
+    Ok(players.into_iter().flat_map(|player| player.keyless).collect())
+}
+
+impl<'a> Player<'a> {
+    pub(super) fn new(leg: &'a Leg, router: Router<'a>) -> Self {
+        Self { leg, router, next: leg.route.start(), unfinished: Vec::new(), keyless: BTreeSet::new() }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.next == self.leg.route.end() && self.unfinished.is_empty()
+    }
+
+    /// Repeats the commands of a chunk, as far as they are next on its route.
+    fn take(
+        &mut self,
+        chunk: &Chunk,
+        bytes: &[u8],
+        targets: &Targets<'_>,
+        writer: &mut Writer<'_>,
+    ) -> Result<()> {
+        let is_next = |piece: &&Piece| piece.id == chunk.id && (piece.from..piece.until).contains(&self.next);
+        let Some(piece) = self.leg.route.pieces.iter().find(is_next) else { return Ok(()) };
+        if !(chunk.from..chunk.end()).contains(&self.next) {
+            return Ok(());
+        }
+        let until = piece.until.min(chunk.end());
+        let place = |offset: u64| usize::try_from(offset - chunk.from).unwrap_or(usize::MAX);
+        let mut input = std::mem::take(&mut self.unfinished);
+        input.extend_from_slice(bytes.get(place(self.next)..place(until)).unwrap_or_default());
+        self.next = until;
+        let (mut rest, mut words, mut name) = (input.as_slice(), Vec::new(), Vec::new());
+        while let Some(size) =
+            split_command(rest, &mut words).map_err(|error| Error::Damaged(error.to_string()))?
+        {
+            name.clear();
+            name.extend(words.first().into_iter().flat_map(|word| word.iter().map(u8::to_ascii_uppercase)));
+            if until - rest.len() as u64 >= self.leg.since || name == b"SELECT" {
+                self.repeat(&name, &words, targets, writer)?;
+            }
+            rest = rest.get(size..).unwrap_or_default();
+        }
+        let used = input.len() - rest.len();
+        self.unfinished = if used == 0 { input } else { input.split_off(used) };
+        Ok(())
+    }
+
+    fn repeat(
+        &mut self,
+        name: &[u8],
+        words: &[&[u8]],
+        targets: &Targets<'_>,
+        writer: &mut Writer<'_>,
+    ) -> Result<()> {
+        if name == b"CLUSTER" {
+            // The other subcommands only accompany a migration, whose keys come and go as plain commands.
+            let flushed = flushed_slot(words).filter(|slot| self.router.slots().contains(*slot));
+            let Some(slot) = flushed else { return Ok(()) };
+            writer.flush()?;
+            return targets.delete_keys(&[slot].into_iter().collect(), None);
+        }
+        match self.router.apply(name, words, writer)? {
+            Routed::Done => {}
+            Routed::Flush(database) => {
+                writer.flush()?;
+                targets.delete_keys(self.router.slots(), database)?;
+            }
+            Routed::Keyless => drop(self.keyless.insert(name.escape_ascii().to_string())),
+        }
+        Ok(())
+    }
+}
+
+/// Returns the slot of a `CLUSTER FLUSHSLOT`.
+fn flushed_slot(words: &[&[u8]]) -> Option<u16> {
+    let [_, subcommand, slot, ..] = words else { return None };
+    str::from_utf8(slot).ok()?.parse().ok().filter(|_| subcommand.eq_ignore_ascii_case(b"FLUSHSLOT"))
+}

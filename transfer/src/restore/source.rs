@@ -1,0 +1,183 @@
+//! Chooses what a restore loads: a backup, and how much of the journal after it.
+
+use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog};
+use valkey_cluster_core::model::transfer::journal::{Span, Timeline};
+use valkey_cluster_core::model::transfer::{BackupChoice, Task};
+use valkey_cluster_core::model::{ClusterKey, Moment};
+
+use crate::archive::{Archive, Manifest, Scan};
+use crate::error::{Error, Result};
+use crate::progress::Progress;
+
+/// How many windows the refusal of a time names.
+const NAMED: usize = 8;
+
+/// How far a restore goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Extent {
+    /// It loads only the backup.
+    Snapshot,
+    /// It replays the journal up to this time.
+    Until(Moment),
+    /// It replays the journal up to the last stored write, if the backup has one.
+    LastWrite,
+}
+
+/// What is loaded.
+pub(super) struct Source<'a> {
+    pub(super) backup: &'a Backup,
+    pub(super) manifest: Manifest,
+    pub(super) scan: Option<Scan>,
+    pub(super) extent: Extent,
+}
+
+/// The backups of a folder, for one task.
+#[derive(Clone, Copy)]
+pub(super) struct Sources<'a> {
+    pub(super) task: &'a Task,
+    pub(super) archive: &'a Archive,
+    pub(super) catalog: &'a Catalog,
+    pub(super) progress: &'a Progress,
+}
+
+impl<'a> Sources<'a> {
+    /// Prepares to load this backup, or the one before it if only that leads to all writes. A snapshot of a
+    /// replica that was ahead of the next primary is a dead end.
+    pub(super) fn best_from(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
+        let source = self.open(backup, extent)?;
+        if !source.scan.as_ref().is_some_and(|scan| scan.damage.is_none() && !scan.replay.behind.is_empty()) {
+            return Ok(source);
+        }
+        let mut earlier =
+            self.catalog.made_by(&backup.cluster).skip_while(|other| other.name != backup.name).skip(1);
+        let Some(before) = earlier.next().filter(|before| before.lineage.id == backup.lineage.id) else {
+            return Ok(source);
+        };
+        let other = self.open(before, extent)?;
+        let is_whole =
+            other.scan.as_ref().is_some_and(|scan| scan.damage.is_none() && scan.replay.behind.is_empty());
+        let end_of = |source: &Source<'_>| source.scan.as_ref().and_then(Scan::complete_until);
+        Ok(if is_whole && end_of(&other) >= end_of(&source) { other } else { source })
+    }
+
+    fn open(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
+        let name = &backup.name;
+        let manifest = self.archive.manifest(name)?;
+        let manifest = manifest.ok_or_else(|| Error::Damaged(format!("backup {name} was deleted")))?;
+        let scan = |until| {
+            let start = manifest.journal.as_ref()?;
+            Some(self.archive.scan((&manifest, start), (&self.task.slots, until), self.progress))
+        };
+        let scan = match extent {
+            Extent::Snapshot => None,
+            Extent::Until(time) => scan(Some(time)),
+            Extent::LastWrite => scan(None),
+        };
+        Ok(Source { backup, scan: scan.transpose()?, manifest, extent })
+    }
+
+    /// Returns the newest backup whose window has this time, and the timeline of its journal.
+    ///
+    /// # Errors
+    /// If there is none, or if several clusters have one.
+    pub(super) fn backup_at(self, time: Moment, among: &BackupChoice) -> Result<(&'a Backup, Timeline)> {
+        let is_allowed = |backup: &&Backup| match among {
+            BackupChoice::Named(name) => backup.name == *name,
+            BackupChoice::LatestOfAny => true,
+            _ => backup.has_name_of(&self.task.cluster),
+        };
+        let allowed: Vec<&Backup> = self
+            .catalog
+            .newest_first()
+            .filter(is_allowed)
+            .filter(|backup| backup.journal.is_some())
+            .collect();
+        let mut clusters: Vec<&ClusterKey> = allowed.iter().map(|backup| &backup.cluster).collect();
+        clusters.sort();
+        clusters.dedup();
+        let (mut found, mut windows) = (Vec::new(), Vec::new());
+        for cluster in clusters {
+            let journal = self.archive.journal_of(cluster);
+            let timeline = journal.last_header(&journal.runs()?)?.0.unwrap_or_default().timeline;
+            let needed = self.catalog.needed_segments(cluster, journal.trims()?);
+            let own = allowed.iter().filter(|backup| backup.is_made_by(cluster));
+            let own: Vec<(&Backup, Span)> =
+                own.filter_map(|backup| Some((*backup, backup.window(&timeline, &needed)?))).collect();
+            windows.extend(own.iter().map(|(_, window)| *window));
+            found.extend(
+                own.iter().find(|(_, window)| window.contains(time)).map(|(backup, _)| (*backup, timeline)),
+            );
+        }
+        if found.len() > 1 {
+            let names: Vec<&str> = found.iter().map(|(backup, _)| backup.name.as_str()).collect();
+            return Err(Error::Refused(format!(
+                "several clusters in {} have data of {}; set spec.restore.backup.name to one of {}",
+                self.archive.folder,
+                time.rfc_3339(),
+                names.join(", ")
+            )));
+        }
+        found.pop().ok_or_else(|| self.outside_of(&Span::union(windows), time, among))
+    }
+
+    fn outside_of(self, windows: &[Span], time: Moment, among: &BackupChoice) -> Error {
+        let (time, folder) = (time.rfc_3339(), &self.archive.folder);
+        let subject = match among {
+            BackupChoice::Named(name) => format!("backup {name} in {folder}"),
+            _ => folder.clone(),
+        };
+        let newest: Vec<String> = windows.iter().rev().take(NAMED).rev().map(Span::to_string).collect();
+        Error::Refused(if newest.is_empty() {
+            format!(
+                "{time} cannot be restored, because {subject} has no continuous backup of this cluster; correct the name \
+                 or storage.path, or remove spec.restore.backup.pointInTime"
+            )
+        } else {
+            format!(
+                "{time} is outside the stored windows of {subject}; set spec.restore.backup.pointInTime to a time from {}",
+                newest.join(", or from ")
+            )
+        })
+    }
+}
+
+impl Source<'_> {
+    /// Returns why the replay would lack writes that the journal has had. `stored_until` is a time that it is
+    /// known to have reached.
+    pub(super) fn damage(&self, stored_until: Option<Moment>) -> Option<String> {
+        let scan = self.scan.as_ref()?;
+        let wanted = if let Extent::Until(time) = self.extent { Some(time) } else { stored_until };
+        let reached = scan.complete_until().max(Some(self.backup.finished_at));
+        let is_short = wanted.filter(|wanted| reached < Some(*wanted));
+        scan.damage
+            .clone()
+            .or(is_short.map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
+    }
+
+    /// Returns a sentence if the journal has a gap after the backup.
+    pub(super) fn gap(&self) -> Option<String> {
+        let scan = self.scan.as_ref().filter(|scan| !scan.replay.behind.is_empty())?;
+        Some(format!(
+            "the journal has a gap after backup {}, so the slots {} lack their last writes",
+            self.backup.name, scan.replay.behind
+        ))
+    }
+
+    /// Returns the time whose data the replay gives.
+    pub(super) fn replayed_until(&self) -> Option<Moment> {
+        let scan = self.scan.as_ref()?;
+        match self.extent {
+            Extent::Until(time) if scan.damage.is_none() => Some(time),
+            _ => scan.replay.last_write.max(scan.complete_until()).max(Some(self.backup.finished_at)),
+        }
+    }
+
+    /// Returns the last time that can be restored completely.
+    pub(super) fn last_whole_time(&self) -> Option<Moment> {
+        let (start, timeline) =
+            (self.manifest.journal.as_ref()?, &self.scan.as_ref()?.last.as_ref()?.timeline);
+        // A replay reads on until the segments have passed its time.
+        let until = timeline.window_of(start, self.backup.finished_at, None)?.until.plus_ms(-1);
+        (until >= self.backup.finished_at).then_some(until)
+    }
+}

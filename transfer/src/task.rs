@@ -1,0 +1,132 @@
+//! Runs a task with what its Pod has mounted.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::transfer::{Loaded, Storage, Task, TransferResult, Work};
+use valkey_cluster_core::resources::pod::transfer::{folder_of, folders};
+use valkey_cluster_core::resources::system_users::{
+    BACKUP_USER, EXPORTER_USER, JOURNAL_USER, REPLICATION_USER, RESTORE_USER, transfer_password,
+};
+
+use crate::archive::Archive;
+use crate::backup::back_up;
+use crate::error::{Error, Result};
+use crate::import::import;
+use crate::journal::{Surroundings, record_journal};
+use crate::mounts::Mounts;
+use crate::node::{Access, Login, Tls};
+use crate::progress::Progress;
+use crate::restore::restore;
+use crate::verify::verify;
+
+/// What the process of a Pod adds to its mounts.
+pub trait Process: Send + Sync {
+    /// Returns the present TLS configuration for the members.
+    ///
+    /// # Errors
+    /// If their certificate cannot be used.
+    fn members_tls(&self, mounts: &Mounts) -> Result<Tls>;
+    /// Returns the time by which it has to end, once it is asked to.
+    fn deadline(&self) -> Option<Instant>;
+}
+
+/// Does the work of a task.
+pub fn run_task(
+    task: &Task,
+    mounts: &Mounts,
+    process: Arc<dyn Process>,
+    progress: &Progress,
+) -> Result<TransferResult> {
+    let access = |user: &str| members_access(mounts, user, task.tls.then_some(&*process));
+    match &task.work {
+        Work::Backup { storage, keep, consistency } => {
+            let archive = mounts.archive(storage)?;
+            let (backup, _) = back_up(task, &access(BACKUP_USER)?, &archive, (keep, *consistency), progress)?;
+            Ok(TransferResult::BackedUp(backup))
+        }
+        Work::Verify { storage, name } => {
+            verify(&mounts.archive(storage)?, name, progress).map(TransferResult::Verified)
+        }
+        Work::Restore { storage, choice, may_be_missing } => {
+            let archive = mounts.archive(storage)?;
+            result_of_load(restore(
+                task,
+                &access(RESTORE_USER)?,
+                &archive,
+                (choice, *may_be_missing),
+                progress,
+            ))
+        }
+        Work::Import(server) => {
+            let source = (server.address.as_str(), &mounts.server_access(server)?);
+            result_of_load(import(task, &access(RESTORE_USER)?, source, &|| mounts.follows(), progress))
+        }
+        Work::Journal { storage, interval_ms, .. } => {
+            let (mounts, storage, opened) = (mounts.clone(), storage.clone(), Mutex::new(None));
+            let pod: Arc<dyn Surroundings> =
+                Arc::new(JournalPod { mounts, process, has_tls: task.tls, storage, opened });
+            record_journal(task, &pod, Duration::from_millis((*interval_ms).into()), progress)?;
+            Ok(TransferResult::Stopped)
+        }
+    }
+}
+
+/// The surroundings of the journal. The kubelet updates the files of Secrets while it runs.
+struct JournalPod {
+    mounts: Mounts,
+    process: Arc<dyn Process>,
+    has_tls: bool,
+    storage: Storage,
+    opened: Mutex<Option<OpenArchive>>,
+}
+
+struct OpenArchive {
+    archive: Arc<Archive>,
+    /// The files of the Secrets that it was opened with.
+    secrets: Vec<BTreeMap<String, Vec<u8>>>,
+    compared_at: Instant,
+}
+
+impl Surroundings for JournalPod {
+    fn access(&self) -> Result<Access> {
+        members_access(&self.mounts, JOURNAL_USER, self.has_tls.then_some(&*self.process))
+    }
+
+    fn archive(&self) -> Result<Arc<Archive>> {
+        let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(open) = opened.as_ref().filter(|open| open.compared_at.elapsed() < Duration::from_secs(1))
+        {
+            return Ok(Arc::clone(&open.archive));
+        }
+        let needs = self.storage.secrets();
+        let secrets: Vec<_> = needs.iter().map(|need| self.mounts.files(folder_of(need.purpose))).collect();
+        let archive = match opened.take().filter(|open| open.secrets == secrets) {
+            Some(unchanged) => unchanged.archive,
+            None => Arc::new(self.mounts.archive(&self.storage)?),
+        };
+        *opened = Some(OpenArchive { archive: Arc::clone(&archive), secrets, compared_at: Instant::now() });
+        Ok(archive)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.process.deadline()
+    }
+}
+
+/// A Pod that asks for another layout has not failed.
+fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
+    match load {
+        Err(Error::NeedsLayout(division)) => Ok(TransferResult::NeedsLayout(division)),
+        load => load.map(TransferResult::Loaded),
+    }
+}
+
+/// Returns how a user of the operator connects to the members; with TLS if `tls` is given.
+fn members_access(mounts: &Mounts, user: &str, tls: Option<&dyn Process>) -> Result<Access> {
+    let users = mounts.secret(folders::ACCESS, "of the system users");
+    let password = transfer_password(&users.text(REPLICATION_USER)?, &users.text(EXPORTER_USER)?);
+    let tls = tls.map(|process| process.members_tls(mounts)).transpose()?;
+    Ok(Access { login: Some(Login { user: user.to_owned(), password }), tls })
+}

@@ -1,0 +1,168 @@
+//! Compares the journal with a second replica, `WAITAOF` with one write to the storage, and a replay with
+//! `valkey-cli --pipe`. `just bench-transfer` runs it.
+
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::transfer::{Consistency, Task};
+use valkey_cluster_core::resources::pod::transfer::RETURN_BUFFERS;
+use valkey_cluster_transfer::archive::Archive;
+
+use super::confirmations::durable_increment;
+use crate::benchmark::{run_clients, transfer_in_child, write_sets};
+use crate::support::bucket::{Bucket, s3_bucket, s3_login, s3_storage};
+use crate::support::journal::{JournalPod, with_journal};
+use crate::support::{Cluster, back_up, call, clusters, connect, on_volume, valkey, wait_until};
+
+/// The test, which runs the Pod in a process of its own to measure its memory.
+const NAME: &str = "journal::benchmark::by_hand_the_journal_is_compared_with_a_replica_and_with_a_pipe";
+/// The settings of a member with a memory limit of about 4Gi.
+const SETTINGS: &str = "rdbcompression no\nhz 10\nclient-output-buffer-limit replica 512mb 0 0";
+/// The numbers of writes, and the bytes of each value.
+const DATA: [(usize, usize); 2] = [(1_000_000, 100), (100_000, 4000)];
+
+fn median(mut all: Vec<f64>) -> f64 {
+    all.sort_by(f64::total_cmp);
+    all[all.len() / 2]
+}
+
+fn archive_in(folder: &str) -> Archive {
+    Archive { memory_limit: 1 << 30, ..on_volume(folder.as_ref(), "backups") }
+}
+
+/// The Pod of the journal as a process.
+struct Process(Child);
+
+impl Process {
+    fn recording(cluster: &Cluster, folder: &str) -> Self {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command
+            .envs([RETURN_BUFFERS])
+            .env("JOURNAL", serde_json::to_string(&(cluster.task(), folder)).unwrap());
+        let command =
+            command.args([NAME, "--ignored", "--nocapture"]).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        BufReader::new(child.stderr.take().unwrap()).read_line(&mut String::new()).unwrap();
+        cluster.wait_for_forks();
+        back_up(&with_journal(cluster.task()), &archive_in(folder), Consistency::Shard).unwrap();
+        Self(child)
+    }
+
+    fn peak_mib(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.0.id())).unwrap();
+        status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse::<u64>().unwrap()
+            >> 10
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+fn wait_until_stored(cluster: &Cluster) {
+    for (primary, key) in cluster.primaries.iter().zip(["b", "c", "a"]) {
+        durable_increment(&mut connect(primary.addr()), key, "50000").expect("the journal has a gap");
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
+fn by_hand_the_journal_is_compared_with_a_replica_and_with_a_pipe() {
+    if let Ok(order) = std::env::var("JOURNAL") {
+        let (task, folder): (Task, String) = serde_json::from_str(&order).unwrap();
+        let pod = JournalPod::of_task(task, archive_in(&folder), Duration::from_secs(1));
+        wait_until("it asks for a backup", || pod.report().wants_backup.is_some());
+        eprintln!("ready");
+        loop {
+            std::thread::park();
+        }
+    }
+    println!(
+        "| data | writes: seconds, with a second replica, share | replay: seconds, of --pipe, share | peak memory after 1 and 5 runs |"
+    );
+    for (writes, size) in DATA {
+        let shapes = [(3, 1), (3, 1), (3, 0)];
+        let [journaled, mut replicated, target] =
+            clusters(shapes.map(|shape| Cluster::start(&valkey("9."), shape, SETTINGS)));
+        for shard in 0..3 {
+            replicated.add_primary();
+            let (id, new) = (
+                call(&replicated.primaries[shard], "CLUSTER MYID").text(),
+                replicated.primaries.pop().unwrap(),
+            );
+            call(&new, &format!("CLUSTER REPLICATE {id}"));
+            wait_until("it follows", || {
+                call(&new, "INFO replication").text().contains("master_link_status:up")
+            });
+            replicated.replicas.push(new);
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let (place, file) =
+            (folder.path().to_str().unwrap(), |shard: usize| folder.path().join(shard.to_string()));
+        (0..3).for_each(|shard| write_sets(shard, writes, size, &file(shard.into())));
+        let pipe = |cluster: &Cluster| {
+            run_clients(cluster, |shard, cli| cli.arg("--pipe").stdin(File::open(file(shard)).unwrap()))
+        };
+        let pod = Process::recording(&journaled, place);
+        wait_until_stored(&journaled);
+        let (mut own, mut bars, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..5 {
+            own.push(pipe(&journaled));
+            wait_until_stored(&journaled);
+            peaks.push(pod.peak_mib());
+            bars.push(pipe(&replicated));
+            replicated.client().run("INCR b; WAIT 2 0");
+        }
+        drop((pod, journaled, replicated));
+        let piped: f64 = (0..5).map(|_| pipe(&target)).sum();
+        target.call_all("FLUSHALL SYNC");
+        let (replayed, replay_peak) = transfer_in_child("restore", &target.task(), place);
+        let (own, bar) = (median(own), median(bars));
+        println!(
+            "| {writes} × {size} B | {own:.2}, {bar:.2}, {:.2} | {replayed:.2}, {piped:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
+            bar / own,
+            piped / replayed,
+            peaks[0],
+            peaks[4]
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn by_hand_waitaof_is_compared_with_one_write_to_the_storage() {
+    println!("| latency of the bucket | clients | WAITAOF | one write | ratio |");
+    for delay_ms in [0, 20] {
+        let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 1), SETTINGS)]);
+        let bucket = Bucket::start(move |_| {
+            std::thread::sleep(Duration::from_millis(delay_ms));
+            None
+        });
+        let open = || s3_login().open(&s3_storage(s3_bucket(&bucket.endpoint))).unwrap();
+        let (_pod, archive) = (JournalPod::recording(&cluster, open()), open());
+        let milliseconds = |mut work: Box<dyn FnMut() + '_>| {
+            let timed = |_| {
+                let began = Instant::now();
+                work();
+                began.elapsed().as_secs_f64() * 1000.0
+            };
+            median((0..200).map(timed).collect())
+        };
+        let bar = milliseconds(Box::new(|| archive.storage.put("probe", vec![0; 1000]).unwrap()));
+        for clients in [1, 16] {
+            let client = || {
+                let mut node = connect(cluster.primaries[0].addr());
+                milliseconds(Box::new(move || assert!(durable_increment(&mut node, "b", "50000").is_some())))
+            };
+            let own = std::thread::scope(|scope| {
+                let threads: Vec<_> = (0..clients).map(|_| scope.spawn(client)).collect();
+                median(threads.into_iter().map(|thread| thread.join().unwrap()).collect())
+            });
+            println!("| {delay_ms} ms | {clients} | {own:.1} ms | {bar:.1} ms | {:.2} |", own / bar);
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! What `WAITAOF` confirms survives, and the reader never stands in for a replica or slows a client.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use testkit::valkey::Server;
+use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::transfer::{BackupChoice, Task};
+use valkey_cluster_transfer::archive::Archive;
+use valkey_cluster_transfer::{Connection, Error, Value};
+
+use crate::support::journal::{JournalPod, now, restore_at, with_journal};
+use crate::support::{
+    Cluster, Folder, assert_equal, assert_refused, beside, call, clusters, connect, contents, count, restore,
+    restore_choosing, valkey, wait_until,
+};
+
+/// Longer than any test, so that only `WAITAOF` makes the journal store a write.
+const NEVER: Duration = Duration::from_hours(1);
+
+/// Increments a counter, and returns its value if the journal confirms it within so many milliseconds.
+pub(super) fn durable_increment(node: &mut Connection, key: &str, limit_ms: &str) -> Option<i64> {
+    let Value::Number(value) = node.call(&["INCR", key]).ok()? else { return None };
+    let confirmed = node.call(&["WAITAOF", "0", "1", limit_ms]).ok()?;
+    (confirmed.items()[1] == Value::Number(1)).then_some(value)
+}
+
+fn is_confirmed(primary: &Server, limit_ms: &str) -> bool {
+    durable_increment(&mut connect(primary.addr()), "{b}count", limit_ms).is_some()
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn confirmed_writes_survive_the_loss_of_all_nodes_and_of_the_pod() {
+    let [mut source, target] =
+        clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::start(&source, folder.plain(), NEVER);
+    wait_until("the journal has begun", || pod.report().has_begun);
+    assert!(!is_confirmed(&source.primaries[0], "300"), "there is no backup yet");
+    pod.back_up_on_request();
+    let (mut node, seen) = (connect(source.primaries[0].addr()), AtomicUsize::new(0));
+    let write = |_: &dyn Fn() -> bool| {
+        std::iter::from_fn(|| durable_increment(&mut node, "{b}count", "30000"))
+            .inspect(|_| {
+                seen.fetch_add(1, SeqCst);
+            })
+            .last()
+    };
+    let (confirmed, ()) = beside(write, || {
+        wait_until("writes are confirmed", || seen.load(SeqCst) > 50);
+        drop(pod);
+        source.primaries.iter_mut().chain(&mut source.replicas).for_each(Server::kill);
+    });
+    restore(&target.task(), &folder.plain()).unwrap();
+    assert!(target.client().run("GET {b}count").text().parse().ok() >= confirmed);
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_write_that_no_replica_has_is_not_confirmed_and_is_cut_off_by_a_failover() {
+    let [mut source, target] =
+        clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    source.replicas[0].signal("STOP");
+    // More than the sockets hold, so that the replica never gets the rest.
+    source.client().run(&format!("SET {{b}}lost {}", "x".repeat(48 << 20)));
+    assert!(!is_confirmed(&source.primaries[0], "300"));
+    pod.wait_until_stored();
+    source.primaries[0].kill();
+    source.replicas[0].signal("CONT");
+    call(&source.replicas[0], "CLUSTER FAILOVER TAKEOVER");
+    std::mem::swap(&mut source.primaries[0], &mut source.replicas[0]);
+    wait_until("the new primary confirms", || {
+        durable_increment(&mut connect(source.primaries[0].addr()), "{b}after", "300").is_some()
+    });
+    assert_eq!(source.client().run("GET {b}count").text(), "1");
+    assert_eq!(pod.report().wants_backup, None);
+    restore(&target.task(), &folder.plain()).unwrap();
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn the_reader_is_no_replica_for_wait_for_min_replicas_or_for_a_shutdown() {
+    let [mut source] = clusters([Cluster::start(&valkey("9."), (1, 1), "shutdown-timeout 600")]);
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, folder.plain());
+    assert_eq!(source.client().run("INCR a; WAIT 2 200"), Value::Number(1));
+    source.replicas[0].kill();
+    source.call_all("CONFIG SET min-replicas-to-write 1");
+    let is_refused = || {
+        connect(source.primaries[0].addr())
+            .call(&["INCR", "a"])
+            .is_err_and(|e| e.to_string().contains("NOREPLICAS"))
+    };
+    wait_until("writes are refused", is_refused);
+    wait_until("the reason is reported", || {
+        pod.report().problem.is_some_and(|why| why.contains("lacks replicas"))
+    });
+    assert!(is_refused() && count(&source.primaries[0], "connected_slaves") == 0);
+    source.call_all("CONFIG SET min-replicas-to-write 0");
+    pod.wait_until_stored();
+    assert_eq!(pod.report().windows.len(), 1);
+    source.primaries[0].signal("TERM");
+    wait_until("the server has ended", || source.primaries[0].poll_exit().is_some());
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn an_absent_storage_leaves_a_gap_that_a_backup_closes() {
+    let small = "repl-backlog-size 1mb";
+    let [source, target] =
+        clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, small)));
+    let (folder, is_absent) = (Folder::new(), Arc::new(AtomicBool::new(false)));
+    let seen = Arc::clone(&is_absent);
+    let storage = folder.with_hook(move |_| {
+        if seen.load(SeqCst) { Err(Error::Unreachable("it is away".into())) } else { Ok(()) }
+    });
+    let pod = JournalPod::recording(&source, storage);
+    source.client().run("SET {b}early 1");
+    pod.wait_until_stored();
+    let (early, before) = (now(), contents(&source));
+    pod.wait_until_stored();
+    is_absent.store(true, SeqCst);
+    assert!(!is_confirmed(&source.primaries[0], "300"));
+    let value = "v".repeat(100_000);
+    while count(&source.primaries[0], "connected_slaves") > 0 {
+        source.client().call(&["SET", "{b}large", &value]);
+    }
+    for _ in 0..20 {
+        source.client().call(&["SET", "{b}large", &value]);
+    }
+    let missed = now();
+    wait_until("the reason is reported", || pod.report().problem.as_deref() == Some("it is away"));
+    is_absent.store(false, SeqCst);
+    wait_until("the gap is reported", || {
+        pod.report().wants_backup.as_deref() == Some("the journal has a gap")
+    });
+    let lacking = restore(&target.task(), &folder.plain()).unwrap();
+    assert!(!lacking.is_complete && lacking.warning.unwrap().contains("has a gap"));
+    assert!(!is_confirmed(&source.primaries[0], "300"), "no snapshot leads to this write");
+
+    pod.back_up_on_request();
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    pod.wait_until_stored();
+    let windows = pod.report().windows;
+    assert_eq!(windows.len(), 2);
+    assert_refused(restore_at(&target, &folder.plain(), missed), &windows[0].to_string());
+    restore_at(&target, &folder.plain(), early).unwrap();
+    assert_equal(&target, &before);
+    assert!(restore(&target.task(), &folder.plain()).unwrap().is_complete);
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_planned_replacement_needs_no_backlog_and_a_crash_continues_from_it() {
+    let [source, target] = clusters(
+        [(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "repl-backlog-size 16kb")),
+    );
+    let folder = Folder::new();
+    let first = JournalPod::start(&source, folder.plain(), NEVER);
+    first.back_up_on_request();
+    let value = "v".repeat(1000);
+    (0..500).for_each(|_| drop(source.client().call(&["APPEND", "{b}text", &value])));
+    first.terminate();
+    let second = JournalPod::start(&source, folder.plain(), NEVER);
+    first.join().unwrap();
+    second.wait_until_whole();
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    drop(second);
+    source.client().run("INCR {b}meanwhile");
+    let third = JournalPod::start(&source, folder.plain(), NEVER);
+    third.wait_until_whole();
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    assert_eq!(third.report().windows.len(), 1);
+    assert!(restore(&target.task(), &folder.plain()).unwrap().is_complete);
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_lost_shard_is_refilled_while_the_others_are_still_recorded() {
+    let [mut source, target] =
+        clusters([(2, 0), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
+    let folder = Folder::new();
+    let _pod = JournalPod::recording(&source, folder.plain());
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    source.primaries[0].kill();
+    assert!(durable_increment(&mut connect(source.primaries[1].addr()), "{a}count", "30000").is_some());
+    let task = with_journal(Task { slots: Slots::share(0, 2), ..target.task() });
+    let loaded = restore_choosing(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap();
+    assert_eq!((loaded.keys, loaded.warning), (1, None));
+}

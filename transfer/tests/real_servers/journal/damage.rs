@@ -1,0 +1,182 @@
+//! A journal that is damaged, trimmed or old never gives less than was asked for without saying so.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, JournalLink, LATEST, Retention, Task};
+use valkey_cluster_transfer::archive::{Archive, Keys};
+use valkey_cluster_transfer::{Progress, verify};
+
+use super::confirmations::durable_increment;
+use crate::support::journal::{JournalPod, now, restore_at, with_journal};
+use crate::support::{
+    Cluster, Folder, KEY, assert_equal, assert_refused, back_up_keeping, clusters, connect, contents, fill,
+    fill_newer, on_volume, restore, restore_choosing, valkey,
+};
+
+/// Returns all segments below a folder, in their order.
+fn segments_in(folder: &Path) -> Vec<PathBuf> {
+    let mut all = Vec::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            all.extend(segments_in(&path));
+        } else if path.extension().is_some_and(|extension| extension == "seg") {
+            all.push(path);
+        }
+    }
+    all.sort();
+    all
+}
+
+/// Stores so many increments, each in a segment of its own.
+fn write_segments(source: &Cluster, count: usize) {
+    let mut node = connect(source.primaries[0].addr());
+    for _ in 0..count {
+        durable_increment(&mut node, "count", "30000").unwrap();
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_missing_or_changed_segment_stops_a_restore_and_is_named_by_a_refill() {
+    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, folder.plain());
+    write_segments(&source, 6);
+    pod.wait_until_stored();
+    let stored_until = pod.report().windows.last().map(|window| window.until);
+    drop(pod);
+    let verified = || verify(&folder.plain(), LATEST, &Progress::default()).unwrap();
+    let refill = || {
+        let task = Task { journal: Some(JournalLink { is_extra: false, stored_until }), ..target.task() };
+        restore_choosing(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap()
+    };
+    assert!(verified().damage.is_none() && verified().journal.is_some() && refill().is_complete);
+    let all = segments_in(&folder.path());
+    let (victim, other) = (&all[all.len() - 4], &all[all.len() - 3]);
+    let (intact, name) = (fs::read(victim).unwrap(), victim.file_name().unwrap().to_str().unwrap());
+    let mut flipped = intact.clone();
+    flipped[intact.len() / 2] ^= 1;
+    for damaged in
+        [None, Some(flipped), Some(intact[..intact.len() - 1].to_vec()), Some(fs::read(other).unwrap())]
+    {
+        damaged.map_or_else(|| fs::remove_file(victim), |bytes| fs::write(victim, bytes)).unwrap();
+        target.client().run("SET count untouched");
+        let refusal = restore(&target.task(), &folder.plain()).unwrap_err().to_string();
+        assert!(refusal.contains(name) && verified().damage.unwrap().contains(name), "{refusal}");
+        assert_eq!(target.client().run("GET count").text(), "untouched");
+        let advised = refusal.split("pointInTime to ").nth(1).unwrap().split(' ').next().unwrap();
+        restore_at(
+            &target,
+            &folder.plain(),
+            Moment(advised.parse::<jiff::Timestamp>().unwrap().as_millisecond()),
+        )
+        .unwrap();
+        let loaded = refill();
+        assert!(!loaded.is_complete && loaded.warning.unwrap().contains(name));
+    }
+    fs::write(victim, intact).unwrap();
+    all[all.len() - 3..].iter().try_for_each(fs::remove_file).unwrap();
+    assert!(refill().warning.unwrap().contains("the last segments before"));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn retention_keeps_the_segments_of_kept_backups_and_deletes_the_others() {
+    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, folder.plain());
+    let keep = Retention { pinned: [folder.names().remove(0)].into(), ..Retention::new(1, 0) };
+    let mut times = Vec::new();
+    for count in [5, 220, 5] {
+        write_segments(&source, count);
+        times.push((now(), contents(&source)));
+        pod.wait_until_stored();
+        source.wait_for_forks();
+        back_up_keeping(&with_journal(source.task()), &folder.plain(), (&keep, Consistency::Shard)).unwrap();
+    }
+    write_segments(&source, 1);
+    let last = now();
+    pod.wait_until_stored();
+    assert!(segments_in(&folder.path()).len() < 200, "no segment was deleted");
+    restore_at(&target, &folder.plain(), times[0].0).unwrap();
+    assert_equal(&target, &times[0].1);
+    assert_refused(restore_at(&target, &folder.plain(), times[1].0), "outside the stored windows");
+    restore_at(&target, &folder.plain(), last).unwrap();
+    assert_equal(&target, &contents(&source));
+    let pinned = keep.pinned.first().unwrap();
+    assert_eq!(verify(&folder.plain(), pinned, &Progress::default()).unwrap().damage, None);
+
+    drop(pod);
+    source.wait_for_forks();
+    back_up_keeping(&source.task(), &folder.plain(), (&Retention::new(1, 0), Consistency::Shard)).unwrap();
+    assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "the journal was switched off");
+}
+
+/// The folders in `tests/kept_journals` never change. `KEEP_JOURNAL=NAME` adds one, for a new format.
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn the_journals_of_earlier_releases_are_replayed() {
+    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_journals");
+    let archives = |folder: &Path| {
+        [("plain", None), ("encrypted", Keys::new(KEY, &[]).ok())]
+            .map(|(path, keys)| Archive { keys, ..on_volume(folder, path) })
+    };
+    if let Some(folder) = std::env::var_os("KEEP_JOURNAL").map(|name| kept.join(name)) {
+        fs::create_dir_all(&folder).unwrap();
+        let [mut source] = clusters([Cluster::start(&valkey("9."), (2, 1), "cluster-databases 4")]);
+        source.client().run("SET before snapshot");
+        let pods = archives(&folder).map(|archive| {
+            source.wait_for_forks();
+            JournalPod::recording(&source, archive)
+        });
+        let mut states = Vec::new();
+        for write in [fill, fill_newer] {
+            write(&source);
+            pods.iter().for_each(JournalPod::wait_until_stored);
+            states.push((now(), contents(&source)));
+            source.hand_over(states.len() - 1);
+        }
+        pods.iter().for_each(JournalPod::wait_until_stored);
+        drop(pods);
+        return fs::write(folder.join("contents.json"), serde_json::to_vec_pretty(&states).unwrap()).unwrap();
+    }
+    let [target] = clusters([Cluster::start(&valkey("9."), (1, 0), "cluster-databases 4")]);
+    let folders: Vec<_> = fs::read_dir(kept).unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(!folders.is_empty());
+    for folder in folders {
+        let states: Vec<(Moment, _)> =
+            serde_json::from_slice(&fs::read(folder.join("contents.json")).unwrap()).unwrap();
+        for archive in archives(&folder) {
+            for (time, expected) in &states {
+                restore_at(&target, &archive, *time).unwrap();
+                assert_equal(&target, expected);
+            }
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_pod_whose_nodes_are_gone_ends_so_that_the_next_gets_new_addresses() {
+    let mut source = Cluster::start(&valkey("9."), (1, 0), "");
+    source.primaries[0].kill();
+    let folder = Folder::new();
+    assert_refused(
+        JournalPod::start(&source, folder.plain(), Duration::from_secs(1)).join(),
+        "no node of the cluster",
+    );
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_pod_that_finds_a_damaged_segment_asks_for_a_backup_before_it_confirms() {
+    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let folder = Folder::new();
+    drop(JournalPod::recording(&source, folder.plain()));
+    fs::write(segments_in(&folder.path()).pop().unwrap(), "damaged").unwrap();
+    JournalPod::recording(&source, folder.plain()).wait_until_stored();
+    assert_eq!(verify(&folder.plain(), LATEST, &Progress::default()).unwrap().damage, None);
+}

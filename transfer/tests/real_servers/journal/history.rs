@@ -1,0 +1,319 @@
+//! A restore to any time of a long history equals a plain server that has had the same commands until then.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use testkit::valkey::{PORT, Server};
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_transfer::{Connection, Value};
+
+use crate::support::journal::{JournalPod, now, restore_at};
+use crate::support::{
+    Cluster, Folder, KEY, assert_equal, call, clusters, connect, contents, fill, restore, valkey, wait_until,
+};
+
+/// The first day of 2100, in milliseconds since 1970.
+const LATE: i64 = 4_102_444_800_000;
+/// Hash tags whose slots belong to the first, the first and the second of two shards.
+const TAGS: [&str; 3] = ["b", "c", "a"];
+
+/// A cluster with a journal, and the plain server that is its model.
+struct History {
+    source: Cluster,
+    model: Cluster,
+    folder: Folder,
+    pod: JournalPod,
+    /// Whether the servers have several databases, expiring fields and atomic migrations.
+    is_newer: bool,
+    step: i64,
+    /// Periods without writes, and the data in each.
+    states: Vec<(Moment, Moment, BTreeMap<String, String>)>,
+}
+
+impl History {
+    /// Sends commands that are separated by semicolons to the node that has the key, and to the model.
+    fn run(&self, key: &str, commands: &str) {
+        let asked = |server: &Server| {
+            let mut node = connect(server.addr());
+            node.call(&["ASKING"]).and_then(|_| node.call(&["EXISTS", key])).ok().map(|_| node)
+        };
+        let mut nodes =
+            [self.source.primaries.iter().find_map(asked).unwrap(), connect(self.model.primaries[0].addr())];
+        for command in commands.split(';') {
+            let words: Vec<&str> = command.split_whitespace().collect();
+            if !commands.starts_with("MULTI") {
+                nodes[0].call(&["ASKING"]).unwrap();
+            }
+            for node in &mut nodes {
+                node.call(&words).unwrap_or_else(|error| panic!("{command}: {error}"));
+            }
+        }
+    }
+
+    fn write_every_type(&mut self) {
+        self.step += 1;
+        let (n, soon) = (self.step, now().0 + 5_000);
+        for tag in TAGS {
+            let run = |commands: String| self.run(tag, &commands.replace('@', &format!("{{{tag}}}")));
+            run(format!(
+                "INCR @count; APPEND @text {n}; SETBIT @bits {n} 1; PFADD @unique {n}; INCRBYFLOAT @float 0.5"
+            ));
+            run(format!(
+                "RPUSH @list {n} x; LPOP @list; SADD @set {n} x; SREM @set x; ZINCRBY @scores {n} m; HINCRBY @hash f 1"
+            ));
+            run(format!("MULTI; DECRBY @from {n}; INCRBY @to {n}; SET @old {n}; RENAME @old @new; EXEC"));
+            run(format!(
+                "SET @session:{n} open PXAT {soon}; PEXPIREAT @session:{n} {}; DEL @session:{}",
+                LATE + n,
+                n - 2
+            ));
+            if n == 1 {
+                run("XGROUP CREATE @events workers 0 MKSTREAM".to_owned());
+            }
+            run(format!(
+                "XADD @events {n}-1 a 1; XADD @events {n}-2 a 2; XREADGROUP GROUP workers w{n} STREAMS @events >"
+            ));
+            run(format!("XACK @events workers {n}-1; FCALL bump 1 @called"));
+            if self.is_newer {
+                run(format!(
+                    "HSET @fields f{n} 1; HPEXPIREAT @fields {soon} FIELDS 1 f{n}; HPEXPIREAT @fields {LATE} FIELDS 1 f{n}"
+                ));
+            }
+            // Only after the atomic migration, which the operator does not use with several databases.
+            if self.is_newer && n > 2 {
+                run(format!("SELECT 3; RPUSH @third {n}"));
+            }
+        }
+        self.load_library(n);
+        self.rest();
+    }
+
+    fn load_library(&self, step: i64) {
+        let text = format!(
+            "#!lua name=steps\nredis.register_function('bump', function(keys) return redis.call('INCRBY', keys[1], {step}) end)"
+        );
+        for cluster in [&self.source, &self.model] {
+            for mut node in cluster.client().0 {
+                // A primary that has given away its last slot may be a replica by now.
+                let loaded = node.call(&["FUNCTION", "LOAD", "REPLACE", &text]);
+                assert!(
+                    loaded.as_ref().err().is_none_or(|error| error.to_string().contains("READONLY")),
+                    "{loaded:?}"
+                );
+            }
+        }
+    }
+
+    /// Notes the present data. The period begins once the journal has seen the last write.
+    fn rest(&mut self) {
+        self.pod.wait_until_stored();
+        let (from, data) = (now(), contents(&self.model));
+        sleep(Duration::from_millis(20));
+        self.states.push((from, now(), data));
+    }
+
+    fn id_of(&self, shard: usize) -> String {
+        call(&self.source.primaries[shard], "CLUSTER MYID").text()
+    }
+
+    /// Moves the slot of a tag key by key, and rests while only some of its keys have moved.
+    fn move_by_key(&mut self, tag: &str, (from, to): (usize, usize)) {
+        let (slot, ids) = (slot_of(tag.as_bytes()), [self.id_of(from), self.id_of(to)]);
+        call(&self.source.primaries[to], &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[0]));
+        call(&self.source.primaries[from], &format!("CLUSTER SETSLOT {slot} MIGRATING {}", ids[1]));
+        self.migrate(slot, (from, to), |key| key.ends_with("count") || key.ends_with("list"), &[]);
+        // A migration that has timed out leaves a copy, while the owner's key goes on counting.
+        self.migrate(slot, (from, to), |key| key.ends_with("text"), &["COPY"]);
+        for (key, command) in
+            [("count", "INCR @"), ("text", "APPEND @ +"), ("fresh", "INCR @"), ("list", "DEL @")]
+        {
+            let key = format!("{{{tag}}}{key}");
+            let owner = connect(self.source.primaries[from].addr()).call(&["EXISTS", &key]).is_ok();
+            let mut node = connect(self.source.primaries[if owner { from } else { to }].addr());
+            let command = command.replace('@', &key);
+            node.call(&["ASKING"]).and_then(|_| node.call(&command.split(' ').collect::<Vec<_>>())).unwrap();
+            call(&self.model.primaries[0], &command);
+        }
+        self.rest();
+        self.migrate(slot, (from, to), |_| true, &[]);
+        call(&self.source.primaries[to], &format!("CLUSTER SETSLOT {slot} NODE {}", ids[1]));
+        wait_until("all primaries know the new owner", || {
+            let ip = self.source.primaries[to].ip.to_string();
+            let knows = |server: &Server| {
+                connect(server.addr())
+                    .call(&["EXISTS", tag])
+                    .err()
+                    .is_none_or(|e| e.to_string().contains(&format!("MOVED {slot} {ip}:")))
+            };
+            self.source.primaries.iter().all(knows)
+        });
+        // A primary that has given away its last slot is a replica by now, and refuses this.
+        drop(connect(self.source.primaries[from].addr()).call(&[
+            "CLUSTER",
+            "SETSLOT",
+            &slot.to_string(),
+            "NODE",
+            &ids[1],
+        ]));
+    }
+
+    fn migrate(
+        &self,
+        slot: u16,
+        (from, to): (usize, usize),
+        is_moved: impl Fn(&str) -> bool,
+        options: &[&str],
+    ) {
+        let mut node: Connection = connect(self.source.primaries[from].addr());
+        let (ip, port) = (self.source.primaries[to].ip.to_string(), PORT.to_string());
+        for database in node.info(&["keyspace"]).unwrap().used_databases().iter().map(u32::to_string) {
+            node.call(&["SELECT", &database]).unwrap();
+            let keys = node.call(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), "1000"]).unwrap();
+            for key in keys.items().iter().map(Value::text).filter(|key| is_moved(key)) {
+                node.call(&[&["MIGRATE", &ip, &port, &key, &database, "60000", "REPLACE"], options].concat())
+                    .unwrap();
+            }
+        }
+    }
+
+    /// Moves the slot of a tag as the operator would on this version.
+    fn move_slot(&mut self, tag: &str, (from, to): (usize, usize)) {
+        if !self.is_newer {
+            return self.move_by_key(tag, (from, to));
+        }
+        let (slot, id) = (slot_of(tag.as_bytes()), self.id_of(to));
+        call(
+            &self.source.primaries[from],
+            &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"),
+        );
+        let has_key =
+            |shard: usize| connect(self.source.primaries[shard].addr()).call(&["EXISTS", tag]).is_ok();
+        wait_until("the slot has moved", || has_key(to) && !has_key(from));
+    }
+
+    fn start_pod(&self) -> JournalPod {
+        JournalPod::start(&self.source, self.folder.encrypted(KEY, &[]), Duration::from_millis(100))
+    }
+}
+
+fn record_and_restore(line: &str) {
+    let (program, is_newer) = (valkey(line), line != "8.1");
+    let lines = if is_newer { "cluster-databases 4" } else { "" };
+    let [source, target] = clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&program, shape, lines)));
+    let (model, folder) = (Cluster::standalone(&program, 0), Folder::new());
+    [&source, &model].into_iter().for_each(fill);
+    let pod = JournalPod::start(&source, folder.encrypted(KEY, &[]), Duration::from_millis(100));
+    pod.back_up_on_request();
+    let mut history = History { source, model, folder, pod, is_newer, step: 0, states: Vec::new() };
+    history.load_library(0);
+    history.write_every_type();
+
+    history.source.hand_over(0);
+    history.write_every_type();
+
+    history.source.add_primary();
+    history.load_library(history.step);
+    let new = history.id_of(2);
+    wait_until("the new shard has its reader", || {
+        history.pod.report().followed.iter().any(|id| id.as_str() == new)
+    });
+    history.move_slot("b", (0, 2));
+    history.move_by_key("a", (1, 2));
+    history.write_every_type();
+
+    history.pod.terminate();
+    let next = history.start_pod();
+    std::mem::replace(&mut history.pod, next).join().unwrap();
+    history.write_every_type();
+
+    // Back to a shard whose stream has deleted these keys before.
+    history.move_by_key("b", (2, 0));
+    history.move_by_key("a", (2, 0));
+    history.write_every_type();
+
+    history.source.hand_over(1);
+    history.write_every_type();
+    history.pod.wait_until_stored();
+    let report = history.pod.report();
+    assert_eq!((report.windows.len(), report.wants_backup), (1, None), "there is a gap");
+    assert_eq!(history.folder.names().len(), 2, "one backup and the journal");
+
+    let (archive, mut random) = (history.folder.encrypted(KEY, &[]), StdRng::seed_from_u64(48));
+    for (from, until, data) in &history.states {
+        let loaded = restore_at(&target, &archive, Moment(random.random_range(from.0..=until.0))).unwrap();
+        assert_eq!(loaded.warning, None);
+        assert_equal(&target, data);
+    }
+    restore(&target.task(), &archive).unwrap();
+    assert_equal(&target, &contents(&history.model));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn every_time_of_a_history_is_restored_on_8_1() {
+    record_and_restore("8.1");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn every_time_of_a_history_is_restored_on_9() {
+    record_and_restore("9.");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_flush_is_listed_with_the_time_before_it_and_concerns_only_its_shard() {
+    let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = Folder::new();
+    fill(&source);
+    let pod = JournalPod::recording(&source, folder.plain());
+    for at in 0..500 {
+        source.client().run(&format!("SET {{b}}{at} flushall"));
+    }
+    pod.wait_until_stored();
+    let before = contents(&source);
+    call(&source.primaries[0], "flushall");
+    source.client().run("SET {b}later 1");
+    pod.wait_until_stored();
+    let [flush] = &pod.report().flushes[..] else { panic!("{:?}", pod.report()) };
+    assert_eq!(flush.command, "FLUSHALL");
+    restore_at(&target, &folder.plain(), flush.before).unwrap();
+    assert_equal(&target, &before);
+    restore(&target.task(), &folder.plain()).unwrap();
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_key_whose_time_was_extended_survives_although_its_first_time_has_passed() {
+    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, folder.plain());
+    let soon = now().0 + 50;
+    source
+        .client()
+        .run(&format!("MULTI; SET {{a}}1 x PXAT {soon}; APPEND {{a}}1 y; PEXPIREAT {{a}}1 {LATE}; EXEC"));
+    wait_until("its first time has passed", || now().0 > soon);
+    pod.wait_until_stored();
+    restore(&target.task(), &folder.plain()).unwrap();
+    assert_equal(&target, &contents(&source));
+    assert_eq!(target.client().run("GET {a}1").text(), "xy");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_replay_begins_in_the_database_that_the_stream_had_selected_before_the_snapshot() {
+    let [source, target] =
+        clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "cluster-databases 4")));
+    let (folder, mut client) = (Folder::new(), source.client());
+    client.run("SELECT 3; INCR count");
+    let pod = JournalPod::recording(&source, folder.plain());
+    client.run("INCR count");
+    pod.wait_until_stored();
+    restore(&target.task(), &folder.plain()).unwrap();
+    assert_equal(&target, &contents(&source));
+}

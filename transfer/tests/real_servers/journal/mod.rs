@@ -1,0 +1,6 @@
+//! The continuous backup: what it records, what it confirms, and what a restore makes of it.
+
+mod benchmark;
+mod confirmations;
+mod damage;
+mod history;

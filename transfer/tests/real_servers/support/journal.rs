@@ -1,0 +1,126 @@
+//! Runs the Pod of the journal as a thread, and plays the operator's part.
+
+use std::sync::{Arc, OnceLock};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::journal::JournalReport;
+use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, JournalLink, Loaded, Retention, Task};
+use valkey_cluster_core::resources::system_users::JOURNAL_USER;
+use valkey_cluster_transfer::archive::Archive;
+use valkey_cluster_transfer::{Access, Progress, Result, Surroundings, record_journal};
+
+use super::{Cluster, back_up_keeping, restore_choosing, wait_until};
+
+pub(crate) fn now() -> Moment {
+    Moment(jiff::Timestamp::now().as_millisecond())
+}
+
+/// Returns the task of a cluster that has a journal.
+pub(crate) fn with_journal(task: Task) -> Task {
+    Task { journal: Some(JournalLink::default()), ..task }
+}
+
+/// Restores the data of a time.
+pub(crate) fn restore_at(target: &Cluster, archive: &Archive, time: Moment) -> Result<Loaded> {
+    restore_choosing(
+        &target.task(),
+        archive,
+        (&BackupChoice::At(time, Box::new(BackupChoice::Latest)), false),
+    )
+}
+
+struct Fixed {
+    archive: Arc<Archive>,
+    deadline: OnceLock<Instant>,
+}
+
+impl Surroundings for Fixed {
+    fn access(&self) -> Result<Access> {
+        Ok(Cluster::access(JOURNAL_USER))
+    }
+
+    fn archive(&self) -> Result<Arc<Archive>> {
+        Ok(Arc::clone(&self.archive))
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline.get().copied()
+    }
+}
+
+/// A Pod of the journal. Dropping it is a crash: it stores nothing more.
+pub(crate) struct JournalPod {
+    task: Task,
+    surroundings: Arc<Fixed>,
+    progress: Arc<Progress>,
+    thread: Option<JoinHandle<Result<()>>>,
+}
+
+impl JournalPod {
+    pub(crate) fn start(cluster: &Cluster, archive: Archive, interval: Duration) -> Self {
+        Self::of_task(cluster.task(), archive, interval)
+    }
+
+    pub(crate) fn of_task(task: Task, archive: Archive, interval: Duration) -> Self {
+        let surroundings = Arc::new(Fixed { archive: Arc::new(archive), deadline: OnceLock::new() });
+        let (task, progress) = (with_journal(task), Arc::new(Progress::default()));
+        let (own_task, own, shown) =
+            (task.clone(), Arc::clone(&surroundings) as Arc<dyn Surroundings>, Arc::clone(&progress));
+        let thread = std::thread::spawn(move || record_journal(&own_task, &own, interval, &shown));
+        Self { task, surroundings, progress, thread: Some(thread) }
+    }
+
+    /// Starts the first Pod with the default interval, and makes the backup that it asks for.
+    pub(crate) fn recording(cluster: &Cluster, archive: Archive) -> Self {
+        let this = Self::start(cluster, archive, Duration::from_secs(1));
+        this.back_up_on_request();
+        this
+    }
+
+    pub(crate) fn report(&self) -> JournalReport {
+        self.progress.journal()
+    }
+
+    /// Waits until it asks for a backup, makes one, and waits until the journal is whole.
+    pub(crate) fn back_up_on_request(&self) {
+        wait_until("the journal asks for a backup", || self.report().wants_backup.is_some());
+        let settings = (&Retention::new(9, 0), Consistency::Shard);
+        back_up_keeping(&self.task, &self.surroundings.archive, settings).unwrap();
+        self.wait_until_whole();
+    }
+
+    pub(crate) fn wait_until_whole(&self) {
+        wait_until("the journal is whole", || self.report().is_whole);
+    }
+
+    /// Waits until everything that has happened so far can be restored.
+    pub(crate) fn wait_until_stored(&self) {
+        let asked_at = now();
+        wait_until("the journal has caught up", || {
+            self.report().windows.last().is_some_and(|last| last.until > asked_at)
+        });
+    }
+
+    /// Deletes the Pod with a long grace period.
+    pub(crate) fn terminate(&self) {
+        self.surroundings.deadline.get_or_init(|| Instant::now() + Duration::from_mins(10));
+    }
+
+    /// Waits until it has ended by itself.
+    pub(crate) fn join(mut self) -> Result<()> {
+        let thread = self.thread.take().unwrap();
+        wait_until("the Pod has ended", || thread.is_finished());
+        thread.join().unwrap()
+    }
+}
+
+impl Drop for JournalPod {
+    fn drop(&mut self) {
+        let is_killed = self.surroundings.deadline.set(Instant::now()).is_ok();
+        if let Some(thread) = self.thread.take().filter(|_| is_killed) {
+            drop(thread.join());
+        }
+    }
+}
