@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::transfer_status::TransferRun;
+use super::transfer_run::TransferRun;
 
 /// The type of the condition that says whether all writes are being stored.
 pub const CONTINUOUS_BACKUP_READY: &str = "ContinuousBackupReady";

@@ -26,6 +26,7 @@ pub mod spec;
 pub mod status;
 pub mod storage;
 mod tool_defaults;
+mod transfer_run;
 pub mod transfer_status;
 pub mod unsupported_fields;
 pub mod users;

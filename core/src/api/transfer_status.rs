@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::journal_status::ContinuousStatus;
+pub use super::transfer_run::TransferRun;
 
 /// State of the backups.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -157,26 +158,6 @@ pub enum VerificationResult {
     Damaged,
     /// The backup could not be checked.
     Failed,
-}
-
-/// Run of a backup or restore that has ended.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-pub struct TransferRun {
-    /// The UID of its Pod. The field is absent if the Pod could not be created.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub pod_uid: String,
-
-    /// The time at which the operator has seen its end.
-    pub ended_at: Time,
-
-    /// The number of runs that have failed in a row. The next one starts 10 s after the first
-    /// failure, and then after twice the time, up to 10 min. A changed spec is tried at once.
-    pub failures: i64,
-
-    /// The generation of the spec that it was started for.
-    pub generation: i64,
 }
 
 /// Shards that are closed to users until their data is loaded.

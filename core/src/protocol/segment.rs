@@ -42,11 +42,8 @@ impl Segment {
     /// # Errors
     /// What is wrong with it.
     pub fn parse(content: Vec<u8>) -> Result<Self, String> {
-        let (header, header_size): (Header, _) = first_line(&content)?;
-        let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
-        if listed != (content.len() - header_size) as u64 {
-            return Err("it has other bytes than its header lists".to_owned());
-        }
+        let line = content.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+        let (header, header_size) = (parse_header(line, (content.len() - line.len()) as u64)?, line.len());
         Ok(Self { header, content, header_size })
     }
 
@@ -59,6 +56,16 @@ impl Segment {
             Some((chunk, bytes))
         })
     }
+}
+
+/// Parses the first line of a content, after which so many bytes follow.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn parse_header(line: &[u8], following: u64) -> Result<Header, String> {
+    let (header, _): (Header, _) = first_line(line)?;
+    let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
+    if listed == following { Ok(header) } else { Err("it has other bytes than its header lists".to_owned()) }
 }
 
 /// Returns a value as a line of JSON.

@@ -8,14 +8,17 @@
 //! A folder has a hundred segments, so that the last one is found with a few requests, and old ones are
 //! deleted together.
 
-use std::io::{Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::mpsc::sync_channel;
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use valkey_cluster_core::model::transfer::journal::{Bookmark, Header, NeededSegments, SegmentId};
 use valkey_cluster_core::model::{ClusterKey, Moment};
-use valkey_cluster_core::protocol::segment::{Envelope, FORMAT, Segment, first_line, json_line};
+use valkey_cluster_core::protocol::segment::{
+    Envelope, FORMAT, Segment, first_line, json_line, parse_header,
+};
+use zstd::zstd_safe::get_frame_content_size;
 
 use super::Archive;
 use super::manifest::Encryption;
@@ -97,9 +100,9 @@ impl Journal<'_> {
         for run in runs.iter().rev() {
             let Some(last) = self.last_in(run)? else { continue };
             for sequence in (last.saturating_sub(PASSED_OVER)..=last).rev() {
-                match self.read(&SegmentId { run: run.clone(), sequence }) {
+                match self.read_header(&SegmentId { run: run.clone(), sequence }) {
                     Err(Error::Damaged(why)) => tracing::warn!(why, "passing over a segment"),
-                    read => return Ok((Some(read?.header), is_damaged)),
+                    read => return Ok((Some(read?), is_damaged)),
                 }
                 is_damaged = true;
             }
@@ -145,6 +148,43 @@ impl Journal<'_> {
 
     /// Reads a segment, and checks that it is as it was written.
     pub(crate) fn read(&self, id: &SegmentId) -> Result<Segment> {
+        let segment = self.unpack(id, |packed| {
+            let size = get_frame_content_size(packed).ok().flatten().filter(|size| *size <= LARGEST_CONTENT);
+            let size = size.and_then(|size| usize::try_from(size).ok()).ok_or("it has no valid size")?;
+            Segment::parse(zstd::bulk::decompress(packed, size).map_err(|error| error.to_string())?)
+        })?;
+        self.check_name(id, &segment.header).map(|()| segment)
+    }
+
+    /// Like [`Self::read`], without the memory for its bytes.
+    pub(crate) fn read_header(&self, id: &SegmentId) -> Result<Header> {
+        let header = self.unpack(id, |packed| {
+            let mut line = Vec::new();
+            let rest = zstd::Decoder::with_buffer(packed).and_then(|decoder| {
+                let mut content = BufReader::with_capacity(1 << 17, decoder.take(LARGEST_CONTENT));
+                content.read_until(b'\n', &mut line)?;
+                io::copy(&mut content, &mut io::sink())
+            });
+            parse_header(&line, rest.map_err(|error| error.to_string())?)
+        })?;
+        self.check_name(id, &header).map(|()| header)
+    }
+
+    fn check_name(&self, id: &SegmentId, header: &Header) -> Result<()> {
+        let found = &header.bookmark.segment;
+        if found == id {
+            Ok(())
+        } else {
+            Err(Error::Damaged(format!("{} is damaged: it is {found}", self.path_of(id))))
+        }
+    }
+
+    /// Reads and decrypts a segment, and passes its zstd frame on. An error of `parse` says what is damaged.
+    fn unpack<T>(
+        &self,
+        id: &SegmentId,
+        parse: impl FnOnce(&[u8]) -> std::result::Result<T, String>,
+    ) -> Result<T> {
         let path = self.path_of(id);
         let damaged = |why: &dyn std::fmt::Display| Error::Damaged(format!("{path} is damaged: {why}"));
         let file = self.archive.storage.get(&path)?;
@@ -169,14 +209,7 @@ impl Journal<'_> {
                 cipher.open(0, &name_of(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
             }
         };
-        let mut content = Vec::new();
-        let unpacked = zstd::Decoder::with_buffer(packed)?.take(LARGEST_CONTENT).read_to_end(&mut content);
-        unpacked.map_err(|error| damaged(&error))?;
-        let segment = Segment::parse(content).map_err(|why| damaged(&why))?;
-        if segment.header.bookmark.segment != *id {
-            return Err(damaged(&format!("it is {}", segment.header.bookmark.segment)));
-        }
-        Ok(segment)
+        parse(packed).map_err(|why| damaged(&why))
     }
 
     /// Returns the segments that should exist from `first` on, up to `last` or else to the end.
@@ -196,10 +229,11 @@ impl Journal<'_> {
     }
 
     /// Passes segments to `take` in their order, until it has enough. The next ones are read meanwhile.
-    pub(crate) fn read_all(
+    pub(crate) fn read_all<T: Send>(
         &self,
         stretches: &[Stretch],
-        mut take: impl FnMut(&Segment) -> Result<ControlFlow<()>>,
+        read: fn(&Self, &SegmentId) -> Result<T>,
+        mut take: impl FnMut(&T) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
         let at_a_time = usize::try_from(self.archive.memory_limit / MEMORY_OF_READ).unwrap_or(0).clamp(1, 16);
         let mut ids = stretches
@@ -211,8 +245,8 @@ impl Journal<'_> {
                 loop {
                     let batch: Vec<SegmentId> = ids.by_ref().take(at_a_time).collect();
                     // An error comes after the segments before it.
-                    let read = map_parallel(&batch, at_a_time, |id, _| Ok(self.read(id)));
-                    if batch.is_empty() || sender.send(read).is_err() {
+                    let results = map_parallel(&batch, at_a_time, |id, _| Ok(read(self, id)));
+                    if batch.is_empty() || sender.send(results).is_err() {
                         return;
                     }
                 }

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::transfer::TransferPhase;
 use valkey_cluster_core::model::transfer::journal::{Header, NeededSegments, Replay, Routes, Start};
 use valkey_cluster_core::model::{Moment, Slots, Version};
 
-use super::journal::Stretch;
+use super::journal::{Journal, Stretch};
 use super::{Archive, Manifest};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -67,9 +67,9 @@ impl Archive {
             version: None,
             damage: None,
         };
-        let read = journal.read_all(&stretches, |segment| {
-            routes.add(&segment.header);
-            scan.add(&segment.header);
+        let read = journal.read_all(&stretches, Journal::read_header, |header| {
+            routes.add(header);
+            scan.add(header);
             let has_passed = until.is_some() && scan.complete_until() > until;
             Ok(if has_passed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         });

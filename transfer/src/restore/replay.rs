@@ -36,7 +36,7 @@ pub(super) fn replay(
     }
     progress.begin(TransferPhase::Replaying, scan.segments());
     let mut writer = Writer::new(targets, 1, true);
-    journal.read_all(&scan.stretches, |segment| {
+    journal.read_all(&scan.stretches, Journal::read, |segment| {
         for (chunk, bytes) in segment.chunks() {
             players.iter_mut().try_for_each(|player| player.take(chunk, bytes, targets, &mut writer))?;
         }
@@ -79,23 +79,45 @@ impl<'a> Player<'a> {
         }
         let until = piece.until.min(chunk.end());
         let place = |offset: u64| usize::try_from(offset - chunk.from).unwrap_or(usize::MAX);
-        let mut input = std::mem::take(&mut self.unfinished);
-        input.extend_from_slice(bytes.get(place(self.next)..place(until)).unwrap_or_default());
+        let mut rest = bytes.get(place(self.next)..place(until)).unwrap_or_default();
+        // Only the command that has begun in an earlier chunk is copied, in pieces that double.
+        while !self.unfinished.is_empty() && !rest.is_empty() {
+            let mut input = std::mem::take(&mut self.unfinished);
+            let (more, later) = rest.split_at(rest.len().min(input.len().max(4096)));
+            input.extend_from_slice(more);
+            let left = self.repeat_all(&input, until - later.len() as u64, targets, writer)?;
+            if left <= more.len() {
+                rest = rest.get(more.len() - left..).unwrap_or_default();
+            } else {
+                (self.unfinished, rest) = (input, later);
+            }
+        }
+        let left = self.repeat_all(rest, until, targets, writer)?;
+        self.unfinished.extend_from_slice(rest.get(rest.len() - left..).unwrap_or_default());
         self.next = until;
-        let (mut rest, mut words, mut name) = (input.as_slice(), Vec::new(), Vec::new());
+        Ok(())
+    }
+
+    /// Repeats the whole commands in bytes that end at this offset. Returns how many bytes are left.
+    fn repeat_all(
+        &mut self,
+        mut rest: &[u8],
+        end: u64,
+        targets: &Targets<'_>,
+        writer: &mut Writer<'_>,
+    ) -> Result<usize> {
+        let (mut words, mut name) = (Vec::new(), Vec::new());
         while let Some(size) =
             split_command(rest, &mut words).map_err(|error| Error::Damaged(error.to_string()))?
         {
             name.clear();
             name.extend(words.first().into_iter().flat_map(|word| word.iter().map(u8::to_ascii_uppercase)));
-            if until - rest.len() as u64 >= self.leg.since || name == b"SELECT" {
+            if end - rest.len() as u64 >= self.leg.since || name == b"SELECT" {
                 self.repeat(&name, &words, targets, writer)?;
             }
             rest = rest.get(size..).unwrap_or_default();
         }
-        let used = input.len() - rest.len();
-        self.unfinished = if used == 0 { input } else { input.split_off(used) };
-        Ok(())
+        Ok(rest.len())
     }
 
     fn repeat(

@@ -9,6 +9,7 @@ use rand::{Rng as _, SeedableRng as _};
 use testkit::valkey::{PORT, Server};
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_transfer::archive::Archive;
 use valkey_cluster_transfer::{Connection, Value};
 
 use crate::support::journal::{JournalPod, now, restore_at};
@@ -174,8 +175,17 @@ impl History {
             node.call(&["SELECT", &database]).unwrap();
             let keys = node.call(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), "1000"]).unwrap();
             for key in keys.items().iter().map(Value::text).filter(|key| is_moved(key)) {
+                let expiry = node.call(&["PEXPIRETIME", &key]).unwrap();
                 node.call(&[&["MIGRATE", &ip, &port, &key, &database, "60000", "REPLACE"], options].concat())
                     .unwrap();
+                // `MIGRATE` sends the time that is left, so that the expiry can shift by a millisecond.
+                if let Value::Number(time @ 1..) = expiry {
+                    let mut target = connect(self.source.primaries[to].addr());
+                    target
+                        .call(&["ASKING"])
+                        .and_then(|_| target.call(&["PEXPIREAT", &key, &time.to_string()]))
+                        .unwrap();
+                }
             }
         }
     }
@@ -313,6 +323,20 @@ fn a_replay_begins_in_the_database_that_the_stream_had_selected_before_the_snaps
     client.run("SELECT 3; INCR count");
     let pod = JournalPod::recording(&source, folder.plain());
     client.run("INCR count");
+    pod.wait_until_stored();
+    restore(&target.task(), &folder.plain()).unwrap();
+    assert_equal(&target, &contents(&source));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn commands_that_span_several_segments_are_replayed_once() {
+    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
+    for size in [100, 40 << 20, 100, 20 << 20, 5000] {
+        source.client().call(&["RPUSH", "list", &"x".repeat(size)]);
+    }
     pod.wait_until_stored();
     restore(&target.task(), &folder.plain()).unwrap();
     assert_equal(&target, &contents(&source));

@@ -7,6 +7,7 @@
 //!
 //! docs/contribute/design/journal.md gives the reasons, and docs/reference/backup-format.md the format.
 
+mod bookmark;
 mod primary;
 mod recorder;
 mod report;
@@ -19,12 +20,13 @@ mod track;
 
 use crate::model::ids::Version;
 
+pub use bookmark::{Bookmark, SegmentId, Start};
 pub use primary::{Primary, Replica, Replicas};
 pub use recorder::{Confirmations, Recorder};
 pub use report::JournalReport;
 pub use retention::NeededSegments;
 pub use routes::{Leg, Piece, Replay, Route, Routes, Snapshot};
-pub use segment::{Bookmark, Chunk, Claim, Header, Importer, SegmentId, Start};
+pub use segment::{Chunk, Claim, Header, Importer};
 pub use timeline::{Flush, Span, Timeline};
 pub use track::{Base, Emptiness, Track};
 

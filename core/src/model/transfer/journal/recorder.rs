@@ -5,8 +5,9 @@ mod claims;
 
 use std::collections::BTreeMap;
 
+use super::bookmark::Bookmark;
 use super::primary::Primary;
-use super::segment::{Bookmark, Chunk, Claim, Header};
+use super::segment::{Chunk, Claim, Header};
 use super::slot_map::SlotMap;
 use super::timeline::Timeline;
 use super::track::{Base, Track};

@@ -4,7 +4,7 @@
 //! deleted. A *trim* records that place. So a pinned snapshot keeps the writes of its own period, and not
 //! those of years.
 
-use super::segment::{Bookmark, SegmentId};
+use super::bookmark::{Bookmark, SegmentId};
 
 /// The segments of one cluster that stay.
 #[derive(Clone, PartialEq, Eq, Debug)]

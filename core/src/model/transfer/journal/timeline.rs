@@ -5,7 +5,7 @@ use std::fmt;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::segment::Start;
+use super::bookmark::Start;
 use crate::model::ids::Moment;
 use crate::model::slots::Slots;
 

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::segment::Start;
+use super::bookmark::Start;
 use crate::model::ids::Moment;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;

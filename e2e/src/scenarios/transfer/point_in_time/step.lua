@@ -19,6 +19,8 @@ redis.register_function('step', function(keys, arguments)
   -- A sliding expiry, whose first time has passed long before the restore.
   redis.pcall('RENAME', session, former)
   redis.call('SET', session, n, 'PXAT', soon)
-  redis.call('PEXPIREAT', session, late + n)
+  redis.call('PEXPIREAT', session, late)
+  -- MIGRATE can shift a time by a millisecond, which the model would not have.
+  redis.call('PERSIST', session)
   return 1
 end)
