@@ -61,6 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let sampler = sampler(&plain, &secured).await?;
     let (stop, stopped) = watch::channel(seeds);
     let writer = Writer::new([plain.open_access(), secured.open_access()], stopped);
+    let written_by = writer.written_by.subscribe();
     let client = tokio::spawn(writer.run());
 
     secured.change(spec()).await?;
@@ -75,6 +76,12 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         wait_for_transport(context, (&stop, &sampler), cluster, tls).await?;
         context.say(format_args!("TLS {what}: {:.1} s", began.elapsed().as_secs_f64()));
+        // Otherwise TLS can be off again while the client still waits for one handshake.
+        eventually("the client to write over the new transport", LIMIT, async || {
+            ensure!(*written_by.borrow() == usize::from(tls), "its last write used the other one");
+            Ok(())
+        })
+        .await?;
         if tls {
             nothing_in_plain_text(context, cluster).await?;
         }
@@ -170,6 +177,8 @@ struct Done {
 struct Writer {
     ways: [Access; 2],
     way: usize,
+    /// The index in `ways` of the last acknowledged write.
+    written_by: watch::Sender<usize>,
     seeds: watch::Receiver<Vec<IpAddr>>,
     map: Option<SlotMap>,
     open: BTreeMap<SocketAddr, Connection>,
@@ -181,13 +190,14 @@ impl Writer {
     fn new(ways: [Access; 2], seeds: watch::Receiver<Vec<IpAddr>>) -> Self {
         let done = Done { acked: 0, lost: 0, switches: Vec::new(), longest: Duration::ZERO };
         let keys = (0..KEYS).map(|i| (format!("counter:{i}"), 0)).collect();
-        Self { ways, way: 0, seeds, map: None, open: BTreeMap::new(), acked: keys, done }
+        let written_by = watch::Sender::new(0);
+        Self { ways, way: 0, written_by, seeds, map: None, open: BTreeMap::new(), acked: keys, done }
     }
 
     /// Writes until the sender of the seeds is dropped, then reads everything back.
     async fn run(mut self) -> Result<Done> {
         let keys: Vec<String> = self.acked.keys().cloned().collect();
-        let (mut last, mut way) = (Instant::now(), self.way);
+        let mut last = Instant::now();
         for key in keys.iter().cycle() {
             if self.seeds.has_changed().is_err() {
                 break;
@@ -199,12 +209,12 @@ impl Writer {
                     break;
                 }
             }
-            if way == self.way {
+            if self.written_by.send_replace(self.way) == self.way {
                 self.done.longest = self.done.longest.max(last.elapsed());
             } else {
                 self.done.switches.push(last.elapsed());
             }
-            (last, way) = (Instant::now(), self.way);
+            last = Instant::now();
             self.acked.insert(key.clone(), value);
             self.done.acked += 1;
             tokio::time::sleep(Duration::from_millis(1)).await;
