@@ -23,6 +23,8 @@ pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
 const RUNS: &str = "1000";
 /// Number of random runs in `cargo ci --quick`.
 const QUICK_RUNS: &str = "60";
+/// What the names of the tests that need Redis 8 have in them.
+const REDIS_8: &str = "redis_8";
 /// The test program of the searches.
 const SEARCH: &str = "simulation";
 /// The test that makes the random runs.
@@ -44,8 +46,8 @@ const SEARCHES: [&str; 8] = [
     "mutants::a_plan_without_one_of_the_rules",
     "large_clusters::",
 ];
-/// Parts of the names of tests that take minutes or need Redis, and are started by hand:
-/// `just mutants`, `just bench-transfer` and `just redis`.
+/// Parts of the names of tests that take minutes or need other files, and are started by hand:
+/// `just mutants`, `just bench-transfer` and `just rdb-files`.
 const BY_HAND: [&str; 2] = ["every_mutant_is_noticed", "::by_hand_"];
 /// Limit for a build from nothing on two slow cores, beside the scenarios.
 const CARGO: Duration = Duration::from_mins(80);
@@ -115,10 +117,21 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     for name in SEARCHES.iter().chain(&BY_HAND) {
         arguments.extend(["--skip", name]);
     }
+    let cache = Cache::open()?;
+    let redis_8 = servers::redis_8_program(&cache, progress)?;
+    if redis_8.is_none() {
+        arguments.extend(["--skip", REDIS_8]);
+    }
     let mut command = cargo_command(&arguments);
     command.env("VALKEY_SERVERS", write_server_scripts(progress)?);
-    command.env("PROMTOOL", servers::prometheus_dir(&Cache::open()?, progress)?.join("promtool"));
-    run_test_programs("tests", command, progress)
+    command.env("PROMTOOL", servers::prometheus_dir(&cache, progress)?.join("promtool"));
+    command.env("REDIS_7", write_redis_script(&cache, progress)?);
+    command.envs(redis_8.iter().map(|program| ("REDIS_8", program)));
+    let mut count = run_test_programs("tests", command, progress)?;
+    if redis_8.is_none() {
+        count.add(Count::skipped("the tests with Redis 8: micromamba is not installed".to_owned()));
+    }
+    Ok(count)
 }
 
 /// Runs the tests that need neither Kubernetes nor a server, except for the searches.
@@ -183,10 +196,27 @@ fn write_server_scripts(progress: &Progress) -> Result<String> {
         let command = root.command("valkey-server")?;
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let quoted: Vec<String> = words.map(|w| format!("'{}'", w.to_string_lossy())).collect();
-        let path = std::env::temp_dir().join(format!("valkey-server-{}", root.version));
-        std::fs::write(&path, format!("#!/bin/sh\nexec {} \"$@\"\n", quoted.join(" ")))?;
-        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
+        let path = write_script(&format!("valkey-server-{}", root.version), &quoted.join(" "))?;
         programs.push(path.to_string_lossy().into_owned());
     }
     Ok(programs.join(":"))
+}
+
+/// Writes a start script for the Redis 7.0 of Debian, and returns its path.
+fn write_redis_script(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+    let root = servers::redis_root(cache, progress)?;
+    let libraries = root.join(format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH));
+    let program = root.join("usr/bin/redis-server");
+    write_script(
+        "redis-server-7",
+        &format!("env LD_LIBRARY_PATH='{}' '{}'", libraries.display(), program.display()),
+    )
+}
+
+/// Writes a script that runs a command line with its own arguments.
+fn write_script(name: &str, command: &str) -> Result<PathBuf> {
+    let path = std::env::temp_dir().join(name);
+    std::fs::write(&path, format!("#!/bin/sh\nexec {command} \"$@\"\n"))?;
+    std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
+    Ok(path)
 }

@@ -21,6 +21,7 @@ pub(crate) fn fill_cache(progress: &Progress) -> Result<()> {
     sandbox::kubeconform_program(&cache, progress)?;
     servers::prometheus_dir(&cache, progress)?;
     servers::redis_root(&cache, progress)?;
+    servers::redis_8_program(&cache, progress)?;
     servers::rclone_program(&cache, progress)?;
     crd::build_validators(&cache, progress)
 }

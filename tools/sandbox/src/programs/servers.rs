@@ -16,6 +16,8 @@ const RECIPE: &str = "1";
 const SUITE: &str = "bookworm";
 /// The rclone of Debian 12 has no `serve s3`.
 const RCLONE: Packages = Packages { name: "rclone", specs: &["rclone==1.73.3"] };
+/// The newest Redis, whose formats and commands differ most from those of Valkey.
+const REDIS_8: Packages = Packages { name: "redis-8", specs: &["redis-server==8.8.0", "openssl==3.6.5"] };
 
 /// Returns the folder with the programs `prometheus` and `promtool` of Debian.
 ///
@@ -32,6 +34,15 @@ pub fn prometheus_dir(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
 /// If a package cannot be downloaded or unpacked.
 pub fn redis_root(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     unpack_debian("redis-server", &["redis-tools", "libatomic1", "libjemalloc2", "liblzf1"], cache, progress)
+}
+
+/// Returns the path of the `redis-server` of Redis 8; `None` on a host without micromamba.
+///
+/// # Errors
+/// If a package cannot be downloaded.
+pub fn redis_8_program(cache: &Cache, progress: &Progress) -> Result<Option<PathBuf>> {
+    let Some(micromamba) = start::micromamba() else { return Ok(None) };
+    Ok(Some(conda::install_packages(&micromamba, &REDIS_8, cache, progress)?.join("redis-server")))
 }
 
 /// Returns the path of rclone; `None` on a host without micromamba.
