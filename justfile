@@ -74,11 +74,9 @@ emulators:
     GOBIN="$PWD/target/emulators" go install github.com/fsouza/fake-gcs-server@v1.56.1
     EMULATORS="$PWD/target/emulators" cargo test --workspace --test real_servers by_hand_emulator -- --ignored
 
-# Import from the redis-server of Debian, standalone and as a cluster; needs VALKEY_SERVERS
-redis:
-    mkdir -p target/redis
-    cd target/redis && apt-get download redis-server redis-tools libjemalloc2 liblzf1 && for file in *.deb; do dpkg -x "$file" .; done
-    LD_LIBRARY_PATH="$(echo "$PWD"/target/redis/usr/lib/*-linux-gnu)" REDIS_SERVER="$PWD/target/redis/usr/bin/redis-server" cargo test --workspace --test real_servers by_hand_redis -- --ignored --nocapture
+# Load each RDB file below a directory, and compare it with what a server loads; needs VALKEY_SERVERS, REDIS_7 and REDIS_8
+rdb-files directory:
+    RDB_FILES="$(realpath "$1")" cargo test --workspace --test real_servers by_hand_other_files -- --ignored --nocapture
 
 # Update the expected results of all tests; review them in the diff
 bless *args:

@@ -568,7 +568,7 @@ spec:
                       path:
                         description: >-
                           The folder in the bucket or on the volume, such as `prod/demo`. The default is
-                          `NAMESPACE/NAME` of this cluster.
+                          `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
                         maxLength: 256
                         minLength: 1
                         nullable: true
@@ -2151,7 +2151,7 @@ spec:
                           path:
                             description: >-
                               The folder in the bucket or on the volume, such as `prod/demo`. The default is
-                              `NAMESPACE/NAME` of this cluster.
+                              `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
                             maxLength: 256
                             minLength: 1
                             nullable: true
@@ -2314,6 +2314,313 @@ spec:
                             (!has(self.proxy) || !has(self.proxy.url) ||
                             self.proxy.url.matches('^https?://[^@?#\\s]+$'))
                     type: object
+                  excludeKeys:
+                    description: >-
+                      Patterns of keys that are not loaded from `rdb` or `server`, with the syntax of
+                      `KEYS`, such as `cache:*`.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  rdb:
+                    description: >-
+                      Loads RDB files of Valkey or Redis, such as a `dump.rdb` or the export of a
+                      managed service, into any number of shards.
+                    nullable: true
+                    properties:
+                      files:
+                        description: >-
+                          The names of the files below `storage.path`, such as `dump.rdb` or
+                          `export/shop-*.rdb`. The part after the last slash may be a pattern, and each entry has to
+                          match a file. Files may be compressed with gzip. A key that is in two files is an
+                          error.
+                        items:
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        maxItems: 500
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      storage:
+                        description: The bucket or volume that has them. It is only read.
+                        properties:
+                          azure:
+                            description: A container of Azure Blob Storage.
+                            nullable: true
+                            properties:
+                              account:
+                                description: The name of the storage account.
+                                maxLength: 64
+                                minLength: 1
+                                type: string
+                              caSecretName:
+                                description: >-
+                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                                  a proxy. It is trusted besides the public CAs.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              container:
+                                description: The name of the container, which must exist.
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              endpoint:
+                                description: >-
+                                  The URL of the account, without the container. The default is
+                                  `https://ACCOUNT.blob.core.windows.net`.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              secretName:
+                                description: >-
+                                  A Secret of this namespace with the key `AZURE_STORAGE_KEY` or
+                                  `AZURE_STORAGE_SAS_TOKEN`. Without it, set `serviceAccountName` for Microsoft Entra Workload ID.
+                                  The identity of the worker is never used.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                          encryption:
+                            description: >-
+                              Encrypts the data before it leaves the Pod. Without this field, it is only
+                              compressed.
+                            nullable: true
+                            properties:
+                              secretName:
+                                description: "A Secret of this namespace whose entry `key` has at least 32 random characters. New backups are encrypted with it. Its other entries are former keys, which a restore tries as well. Keep a copy outside of Kubernetes: nobody can read a backup without its key."
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - secretName
+                            type: object
+                          gcs:
+                            description: A bucket of Google Cloud Storage.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: The name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                type: string
+                              caSecretName:
+                                description: >-
+                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                                  a proxy. It is trusted besides the public CAs.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: >-
+                                  The URL of the storage, without the bucket. The default is Google's public
+                                  endpoint.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              secretName:
+                                description: >-
+                                  A Secret of this namespace whose key `key.json` has the key file of a Google
+                                  service account.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              workloadIdentity:
+                                description: >-
+                                  Uses Workload Identity Federation for GKE instead of a Secret, with the
+                                  ServiceAccount in `serviceAccountName`. On a node pool without that feature, the Pod
+                                  gets the identity of its worker.
+                                type: boolean
+                            required:
+                            - bucket
+                            type: object
+                          path:
+                            description: >-
+                              The folder in the bucket or on the volume, such as `prod/demo`. The default is
+                              `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
+                            maxLength: 256
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          persistentVolumeClaim:
+                            description: A volume of this namespace. Only the Pod of a backup or restore mounts it.
+                            nullable: true
+                            properties:
+                              claimName:
+                                description: The name of the PersistentVolumeClaim.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                          proxy:
+                            description: An HTTP proxy for all requests to the storage and to its token service.
+                            nullable: true
+                            properties:
+                              secretName:
+                                description: >-
+                                  A Secret of this namespace with the keys `username` and `password`, if the
+                                  proxy needs a login.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              url:
+                                description: The URL of the proxy, such as `http://proxy.example:3128`.
+                                maxLength: 512
+                                minLength: 1
+                                type: string
+                            required:
+                            - url
+                            type: object
+                          s3:
+                            description: A bucket of Amazon S3 or of a compatible storage.
+                            nullable: true
+                            properties:
+                              addressingStyle:
+                                description: Where a request names the bucket.
+                                enum:
+                                - Path
+                                - VirtualHosted
+                                nullable: true
+                                type: string
+                              bucket:
+                                description: The name of the bucket, which must exist.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              caSecretName:
+                                description: >-
+                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
+                                  a proxy. It is trusted besides the public CAs.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: >-
+                                  The URL of the storage, without the bucket, such as `https://s3.example`. The
+                                  default is Amazon S3. Plain HTTP is used only if this begins with `http://`.
+                                maxLength: 512
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              region:
+                                description: The region of the bucket. The default is `us-east-1`.
+                                maxLength: 64
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              secretName:
+                                description: >-
+                                  A Secret of this namespace with the keys `AWS_ACCESS_KEY_ID` and
+                                  `AWS_SECRET_ACCESS_KEY`, and `AWS_SESSION_TOKEN` if you need one. Without it, set
+                                  `serviceAccountName`. The identity of the worker is never used.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              serverSideEncryption:
+                                description: >-
+                                  Requests server-side encryption with each upload, as a bucket policy may
+                                  require. The default encryption of a bucket works without this field.
+                                nullable: true
+                                properties:
+                                  algorithm:
+                                    default: aws:kms
+                                    description: "`aws:kms`, the default, for SSE-KMS, or `AES256` for SSE-S3."
+                                    enum:
+                                    - aws:kms
+                                    - AES256
+                                    type: string
+                                  kmsKeyId:
+                                    description: >-
+                                      The id, alias or ARN of the KMS key. The default is the key that AWS manages
+                                      for S3.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                type: object
+                            required:
+                            - bucket
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
+                          rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
+                        - message: >-
+                            storage.path consists of folders with letters, digits, '-', '_' and '.',
+                            without a slash at either end, such as prod/demo
+                          rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
+                        - message: >-
+                            the endpoint of a storage is a URL without a login, such as https://s3.example;
+                            put the access key into a Secret
+                          rule: >-
+                            (!has(self.s3) || !has(self.s3.endpoint) ||
+                            self.s3.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.gcs) || !has(self.gcs.endpoint) ||
+                            self.gcs.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.azure) ||
+                            !has(self.azure.endpoint) || self.azure.endpoint.matches('^https?://[^@?#\\s]+$'))
+                        - message: >-
+                            bucket is only the name of the bucket, such as backups, without s3:// or a
+                            slash; put a folder into storage.path
+                          rule: >-
+                            (!has(self.s3) || !has(self.s3.bucket) ||
+                            self.s3.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
+                            self.gcs.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$'))
+                        - message: >-
+                            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
+                            put a host name into endpoint
+                          rule: >-
+                            (!has(self.s3) || !has(self.s3.region) ||
+                            self.s3.region.matches('^[A-Za-z0-9][-A-Za-z0-9_]*$'))
+                        - message: >-
+                            storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
+                            without spaces, and needs the algorithm aws:kms
+                          rule: "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))"
+                        - message: "storage.gcs needs either secretName or workloadIdentity: true"
+                          rule: "!has(self.gcs) || has(self.gcs.secretName) != (has(self.gcs.workloadIdentity) && self.gcs.workloadIdentity)"
+                        - message: >-
+                            storage.azure.account is the name of the storage account, with 3 to 24
+                            lower-case letters and digits; put a URL into endpoint
+                          rule: >-
+                            (!has(self.azure) || !has(self.azure.account) ||
+                            self.azure.account.matches('^[a-z0-9]{3,24}$'))
+                        - message: >-
+                            storage.azure.container is only the name of the container, with 3 to 63
+                            lower-case letters, digits and '-'; put a folder into storage.path
+                          rule: >-
+                            (!has(self.azure) || !has(self.azure.container) ||
+                            self.azure.container.matches('^[a-z0-9][-a-z0-9]+[a-z0-9]$'))
+                        - message: >-
+                            storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
+                            put the login into a Secret
+                          rule: >-
+                            (!has(self.proxy) || !has(self.proxy.url) ||
+                            self.proxy.url.matches('^https?://[^@?#\\s]+$'))
+                    required:
+                    - files
+                    - storage
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        restore.rdb.storage.encryption applies only to backups; remove it, and store
+                        the RDB files plain or compressed with gzip
+                      rule: "!has(self.storage.encryption)"
                   resources:
                     description: >-
                       The CPU and memory of that Pod. The default is that of `spec.backup`, or else
@@ -2357,15 +2664,13 @@ spec:
                         !isQuantity(string(self.limits['cpu'])) ||
                         quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
                   server:
-                    description: >-
-                      Imports a running Valkey or Redis (6.2 or newer), standalone or a cluster. It
-                      is only read, as by a replica.
+                    description: "Imports a running Valkey or Redis (6.2 or newer): standalone, behind Sentinel, or a cluster. It is only read, as by a replica."
                     nullable: true
                     properties:
                       address:
                         description: >-
-                          The host and port of the primary, such as `redis-master.old:6379`, or of any
-                          node of a cluster.
+                          The host and port of the primary, such as `redis-master.old:6379`, of any node
+                          of a cluster, or of a Sentinel.
                         maxLength: 260
                         minLength: 1
                         type: string
@@ -2379,14 +2684,41 @@ spec:
                         description: >-
                           While this is true, later writes to the server are applied as well, and the
                           cluster stays closed. For the cut-over, stop the writers and set it to false, as
-                          `kubectl valkey import cut` does. It needs Valkey 8.1 or newer in `spec.image`. The
-                          default is false, which imports one snapshot.
+                          `kubectl valkey import cut` does. The cluster then opens once the source is idle, is
+                          still the primary, and has the same data. It needs Valkey 8.1 or newer in
+                          `spec.image`. The default is false, which imports one snapshot.
                         type: boolean
+                      forceCutOver:
+                        description: >-
+                          Opens the cluster at the end of `follow` even if the checks of the cut-over
+                          fail, so that writes may be left behind. `kubectl valkey import cut --force` sets it.
+                        type: boolean
+                      masterName:
+                        description: >-
+                          The name under which the Sentinel in `address` monitors the primary, such as
+                          `mymaster`. It is needed only if that Sentinel monitors several.
+                        maxLength: 256
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      psyncCommands:
+                        description: >-
+                          The names under which the primaries offer `PSYNC`, if it was renamed. Each
+                          primary is sent the first one that it knows.
+                        items:
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        maxItems: 500
+                        type: array
+                        x-kubernetes-list-type: atomic
                       secretName:
                         description: >-
                           A Secret of this namespace with the key `password`, and `username` unless that
-                          is `default`. The user needs the commands `PSYNC`, `REPLCONF`, `INFO` and, in a
-                          cluster, `CLUSTER NODES`.
+                          is `default`. A Sentinel with another login gets `sentinel-password` and
+                          `sentinel-username`. The user needs the commands `PSYNC`, `REPLCONF`, `INFO` and, in a
+                          cluster, `CLUSTER NODES`. The cut-over compares values only if it may also read
+                          keys.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2416,10 +2748,31 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  sourceDatabases:
+                    description: >-
+                      The only databases that are loaded from `rdb` or `server`. Their keys go into
+                      database 0, and a key that is in two of them is an error. An import that follows
+                      takes only one. By default all databases are loaded, and keep their numbers.
+                    items:
+                      format: int32
+                      minimum: 0.0
+                      type: integer
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-validations:
-                - message: restore needs exactly one of backup and server
-                  rule: has(self.backup) != has(self.server)
+                - message: restore needs exactly one of backup, rdb and server
+                  rule: "(has(self.backup) ? 1 : 0) + (has(self.rdb) ? 1 : 0) + (has(self.server) ? 1 : 0) == 1"
+                - message: >-
+                    restore.excludeKeys and sourceDatabases apply only to rdb and server, because a
+                    backup is always loaded whole; remove them
+                  rule: "!has(self.backup) || ((!has(self.excludeKeys) || size(self.excludeKeys) == 0) && (!has(self.sourceDatabases) || size(self.sourceDatabases) == 0))"
+                - message: >-
+                    restore.sourceDatabases takes only one database while an import follows,
+                    because later writes to keys of the same name would overwrite each other; list one, or
+                    set server.follow to false
+                  rule: "!has(self.server) || !has(self.server.follow) || !self.server.follow || !has(self.sourceDatabases) || size(self.sourceDatabases) <= 1"
               restoreFrom:
                 description: "Always refused: restoreFrom is not supported: write spec.restore to load a backup or to import a server; remove spec.restoreFrom."
                 type: object
@@ -3038,6 +3391,8 @@ spec:
               rule: "!has(self.users) || self.users.size() == 0 || !has(self.acl) || !has(self.acl.users) || self.acl.users.size() == 0"
             - message: "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance"
               rule: "!has(self.backup) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance || (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)"
+            - message: "restore.rdb needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or restore.serviceAccountName"
+              rule: "!has(self.restore) || !has(self.restore.rdb) || has(self.restore.serviceAccountName) || (has(self.backup) && has(self.backup.serviceAccountName)) || ((!has(self.restore.rdb.storage.s3) || has(self.restore.rdb.storage.s3.secretName)) && (!has(self.restore.rdb.storage.azure) || has(self.restore.rdb.storage.azure.secretName)))"
             - message: "restore.backup needs a storage: set spec.restore.backup.storage or spec.backup.storage"
               rule: "!has(self.restore) || !has(self.restore.backup) || has(self.restore.backup.storage) || has(self.backup)"
             - message: "networking.external: the cluster would be open to everybody; list the user default in spec.users with a password or with enabled false, and no user with nopass, or set networking.tls.clientAuth to Required"
@@ -3534,9 +3889,22 @@ spec:
                     description: "`NAMESPACE/NAME` of the cluster that has made the backup. The field is absent if this cluster has that namespace and name."
                     nullable: true
                     type: string
+                  comparison:
+                    description: >-
+                      The result of comparing key counts and a sample of values with the source at
+                      the cut-over of an import.
+                    nullable: true
+                    type: string
                   complete:
                     description: True if all data of the source was loaded although there is a warning.
                     type: boolean
+                  excludedKeys:
+                    description: >-
+                      The number of keys in the snapshots that `excludeKeys` and `sourceDatabases`
+                      have left out. The field is absent if there were none.
+                    format: int64
+                    nullable: true
+                    type: integer
                   finishedAt:
                     description: The time at which the shards were opened.
                     format: date-time
@@ -3551,10 +3919,41 @@ spec:
                       absent if there was none.
                     nullable: true
                     type: string
+                  readiness:
+                    description: >-
+                      The writes that would fail on a cluster, as an import has seen them while it
+                      followed its source.
+                    nullable: true
+                    properties:
+                      crossSlotCommands:
+                        description: The number of commands with keys in different slots.
+                        format: int64
+                        type: integer
+                      crossSlotTransactions:
+                        description: The number of transactions and scripts that wrote to different slots.
+                        format: int64
+                        type: integer
+                      examples:
+                        description: >-
+                          The first example of each kind, at most 10. They have the names of commands and
+                          keys, but no values.
+                        items:
+                          type: string
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      unsupportedCommands:
+                        description: The number of commands that Valkey lacks, or that have an option that it lacks.
+                        format: int64
+                        type: integer
+                    required:
+                    - crossSlotCommands
+                    - crossSlotTransactions
+                    - unsupportedCommands
+                    type: object
                   source:
                     description: >-
-                      The name of the backup, or the address of the server. The field is absent if
-                      nothing was loaded to the end.
+                      The name of the backup, the RDB files, or the address of the server. The field
+                      is absent if nothing was loaded to the end.
                     type: string
                   stopped:
                     description: True if `spec.restore` was removed before the cluster was loaded.
@@ -3784,10 +4183,73 @@ spec:
                   absent while all are open.
                 nullable: true
                 properties:
+                  import:
+                    description: >-
+                      The state of an import that follows its source. The field is absent for any
+                      other load.
+                    nullable: true
+                    properties:
+                      cutOverRefused:
+                        description: >-
+                          Why the cut-over does not happen although `spec.restore.server.follow` is
+                          false. The import keeps following, and cuts over once the checks pass.
+                        nullable: true
+                        type: string
+                      lastRestart:
+                        description: >-
+                          Why the present Pod last had to copy the source again. The field is absent if
+                          it never had to.
+                        nullable: true
+                        type: string
+                      readiness:
+                        description: >-
+                          The writes at the source that would fail on a cluster, since the import began
+                          to follow.
+                        properties:
+                          crossSlotCommands:
+                            description: The number of commands with keys in different slots.
+                            format: int64
+                            type: integer
+                          crossSlotTransactions:
+                            description: The number of transactions and scripts that wrote to different slots.
+                            format: int64
+                            type: integer
+                          examples:
+                            description: >-
+                              The first example of each kind, at most 10. They have the names of commands and
+                              keys, but no values.
+                            items:
+                              type: string
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          unsupportedCommands:
+                            description: The number of commands that Valkey lacks, or that have an option that it lacks.
+                            format: int64
+                            type: integer
+                        required:
+                        - crossSlotCommands
+                        - crossSlotTransactions
+                        - unsupportedCommands
+                        type: object
+                      sourceProblem:
+                        description: "Why the import may lack the newest data: the source does not reply, has become a replica, or has lost a replica. The field is absent if there is no such problem."
+                        nullable: true
+                        type: string
+                      sourceReplicas:
+                        additionalProperties:
+                          format: int32
+                          type: integer
+                        description: >-
+                          The highest number of replicas that a standalone source has had, by its
+                          address. The cut-over is refused while it has fewer.
+                        type: object
+                    required:
+                    - readiness
+                    type: object
                   lagBytes:
                     description: >-
                       The bytes of writes to the imported server that are not applied yet. The field
-                      is present only while an import follows.
+                      is present only while an import follows and its source replies.
                     format: int64
                     nullable: true
                     type: integer

@@ -18,9 +18,9 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use valkey_cluster_transfer::{Error, Mounts, Process, Progress, Tls, run_task};
 
-use crate::model::transfer::{TransferResult, Work};
+use crate::model::transfer::{TransferProgress, TransferResult, Work};
 use crate::resources::pod::transfer::{
-    JOURNAL_GRACE_SECONDS, JOURNAL_PATH, MOUNTS, STATUS_PATH, STATUS_PORT, folders,
+    JOURNAL_GRACE_SECONDS, JOURNAL_PATH, MOUNTS, STATUS_PATH, STATUS_PORT, folders, import_status_path,
 };
 use crate::resources::tls::secret::read_published;
 use crate::state::node_access::tls_client;
@@ -41,11 +41,15 @@ pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
     nix::sys::stat::umask(Mode::S_IRWXO);
     let progress = Arc::new(Progress::default());
     let listener = http::bind_any_family(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), STATUS_PORT)).await?;
-    tokio::spawn(http::serve_pages(listener, Arc::new(StatusPage(Arc::clone(&progress))), stop.clone()));
     let variables =
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     let mounts = Mounts { directory: MOUNTS.into(), variables: variables.collect() };
     let task = mounts.task();
+    let pages = StatusPage {
+        progress: Arc::clone(&progress),
+        import_path: task.as_ref().ok().map(import_status_path),
+    };
+    tokio::spawn(http::serve_pages(listener, Arc::new(pages), stop.clone()));
     let is_journal = task.as_ref().is_ok_and(|task| matches!(task.work, Work::Journal { .. }));
     let grace = if is_journal { JOURNAL_GRACE } else { Duration::ZERO };
     // A thread that nothing waits for: after a signal, the process ends in the middle of its work.
@@ -104,13 +108,22 @@ fn members_tls(mounts: &Mounts) -> Result<Tls, Error> {
     Ok(Tls { config: Arc::clone(tls.config()), name: ServerName::IpAddress(Ipv6Addr::UNSPECIFIED.into()) })
 }
 
-struct StatusPage(Arc<Progress>);
+struct StatusPage {
+    progress: Arc<Progress>,
+    /// The only path at which the report of an import is shown.
+    import_path: Option<String>,
+}
 
 impl Pages for StatusPage {
     fn page<'a>(&'a self, path: &'a str, _: &'a str) -> BoxFuture<'a, Option<Page>> {
         let json = match path {
-            STATUS_PATH => serde_json::to_vec(&self.0.current()).ok(),
-            JOURNAL_PATH => serde_json::to_vec(&self.0.journal()).ok(),
+            STATUS_PATH => {
+                serde_json::to_vec(&TransferProgress { import: None, ..self.progress.current() }).ok()
+            }
+            JOURNAL_PATH => serde_json::to_vec(&self.progress.journal()).ok(),
+            _ if self.import_path.as_deref() == Some(path) => {
+                serde_json::to_vec(&self.progress.current()).ok()
+            }
             _ => None,
         };
         let page = json.map(|json| Page {

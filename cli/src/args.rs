@@ -331,10 +331,18 @@ pub struct BackupArguments {
 pub enum ImportCommand {
     /// Apply the last writes of the source, and open the cluster to users.
     ///
-    /// Stop the writers of the source first, because later writes are not imported. This command
-    /// sets `spec.restore.server.follow` to false, waits until the cluster is Ready, and prints the
-    /// seconds that this has taken.
-    Cut(RequestArguments),
+    /// Stop the writers of the source first. This command sets `spec.restore.server.follow` to false,
+    /// waits until the cluster is Ready, and prints how key counts and sampled values compare. If the
+    /// source is still being written to, has changed its role, is silent or has other data, the command
+    /// fails and the import keeps following.
+    Cut {
+        /// The cluster, and how long to wait.
+        #[command(flatten)]
+        to: RequestArguments,
+        /// Open the cluster even if a check fails. Writes may then be left behind.
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 /// Format of an output.

@@ -11,7 +11,7 @@ async fn main() {
         completion::completion_lines(&words).await.iter().for_each(|line| println!("{line}"));
         return;
     }
-    let result = commands::run(Arguments::parse()).await;
+    let result = Box::pin(commands::run(Arguments::parse())).await;
     if let Err(error) = &result {
         eprintln!("error: {error:#}");
     }

@@ -26,7 +26,7 @@ pub async fn try_backup(connection: &Connection, desired: &Desired, now: Moment)
     all
 }
 
-/// Returns a result for each thing that the restore of a backup needs; none without one.
+/// Returns a result for each thing that the restore of a backup or of RDB files needs; none without one.
 pub async fn try_restore(connection: &Connection, desired: &Desired) -> Vec<Trial> {
     match &desired.restore {
         Some(restore) => try_transfer(connection, desired, restore.work.clone(), &restore.pod).await,
@@ -101,6 +101,7 @@ async fn try_pod(connection: &Connection, desired: &Desired, work: Work, setting
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
         journal: None,
+        following: None,
         work,
         order: Order::default(),
     };

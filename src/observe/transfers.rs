@@ -1,5 +1,7 @@
 //! Reads the Pods of backups, restores and the journal.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod, PodStatus};
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
@@ -8,12 +10,12 @@ use serde::de::DeserializeOwned;
 use super::kubernetes::STARTING;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::transfer::{
-    JournalContact, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Transfers,
-    Turn,
+    Follow, JournalContact, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState,
+    Transfers, Turn,
 };
 use crate::model::{ClusterKey, Moment, PodUid, WorkerName};
 use crate::resources::labels;
-use crate::resources::pod::transfer::{JOURNAL_PATH, STATUS_PATH, TRANSFER};
+use crate::resources::pod::transfer::{JOURNAL_PATH, STATUS_PATH, TRANSFER, import_status_path};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::progress_poll::ProgressPoll;
@@ -21,6 +23,9 @@ use crate::state::progress_poll::ProgressPoll;
 /// The age in milliseconds from which a Pod that has not started is a problem. Kubernetes reports
 /// a volume that cannot be mounted only in events.
 const SLOW_START_MS: i64 = 60_000;
+
+/// How long a Pod may be silent before its lag counts as unknown.
+const STALE_LAG: Duration = Duration::from_secs(3);
 
 /// Returns the transfers of a cluster, and keeps polling the progress of those that run.
 pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut ClusterMemory) -> Transfers {
@@ -36,9 +41,10 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
     let polls = &mut memory.connections.transfers;
     let [backup, restore] = [TransferKind::Backup, TransferKind::Restore].map(|kind| {
         let (mut pod, earlier) = (read(kind), polls.remove(&kind));
-        let poll = pod.as_ref().and_then(|pod| poll_of(pod, earlier, STATUS_PATH));
+        let poll = pod.as_ref().and_then(|pod| poll_of(pod, earlier, &status_path(pod)));
         if let (Some(pod), Some(poll)) = (&mut pod, poll) {
-            pod.state = TransferState::Running(poll.latest().0.unwrap_or_default());
+            let (progress, silence) = poll.latest();
+            pod.state = TransferState::Running(present_progress(progress.unwrap_or_default(), silence));
             polls.insert(kind, poll);
         }
         pod
@@ -55,18 +61,26 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
     Transfers { contact, ..transfers }
 }
 
+fn status_path(pod: &TransferPod) -> String {
+    match &pod.task {
+        Some(task) if pod.checks_cut_over() => import_status_path(task),
+        _ => STATUS_PATH.to_owned(),
+    }
+}
+
+/// Drops the lag of a Pod that has stopped replying. Its other figures stay true.
+fn present_progress(last: TransferProgress, silence: Duration) -> TransferProgress {
+    if silence < STALE_LAG { last } else { TransferProgress { lag_bytes: None, ..last } }
+}
+
 /// Returns the poll of a Pod that runs, which is the earlier one if that is of the same Pod.
-fn poll_of<T>(
-    pod: &TransferPod,
-    earlier: Option<ProgressPoll<T>>,
-    path: &'static str,
-) -> Option<ProgressPoll<T>>
+fn poll_of<T>(pod: &TransferPod, earlier: Option<ProgressPoll<T>>, path: &str) -> Option<ProgressPoll<T>>
 where
     T: DeserializeOwned + Clone + Send + Sync + 'static,
 {
     let ip = pod.ip.filter(|_| matches!(pod.state, TransferState::Running(_)))?;
     let earlier = earlier.filter(|poll| poll.uid == pod.uid);
-    Some(earlier.unwrap_or_else(|| ProgressPoll::start(pod.uid.clone(), ip, path)))
+    Some(earlier.unwrap_or_else(|| ProgressPoll::start(pod.uid.clone(), ip, path.to_owned())))
 }
 
 fn observed_transfer(pod: &Pod, now: Moment) -> Option<TransferPod> {
@@ -75,7 +89,7 @@ fn observed_transfer(pod: &Pod, now: Moment) -> Option<TransferPod> {
     Some(TransferPod {
         uid: PodUid::new(pod.uid()?),
         task: pod.annotations().get(labels::TASK).and_then(|json| serde_json::from_str(json).ok()),
-        follows: pod.annotations().get(labels::FOLLOW).is_none_or(|value| value != "false"),
+        follow: Follow::from_annotation(pod.annotations().get(labels::FOLLOW).map_or("", String::as_str)),
         worker: pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).map(WorkerName::new),
         ip: status.pod_ip.as_deref().and_then(|ip| ip.parse().ok()),
         terminating: pod.metadata.deletion_timestamp.is_some(),
@@ -148,7 +162,7 @@ mod tests {
         let ended = |end: Value| container(&json!({ "terminated": end }));
         let own = TransferResult::Failed("no\nbucket".repeat(999)).into_message();
         assert!(
-            own.len() < 1000
+            own.len() < 2100
                 && failure(ended(json!({ "exitCode": 1, "message": own }))).starts_with("no bucket")
         );
         assert!(
@@ -160,6 +174,13 @@ mod tests {
             "Pod p has ended with exit code 0: b"
         );
         assert_eq!(failure(json!({ "phase": "Failed", "reason": "Evicted" })), "Pod p has failed: Evicted");
+    }
+
+    #[test]
+    fn the_lag_of_a_silent_pod_is_unknown() {
+        let last = TransferProgress { done: 5, lag_bytes: Some(0), ..TransferProgress::default() };
+        assert_eq!(present_progress(last.clone(), Duration::from_secs(1)), last);
+        assert_eq!(present_progress(last.clone(), STALE_LAG), TransferProgress { lag_bytes: None, ..last });
     }
 
     #[test]

@@ -31,11 +31,11 @@ pub struct ProgressPoll<T> {
 
 impl<T: DeserializeOwned + Clone + Send + Sync + 'static> ProgressPoll<T> {
     /// Starts to poll a path of the Pod at this address.
-    pub fn start(uid: PodUid, ip: IpAddr, path: &'static str) -> Self {
+    pub fn start(uid: PodUid, ip: IpAddr, path: String) -> Self {
         let (sender, latest) = watch::channel((None, Duration::ZERO));
         tokio::spawn(async move {
             while !sender.is_closed() {
-                match timeout(INTERVAL, read_page(SocketAddr::new(ip, STATUS_PORT), path)).await {
+                match timeout(INTERVAL, read_page(SocketAddr::new(ip, STATUS_PORT), &path)).await {
                     Ok(Ok(reply)) => drop(sender.send_replace((Some(reply), Duration::ZERO))),
                     // Attempts are counted, so that the time for which the operator was frozen is not.
                     Ok(Err(_)) => sender.send_modify(|(_, silence)| *silence += INTERVAL),

@@ -1,10 +1,11 @@
-//! Moves the data of a Valkey cluster: makes, verifies or restores a backup, records a journal, or
-//! imports a running server. It knows nothing of Kubernetes but the files that its Pod has mounted.
+//! Moves the data of a Valkey cluster: makes, verifies or restores a backup, records a journal, loads
+//! RDB files, or imports a running server. It knows nothing of Kubernetes but the files that its Pod has mounted.
 //!
 //! ```text
 //! backup:   node ─► snapshot ─► parts ─► storage
 //! journal:  primaries ─► replication streams ─► segments ─► storage
 //! restore:  storage ─► parts ─► RDB reader ─► RESTORE, then the segments ─► closed shards
+//! files:    storage ─► RDB reader ─► RESTORE ─► closed shards
 //! import:   server ─► snapshot, then its writes ─► closed shards
 //! ```
 //!
@@ -21,6 +22,7 @@ mod mounts;
 mod node;
 mod parallel;
 mod progress;
+mod rdb_files;
 mod restore;
 mod secret;
 mod storage;
@@ -29,11 +31,12 @@ mod verify;
 
 pub use backup::back_up;
 pub use error::{Error, Result};
-pub use import::import;
+pub use import::{Following, ImportedServer, import};
 pub use journal::{Surroundings, record_journal};
 pub use mounts::Mounts;
 pub use node::{Access, Connection, Login, Tls, Value};
 pub use progress::Progress;
+pub use rdb_files::load_rdb_files;
 pub use restore::restore;
 pub use storage::{Listing, Storage, StoredFile};
 pub use task::{Process, run_task};

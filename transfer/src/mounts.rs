@@ -8,11 +8,12 @@ use std::sync::Arc;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use valkey_cluster_core::model::transfer::{Place, SecretUse, Server, Storage, Task, secret_keys};
+use valkey_cluster_core::model::transfer::{Follow, Place, SecretUse, Server, Storage, Task, secret_keys};
 use valkey_cluster_core::resources::pod::transfer::{folder_of, folders};
 
 use crate::archive::{Archive, Keys};
 use crate::error::{Error, Result};
+use crate::import::ImportedServer;
 use crate::node::{Access, Login, Tls};
 use crate::secret::Secret;
 use crate::storage::{Logins, ObjectStorage, open_bucket};
@@ -48,10 +49,10 @@ impl Mounts {
             .collect()
     }
 
-    /// Whether an import is to follow its source. Only a clear `false` is the cut-over.
-    pub(crate) fn follows(&self) -> bool {
-        !fs::read(self.directory.join(folders::TASK).join(folders::FOLLOW_FILE))
-            .is_ok_and(|text| text == b"false")
+    /// Whether an import is to follow its source.
+    pub(crate) fn follow(&self) -> Follow {
+        let text = fs::read_to_string(self.directory.join(folders::TASK).join(folders::FOLLOW_FILE));
+        Follow::from_annotation(&text.unwrap_or_default())
     }
 
     pub(crate) fn secret<'a>(&self, folder: &str, name: &'a str) -> Secret<'a> {
@@ -63,34 +64,37 @@ impl Mounts {
     /// # Errors
     /// If a Secret is missing, or it or a setting cannot be used.
     pub fn archive(&self, storage: &Storage) -> Result<Archive> {
-        let needs = storage.secrets();
-        let secret = |purpose| {
-            let need = needs.iter().find(|need| need.purpose == purpose)?;
-            Some(self.secret(folder_of(purpose), need.name))
-        };
-        let keys = secret(SecretUse::Encryption).map(|secret| {
+        let keys = self.secret_for(storage, SecretUse::Encryption).map(|secret| {
             Keys::new(
                 secret.bytes(secret_keys::ENCRYPTION)?,
                 &secret.entries.values().cloned().collect::<Vec<_>>(),
             )
         });
-        let files = if let Place::Volume(_) = storage.place {
-            ObjectStorage::on_volume(&self.directory.join(folders::BACKUPS), &storage.path)?
-        } else {
-            let logins = Logins {
-                storage: secret(SecretUse::Login),
-                authority: secret(SecretUse::Authority),
-                proxy: secret(SecretUse::Proxy),
-                variables: &self.variables,
-            };
-            open_bucket(storage, &logins)?
-        };
         Ok(Archive {
-            storage: Box::new(files),
+            storage: Box::new(self.folder(storage)?),
             folder: storage.to_string(),
             keys: keys.transpose()?,
             memory_limit: self.memory_limit(),
         })
+    }
+
+    /// Opens the folder of a storage. It makes no request yet.
+    pub(crate) fn folder(&self, storage: &Storage) -> Result<ObjectStorage> {
+        if let Place::Volume(_) = storage.place {
+            return ObjectStorage::on_volume(&self.directory.join(folders::BACKUPS), &storage.path);
+        }
+        let logins = Logins {
+            storage: self.secret_for(storage, SecretUse::Login),
+            authority: self.secret_for(storage, SecretUse::Authority),
+            proxy: self.secret_for(storage, SecretUse::Proxy),
+            variables: &self.variables,
+        };
+        open_bucket(storage, &logins)
+    }
+
+    fn secret_for<'a>(&self, storage: &'a Storage, purpose: SecretUse) -> Option<Secret<'a>> {
+        let need = storage.secrets().into_iter().find(|need| need.purpose == purpose)?;
+        Some(self.secret(folder_of(purpose), need.name))
     }
 
     /// Returns the memory limit of the container in bytes; 0 if it is not known.
@@ -99,16 +103,22 @@ impl Mounts {
         text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
 
-    pub(crate) fn server_access(&self, server: &Server) -> Result<Access> {
-        let login = server.secret.as_ref().map(|name| {
-            let secret = self.secret(folders::LOGIN, name);
-            let user = secret.text("username").unwrap_or_else(|_| "default".to_owned());
-            secret.text("password").map(|password| Login { user, password })
-        });
-        Ok(Access {
-            login: login.transpose()?,
-            tls: server.tls.then(|| self.server_tls(server)).transpose()?,
-        })
+    /// Returns a server with the logins and certificates that it needs.
+    pub(crate) fn imported_server(&self, server: &Server) -> Result<ImportedServer> {
+        let secret = server.secret.as_ref().map(|name| self.secret(folders::LOGIN, name));
+        let login = |prefix: &str| {
+            let secret = secret.as_ref()?;
+            let user = secret.text(&format!("{prefix}username")).unwrap_or_else(|_| "default".to_owned());
+            Some(secret.text(&format!("{prefix}password")).map(|password| Login { user, password }))
+        };
+        let sentinel_login = login("sentinel-").and_then(Result::ok);
+        let login = match login("").transpose() {
+            // Only the Sentinel has a password.
+            Err(_) if sentinel_login.is_some() => None,
+            login => login?,
+        };
+        let tls = server.tls.then(|| self.server_tls(server)).transpose()?;
+        Ok(ImportedServer { settings: server.clone(), access: Access { login, tls }, sentinel_login })
     }
 
     fn server_tls(&self, server: &Server) -> Result<Tls> {

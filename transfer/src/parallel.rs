@@ -1,7 +1,7 @@
 //! Runs the streams of a transfer side by side.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::ScopedJoinHandle;
 
 use crate::error::{Error, Result};
@@ -45,8 +45,7 @@ pub(crate) fn map_until<I: Send, T: Send>(
     let items = items.into_iter();
     let threads = threads.min(items.len());
     let (items, failure) = (Mutex::new(items.enumerate()), OnceLock::new());
-    let next =
-        || items.lock().unwrap_or_else(PoisonError::into_inner).next().filter(|_| !stop.is_requested());
+    let next = || locked(&items).next().filter(|_| !stop.is_requested());
     let run = |(at, item)| match work(item, stop) {
         Ok(result) => Some((at, result)),
         Err(error) => {
@@ -66,4 +65,9 @@ pub(crate) fn map_until<I: Send, T: Send>(
 /// Waits for a thread, and passes its panic on.
 pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Locks what threads share. A panic in one of them ends the transfer anyway.
+pub(crate) fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

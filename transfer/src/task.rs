@@ -13,11 +13,12 @@ use valkey_cluster_core::resources::system_users::{
 use crate::archive::Archive;
 use crate::backup::back_up;
 use crate::error::{Error, Result};
-use crate::import::import;
+use crate::import::{Following, import};
 use crate::journal::{Surroundings, record_journal};
 use crate::mounts::Mounts;
 use crate::node::{Access, Login, Tls};
 use crate::progress::Progress;
+use crate::rdb_files::load_rdb_files;
 use crate::restore::restore;
 use crate::verify::verify;
 
@@ -59,9 +60,13 @@ pub fn run_task(
                 progress,
             ))
         }
+        Work::LoadFiles(files) => {
+            result_of_load(load_rdb_files(task, &access(RESTORE_USER)?, (mounts, files), progress))
+        }
         Work::Import(server) => {
-            let source = (server.address.as_str(), &mounts.server_access(server)?);
-            result_of_load(import(task, &access(RESTORE_USER)?, source, &|| mounts.follows(), progress))
+            let (server, follow) = (mounts.imported_server(server)?, || mounts.follow());
+            let following = task.following.clone().map(|findings| Following::new(&follow, findings));
+            result_of_load(import(task, &access(RESTORE_USER)?, &server, following.as_ref(), progress))
         }
         Work::Journal { storage, interval_ms, .. } => {
             let (mounts, storage, opened) = (mounts.clone(), storage.clone(), Mutex::new(None));

@@ -5,6 +5,7 @@ use kube::ResourceExt as _;
 use valkey_cluster_core::api::backup::ShardLossSpec;
 use valkey_cluster_core::api::transfer_status::LastRestore;
 use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
+use valkey_cluster_core::model::Desired;
 
 use super::facts::ClusterFacts;
 use super::{Finding, Level};
@@ -81,6 +82,24 @@ pub(super) fn check_backups(
         ));
     }
     all
+}
+
+/// Whether a cluster evicts no keys, as a cache would, and yet has no backups.
+pub(super) fn is_store_without_backup(desired: &Desired) -> bool {
+    let evicts = desired.config.get("maxmemory-policy").is_some_and(|policy| !policy.contains("noeviction"));
+    !evicts && desired.backup.is_none()
+}
+
+/// Returns a warning for such a cluster.
+pub(super) fn check_missing_backup(name: &str, desired: &Desired) -> Option<Finding> {
+    is_store_without_backup(desired).then(|| {
+        Finding::new(
+            name,
+            Level::Warning,
+            "there are no backups: if all Pods of a shard are lost, so is its data",
+        )
+        .with_next_step("set spec.backup, or for a cache, a maxmemory-policy that evicts keys in spec.config")
+    })
 }
 
 fn check_restore(cluster: &ValkeyCluster, restore: &LastRestore, now: Timestamp) -> Finding {

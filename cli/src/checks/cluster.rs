@@ -10,9 +10,10 @@ use valkey_cluster_core::model::{ClientAuth, Desired};
 use valkey_cluster_core::report::reason_of_error_reply;
 use valkey_cluster_core::resources::{labels, valkey_conf};
 
-use super::backups::check_backups;
+use super::backups::{check_backups, check_missing_backup};
 use super::facts::{CertificateError, ClusterFacts, Known};
 use super::failover::check_failover;
+use super::loading::{are_all_closed, check_loading, is_closed};
 use super::{Finding, Level};
 use crate::render::status::{describe_loss, problem_conditions, remedy_for, remedy_for_condition};
 use crate::render::text::{format_count, format_duration};
@@ -52,10 +53,11 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
             .with_next_step(next.unwrap_or_default())
     }));
     all.extend(check_backups(found, status, now));
-    all.extend(status.formed.then(|| check_endpoints(found)));
+    all.extend(status.restore.iter().flat_map(|restore| check_loading(&found.cluster, restore)));
+    all.extend((status.formed && !are_all_closed(status)).then(|| check_endpoints(found)));
     all.extend(status.formed.then(|| check_addresses(&found.cluster, status)));
     all.extend(check_unserved_slots(&found.cluster, status));
-    all.extend(check_writes(found));
+    all.extend(check_writes(found, status));
     all.extend(found.pods.iter().flat_map(|pods| check_members(&found.cluster, status, pods)));
     all.push(check_new_pod(&name, &found.new_pod));
     all.extend(found.eviction.as_ref().map(|trial| check_eviction(&found.cluster, trial)));
@@ -71,6 +73,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
             check_spread(&name, status)
         });
         all.extend(check_failover(&name, &desired, status));
+        all.extend(check_missing_backup(&name, &desired));
         all.extend(check_memory(found, &desired));
         all.extend(check_open_access(&name, &desired));
     }
@@ -112,6 +115,9 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
         Some(State::Ready) if all.is_empty() => {
             all.push(Finding::new(&name, Level::Ok, "Ready, without a problem"));
         }
+        // Another finding says why the shards are closed.
+        Some(State::Initializing)
+            if status.restore.as_ref().is_some_and(|restore| restore.progress.is_some()) => {}
         Some(State::Initializing | State::Reconciling) => {
             let next = format!("follow it: kubectl valkey status {} -w", cluster_arguments(cluster));
             all.push(
@@ -177,8 +183,8 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
     }
 }
 
-/// Returns a finding for each primary that does not accept a write, or one for all.
-fn check_writes(found: &ClusterFacts) -> Vec<Finding> {
+/// Returns a finding for each primary of an open shard that does not accept a write, or one for all.
+fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let (name, place) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
     let failure = |text: String| Finding::new(&name, Level::Failure, text);
     let judged = found.primaries.iter().filter_map(|primary| {
@@ -186,6 +192,7 @@ fn check_writes(found: &ClusterFacts) -> Vec<Finding> {
         let cli = format!("kubectl valkey cli {place} --pod {}", primary.pod);
         match &primary.write {
             WriteTrial::Accepted => None,
+            WriteTrial::Refused(words) if words.contains("NOPERM") && is_closed(status, primary.shard) => None,
             WriteTrial::Refused(words) => {
                 let next = reason_of_error_reply(words).and_then(|reason| remedy_for(&found.cluster, reason.as_str()));
                 let undo = "undo what was changed by hand; an active operator does that unless the cluster is paused";
@@ -202,8 +209,10 @@ fn check_writes(found: &ClusterFacts) -> Vec<Finding> {
     });
     let mut all: Vec<Finding> = judged.collect();
     all.dedup();
-    if all.is_empty() && !found.primaries.is_empty() {
-        all.push(Finding::new(&name, Level::Ok, "all primaries accept writes"));
+    if all.is_empty() && !found.primaries.is_empty() && !are_all_closed(status) {
+        let which =
+            if status.restore.is_some() { "the primaries of the open shards" } else { "all primaries" };
+        all.push(Finding::new(&name, Level::Ok, format!("{which} accept writes")));
     }
     all
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::Desired;
 
+use super::backups::is_store_without_backup;
 use super::{Finding, Level};
 
 /// Returns the findings about `spec.failoverPolicy`, and about a worker with half of the primaries or more.
@@ -17,8 +18,7 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
         );
         all.push(Finding::new(name, Level::Ok, text));
     }
-    let evicts = desired.config.get("maxmemory-policy").is_some_and(|policy| !policy.contains("noeviction"));
-    if let Some(ms) = desired.failover.give_up_after_ms.filter(|_| !evicts && desired.backup.is_none()) {
+    if let Some(ms) = desired.failover.give_up_after_ms.filter(|_| is_store_without_backup(desired)) {
         let text = format!(
             "it evicts no keys and has no backup, but gives up a shard that cannot be reached for {} s",
             ms / 1000

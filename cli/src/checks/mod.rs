@@ -5,6 +5,7 @@ pub mod cluster;
 pub mod facts;
 mod failover;
 pub mod installation;
+mod loading;
 
 use serde::Serialize;
 

@@ -2,59 +2,165 @@
 
 use anyhow::Result;
 use kube::ResourceExt as _;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::import_status::{ImportStatus, ReadinessReport};
 use valkey_cluster_core::api::transfer_status::{LastRestore, RestoreCause};
 
-use super::follow::{follow_until, has_condition};
+use super::follow::{follow_until, has_condition, is_current};
 use super::request::{patch_cluster, refuse_if_paused};
 use crate::args::RequestArguments;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::render::import::{READINESS_REMEDY, describe_readiness};
 use crate::terminal::{print_line, print_note};
 
-/// Makes the cut-over, and prints how long it has taken.
+const STILL_REQUESTED: &str =
+    "the cut-over happens as soon as it can, unless you set spec.restore.server.follow to true";
+
+/// How a cut-over has ended.
+enum End {
+    Opened(Box<LastRestore>),
+    Refused(ImportStatus),
+}
+
+/// Makes the cut-over, and prints what was compared and how long it has taken.
 ///
 /// # Errors
-/// If the cluster cannot be changed, no import follows, or keys may be missing afterwards.
-pub async fn cut_over(connection: &Connection, to: &RequestArguments) -> Result<bool> {
+/// If the cluster cannot be changed, no import follows, a check fails, or keys may be missing afterwards.
+pub async fn cut_over(connection: &Connection, to: &RequestArguments, force: bool) -> Result<bool> {
     let cluster = connection.cluster(&to.name).await?;
-    if let Some(why) = why_nothing_follows(&cluster) {
+    if let Some(why) = why_nothing_follows(&cluster, force) {
         return Err(Failure::Refused(format!("no import follows in {}: {why}", to.name)).into());
     }
     refuse_if_paused(&cluster)?;
-    if cluster.status.and_then(|status| status.restore?.lag_bytes).is_none() {
-        print_note("the first copy is not complete yet, so the cut-over waits for it");
+    let lag = cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes);
+    if !force {
+        let Some(import) = import_of(&cluster) else { return Err(cannot_check(lag.is_some())) };
+        if let Some(problem) = &import.source_problem {
+            return Err(refusal(problem, &import.readiness));
+        }
+        if lag.is_none() {
+            print_note("the copy is not complete yet, so the cut-over waits for it");
+        }
     }
     let began = Instant::now();
-    patch_cluster(connection, &to.name, json!({ "spec": { "restore": { "server": { "follow": false } } } }))
-        .await?;
+    patch_cluster(connection, &to.name, follow_patch(false, force)).await?;
     if to.wait.no_wait {
+        print_note(STILL_REQUESTED);
         return Ok(true);
     }
-    let mut opened = None;
-    let reached = |cluster: &ValkeyCluster| {
-        let status = cluster.status.as_ref().filter(|status| status.restore.is_none())?;
-        let last = status.last_restore.as_ref().filter(|_| has_condition(cluster, "Ready"))?;
-        opened.get_or_insert_with(|| (last.clone(), began.elapsed().as_secs_f64()));
+    match wait_for_end(connection, to, force).await? {
+        Some(End::Opened(last)) => report_opening(&to.name, *last, began.elapsed().as_secs_f64(), force),
+        Some(End::Refused(import)) => {
+            Err(refusal(&import.cut_over_refused.unwrap_or_default(), &import.readiness))
+        }
+        None => {
+            print_note(STILL_REQUESTED);
+            Ok(false)
+        }
+    }
+}
+
+/// Without `force`, the patch also removes what an earlier `--force` has left.
+fn follow_patch(follow: bool, force: bool) -> Value {
+    json!({ "spec": { "restore": { "server": { "follow": follow, "forceCutOver": force.then_some(true) } } } })
+}
+
+fn import_of(cluster: &ValkeyCluster) -> Option<&ImportStatus> {
+    cluster.status.as_ref()?.restore.as_ref()?.import.as_ref()
+}
+
+fn refused_import(cluster: &ValkeyCluster) -> Option<&ImportStatus> {
+    import_of(cluster).filter(|import| import.cut_over_refused.is_some())
+}
+
+/// Returns `None` if the time runs out. After a refusal it lets the import follow again, because otherwise the
+/// next pause of the writers would open the cluster while nobody is watching.
+async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: bool) -> Result<Option<End>> {
+    let (name, limit) = (&to.name, Some(to.wait.timeout));
+    let mut end = None;
+    let has_ended = |cluster: &ValkeyCluster| {
+        let status = cluster.status.as_ref()?;
+        end = Some(match refused_import(cluster).filter(|_| !force && is_current(cluster)) {
+            Some(import) => End::Refused(import.clone()),
+            None if status.restore.is_none() && has_condition(cluster, "Ready") => {
+                End::Opened(Box::new(status.last_restore.clone()?))
+            }
+            None => return None,
+        });
         Some(true)
     };
-    let is_ready =
-        follow_until(connection, &to.name, "the cluster is Ready", Some(to.wait.timeout), reached).await?;
-    let Some((LastRestore { source, warning, .. }, seconds)) = opened.filter(|_| is_ready) else {
-        return Ok(false);
+    if !follow_until(connection, name, "the cluster is Ready", limit, has_ended).await? {
+        return Ok(None);
+    }
+    if !matches!(end, Some(End::Refused(_))) {
+        return Ok(end);
+    }
+    patch_cluster(connection, name, follow_patch(true, false)).await?;
+    let is_called_off =
+        |cluster: &ValkeyCluster| (is_current(cluster) && refused_import(cluster).is_none()).then_some(true);
+    follow_until(connection, name, "the import follows again", limit, is_called_off).await?;
+    // The checks may have passed just before.
+    match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
+        Some(status) => Ok(status.last_restore.map(|last| End::Opened(Box::new(last)))),
+        None => Ok(end),
+    }
+}
+
+/// Returns the error for an import whose status has no report.
+fn cannot_check(is_following: bool) -> anyhow::Error {
+    let why = if is_following {
+        "the import was started by an earlier release, which cannot check the cut-over; make sure that all writers have \
+         stopped and add --force, or upgrade the operator and delete the Pod of the import to copy again with checks"
+    } else {
+        "the import has not begun to copy, so the cut-over could not be checked; wait until kubectl valkey status shows \
+         Following"
     };
-    if let Some(warning) = warning {
-        let why = format!("the cluster is open after {seconds:.1} s, but keys may be missing: {warning}");
+    Failure::Refused(why.to_owned()).into()
+}
+
+fn refusal(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
+    print_readiness(readiness);
+    Failure::Refused(format!(
+        "the cut-over is refused, and the import keeps following: {why}. Then run this command again, or add --force \
+         to accept that writes may be left behind"
+    ))
+    .into()
+}
+
+fn print_readiness(readiness: &ReadinessReport) {
+    if let Some(found) = describe_readiness(readiness) {
+        print_line(&format!("warning: {found}; {READINESS_REMEDY}"));
+        for example in &readiness.examples {
+            print_line(&format!("  {example}"));
+        }
+    }
+}
+
+fn report_opening(name: &str, last: LastRestore, seconds: f64, force: bool) -> Result<bool> {
+    if let Some(comparison) = &last.comparison {
+        print_line(&format!("compared with the source: {comparison}"));
+    }
+    print_readiness(&last.readiness.unwrap_or_default());
+    let Some(warning) = last.warning else {
+        print_line(&format!(
+            "the cut-over from {} took {seconds:.1} s; clients can use {name} now",
+            last.source
+        ));
+        return Ok(true);
+    };
+    let why = format!("the cluster is open after {seconds:.1} s, but keys may be missing: {warning}");
+    if !force {
         return Err(Failure::Refused(why).into());
     }
-    print_line(&format!("the cut-over from {source} took {seconds:.1} s; clients can use {} now", to.name));
+    print_line(&why);
     Ok(true)
 }
 
 /// Returns why a cluster has no import to cut, if so.
-fn why_nothing_follows(cluster: &ValkeyCluster) -> Option<String> {
+fn why_nothing_follows(cluster: &ValkeyCluster, force: bool) -> Option<String> {
     let Some(server) = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref()) else {
         return Some("it has no spec.restore.server".to_owned());
     };
@@ -66,7 +172,7 @@ fn why_nothing_follows(cluster: &ValkeyCluster) -> Option<String> {
             "it is open to users already, and spec.restore counts only for a new cluster".to_owned(),
         );
     }
-    (!server.follow).then(|| {
+    (!server.follow && !force).then(|| {
         format!(
             "spec.restore.server.follow is false already; to wait for the end: kubectl valkey status {} -n {} \
              --until Ready",

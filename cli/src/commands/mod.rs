@@ -57,7 +57,7 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
             request::declare_nodes_dead(&connection, &name, &nodes, wait).await
         }
         Command::Backup(command) => backup::run(&connection, &command).await,
-        Command::Import(ImportCommand::Cut(to)) => import::cut_over(&connection, &to).await,
+        Command::Import(ImportCommand::Cut { to, force }) => import::cut_over(&connection, &to, force).await,
         Command::Cli(arguments) => shell::run(&connection, &arguments).await,
         Command::Logs { name, follow, shard, tail, operator } => {
             logs::run(&connection, &name, logs::Selection { follow, shard, tail, operator }).await

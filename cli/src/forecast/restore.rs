@@ -2,9 +2,17 @@
 //! slot layout, so only that Pod knows whether the data fits. Pure.
 
 use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::transfer_status::RestoreCause;
 use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::model::transfer::Follow;
 
 const CLOSED: &str = "clients are refused until the data of spec.restore is loaded";
+const FOLLOWS: &str = "clients are refused until the import is ended by kubectl valkey import cut";
+const BEGINS_AGAIN: &str = "spec.restore has changed: the shards are emptied, and the data is loaded again";
+const CUTS_OVER: &str =
+    "the import ends, and the cluster opens, once the source is idle and has the same data";
+const FORCES: &str = "the import ends even if the checks of the cut-over fail, so writes may be left behind";
+const STOPS: &str = "the loading stops, and the cluster opens with only the keys that it has";
 const UNREAD: &str = "whether the data of spec.restore can be read, and whether it fits in some slot layout";
 const NEW_LAYOUT: &str = "shards are waiting for their data: their slot layout is chosen by its size, \
                           so other slots may move, or only after the shards are open";
@@ -24,10 +32,9 @@ pub(super) struct RestoreForecast {
 
 /// Returns what `spec.restore` means for a new cluster.
 pub(super) fn in_creation(after: &Desired) -> RestoreForecast {
-    if after.restore.is_none() {
-        return RestoreForecast::default();
-    }
-    RestoreForecast { note: Some(CLOSED.to_owned()), unchecked: Some(UNREAD.to_owned()), hides_sizes: false }
+    let Some(restore) = &after.restore else { return RestoreForecast::default() };
+    let note = if restore.follow == Follow::On { FOLLOWS } else { CLOSED };
+    RestoreForecast { note: Some(note.to_owned()), unchecked: Some(UNREAD.to_owned()), hides_sizes: false }
 }
 
 /// Returns what closed shards, or a `spec.restore` that comes too late, mean for a change of `old`.
@@ -37,7 +44,28 @@ pub(super) fn in_change(old: &ValkeyCluster, (before, after): (&Desired, &Desire
         let (note, unchecked) = (Some(NEW_LAYOUT.to_owned()), Some(UNLOADED.to_owned()));
         return RestoreForecast { note, unchecked, hides_sizes: true };
     }
+    if status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create) {
+        return RestoreForecast {
+            note: change_of_load(before, after).map(str::to_owned),
+            ..RestoreForecast::default()
+        };
+    }
     let is_added = before.restore.is_none() && after.restore.is_some();
-    let is_ignored = is_added && status.formed && status.restore.is_none();
+    let is_ignored = is_added && status.formed;
     RestoreForecast { note: is_ignored.then(|| IGNORED.to_owned()), ..RestoreForecast::default() }
+}
+
+/// Returns what a change of `spec.restore` does to a cluster that is being loaded.
+fn change_of_load(before: &Desired, after: &Desired) -> Option<&'static str> {
+    let before = before.restore.as_ref()?;
+    let Some(after) = &after.restore else { return Some(STOPS) };
+    if before.work != after.work || before.pod != after.pod {
+        return Some(BEGINS_AGAIN);
+    }
+    match after.follow {
+        unchanged if unchanged == before.follow => None,
+        Follow::On => Some(FOLLOWS),
+        Follow::Off => Some(CUTS_OVER),
+        Follow::ForcedOff => Some(FORCES),
+    }
 }

@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod checks;
 pub mod forecast;
+pub mod import;
 pub mod journal;
 pub mod load;
 pub mod operator_log;

@@ -16,8 +16,9 @@ use valkey_cluster_core::model::external::ServiceTarget;
 use valkey_cluster_core::resources::node_services::service_name;
 
 use super::backups::backup_entries;
+use super::import::{import_entries, import_lag};
 use super::table::{Cell, render_table};
-use super::text::{Entry, format_age, format_bytes, format_count, format_duration, render_entries};
+use super::text::{Entry, format_age, format_count, format_duration, render_entries};
 use super::{Style, Tone};
 use crate::layouts::is_in_round;
 
@@ -101,7 +102,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     all.extend(status.refused.iter().filter(shown).map(|step| busy("Refused", message_with_shard(step))));
     all.extend(request_entries(status));
     all.extend(backup_entries(status, style.now));
-    all.extend(import_entry(status));
+    all.extend(status.restore.iter().flat_map(import_entries));
     all.extend(action_entries(cluster, status, newer));
     render_entries(style, &all)
 }
@@ -264,17 +265,6 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
     failover.chain(gone)
 }
 
-/// Returns how far an import is behind its source.
-fn import_entry(status: &ValkeyClusterStatus) -> Option<Entry> {
-    import_lag(status)
-        .map(|lag| Entry::new(Tone::Busy, "Import", format!("{} behind the source", format_bytes(lag))))
-}
-
-/// Returns the bytes that an import has not applied yet, if one follows its source.
-fn import_lag(status: &ValkeyClusterStatus) -> Option<u64> {
-    u64::try_from(status.restore.as_ref()?.lag_bytes?).ok()
-}
-
 /// Returns what the user has to do.
 fn action_entries(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, newer: bool) -> Vec<Entry> {
     let paused = status.conditions.iter().filter(|c| c.type_ == "Paused" && c.status == "True");
@@ -290,8 +280,16 @@ fn action_entries(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, newer: 
     if !all.is_empty() {
         return all.into_iter().map(|remedy| Entry::new(Tone::Bad, "Action", remedy)).collect();
     }
+    let import = status.restore.as_ref().and_then(|restore| restore.import.as_ref());
+    if import.is_some_and(|import| import.source_problem.is_some() || import.cut_over_refused.is_some()) {
+        let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+        let force = format!(
+            "correct that at the source; only if it is gone for good: kubectl valkey import cut {name} -n {namespace} --force"
+        );
+        return vec![Entry::new(Tone::Bad, "Action", force)];
+    }
     let server = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref());
-    if server.is_some_and(|server| server.follow) && import_lag(status).is_some() {
+    if server.is_some_and(|server| server.follow) && status.restore.as_ref().and_then(import_lag).is_some() {
         let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
         let cut =
             format!("stop the writers of the source, then: kubectl valkey import cut {name} -n {namespace}");

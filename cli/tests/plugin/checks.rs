@@ -12,7 +12,7 @@ use kubectl_valkey::checks::{Finding, Level};
 use kubectl_valkey::operator::Presence;
 use kubectl_valkey::trials::{EvictionTrial, Trial, WriteTrial};
 use serde_json::{Value, json};
-use valkey_cluster_core::api::crd;
+use valkey_cluster_core::api::{State, crd};
 use valkey_cluster_core::model::Memory;
 
 const NOW: i64 = 1_000_000;
@@ -165,7 +165,7 @@ fn facts(conditions: &Value) -> ClusterFacts {
     let replicas = json!([{ "pod": "valkey-demo-0-1", "worker": "w2", "inSync": true }]);
     let topology = json!([{ "shard": 0, "slots": "0-16383", "primary": primary, "replicas": replicas }]);
     let spec = json!({ "shards": 1, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } },
-        "users": [{ "name": "default", "enabled": false }] });
+        "users": [{ "name": "default", "enabled": false }], "config": { "maxmemory-policy": "allkeys-lru" } });
     let object = json!({
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec,
@@ -234,6 +234,39 @@ fn a_backup_that_fails_is_a_failure_and_is_named_once() {
     assert_eq!(judged(&found), "Failure: no Secret (BackupFailed)");
 }
 
+/// Returns the facts about a cluster whose only shard is closed for this reason.
+fn closed(reason: &str, import: &Value) -> ClusterFacts {
+    let mut found = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
+    found.primaries[0].write = WriteTrial::Refused("NOPERM No permissions to access a key".to_owned());
+    let server = json!({ "server": { "address": "old:6379", "follow": true } });
+    found.cluster.spec.restore = serde_json::from_value(server).unwrap();
+    let status = found.cluster.status.as_mut().unwrap();
+    let restore =
+        json!({ "reason": reason, "shards": [0], "since": now(), "progress": "Following", "import": import });
+    status.restore = serde_json::from_value(restore).unwrap();
+    status.state = Some(State::Initializing);
+    found
+}
+
+#[test]
+fn shards_that_are_being_loaded_are_closed_on_purpose() {
+    for (reason, line) in
+        [("Create", "until: kubectl valkey import cut demo"), ("ShardLost", "until it is refilled")]
+    {
+        let found = closed(reason, &Value::Null);
+        assert_eq!(judged(&found), "");
+        let all = check_cluster(&found, &Ok(Vec::new()), now());
+        assert_eq!(all.iter().filter(|finding| finding.text.contains(line)).count(), 1);
+    }
+    let readiness = json!({ "crossSlotCommands": 2, "crossSlotTransactions": 0, "unsupportedCommands": 0, "examples": ["MSET"] });
+    let text = judged(&closed(
+        "Create",
+        &json!({ "readiness": readiness, "sourceProblem": "the source does not reply" }),
+    ));
+    assert!(text.starts_with("Failure: import: the source does not reply\nWarning: "), "{text}");
+    assert!(text.ends_with("2 cross-slot commands, such as MSET"), "{text}");
+}
+
 #[test]
 fn a_budget_that_holds_an_only_copy_is_no_fault() {
     let mut found = ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
@@ -245,7 +278,7 @@ fn a_budget_that_holds_an_only_copy_is_no_fault() {
 #[test]
 fn a_healthy_status_is_not_believed() {
     type Change = fn(&mut ClusterFacts);
-    let cases: [(Change, &str); 19] = [
+    let cases: [(Change, &str); 20] = [
         (
             |f| {
                 f.backup_needs =
@@ -291,6 +324,7 @@ fn a_healthy_status_is_not_believed() {
         (|f| f.eviction = Some(eviction_held_by("valkey-demo")), "a drain would wait"),
         (|f| f.cluster.spec.replicas = 0, "each shard has one copy"),
         (|f| f.cluster.spec.resources = None, "there is no memory limit"),
+        (|f| f.cluster.spec.config.clear(), "there are no backups"),
         (|f| f.cluster.spec.users.clear(), "no password is needed for the user default"),
         (|f| drop(f.pods.as_mut().unwrap().pop()), "Pods that are gone: valkey-demo-0-1"),
         (

@@ -98,8 +98,20 @@ fn restored_empty() -> Value {
     merged(demo(), &json!({ "status": merged(ready(), &json!({ "lastRestore": restore })) }))
 }
 
+fn readiness() -> Value {
+    let examples = [r#"LMOVE "queue:default" "queue:working" (CROSSSLOT)"#];
+    json!({ "crossSlotCommands": 3, "crossSlotTransactions": 1, "unsupportedCommands": 0, "examples": examples })
+}
+
+fn with_silent_source() -> Value {
+    let import = json!({ "sourceProblem": "the source does not reply (old:6379: no reply in time)" });
+    merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }))
+}
+
 fn importing(follow: bool) -> Value {
-    let restore = json!({ "reason": "Create", "shards": [0], "since": TIME, "lagBytes": 2048 });
+    let import = json!({ "readiness": readiness(), "lastRestart": "the source has run SWAPDB, which cannot be repeated" });
+    let restore =
+        json!({ "reason": "Create", "shards": [0], "since": TIME, "lagBytes": 2048, "import": import });
     let spec = json!({ "restore": { "server": { "address": "old:6379", "follow": follow } } });
     merged(demo(), &json!({ "spec": spec, "status": { "state": "Initializing", "restore": restore } }))
 }
@@ -235,11 +247,52 @@ fn a_cut_over_prints_its_seconds_and_needs_an_import_that_follows() {
 }
 
 #[test]
+fn a_refused_cut_over_is_called_off_and_only_force_opens_the_cluster() {
+    let operator = |object: &Value| {
+        let server = &object["spec"]["restore"]["server"];
+        if server["forceCutOver"] == true {
+            let last = json!({ "finishedAt": TIME, "source": "old:6379", "keys": 5, "warning": "it was forced",
+                "comparison": "5 keys at the source, 5 in the cluster", "readiness": readiness() });
+            let mut status = merged(ready(), &json!({ "lastRestore": last }));
+            status["restore"] = Value::Null;
+            return status;
+        }
+        let refusal = (server["follow"] == false).then_some("the source is still being written to");
+        json!({ "restore": { "import": { "cutOverRefused": refusal } } })
+    };
+    let server = serve(importing(true), operator);
+    // The second command finds an import that follows again.
+    expect(&server, "import cut demo", 1, "the import keeps following: the source is still being written to");
+    expect(&server, "import cut demo", 1, "3 cross-slot commands, 1 cross-slot transaction; give the keys");
+    expect(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
+    expect(&serve(importing(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
+    let silent = serve(with_silent_source(), |_| panic!("a change"));
+    expect(&silent, "import cut demo", 1, "the import keeps following: the source does not reply");
+    let early =
+        merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": null } } }));
+    expect(&serve(early, |_| panic!("a change")), "import cut demo", 1, "has not begun to copy");
+    let old = merged(importing(true), &json!({ "status": { "restore": { "import": null } } }));
+    expect(&serve(old, |_| panic!("a change")), "import cut demo", 1, "started by an earlier release");
+}
+
+#[test]
+fn the_plan_says_what_a_change_does_to_a_running_import() {
+    let of = |restore: Value| remarks(&forecast(importing(true), &json!({ "restore": restore })));
+    assert!(of(json!({ "server": { "follow": false } })).contains("once the source is idle"));
+    assert!(
+        of(json!({ "server": { "follow": false, "forceCutOver": true } })).contains("may be left behind")
+    );
+    assert!(of(json!({ "excludeKeys": ["tmp:*"] })).contains("the data is loaded again"));
+    assert!(of(Value::Null).contains("only the keys that it has"));
+}
+
+#[test]
 fn the_status_shows_backups_and_imports() {
     let failed = [condition("BackupReady", "False", "BackupFailed", "no such bucket")];
     let failing = merged(backed_up(), &json!({ "status": { "conditions": failed } }));
     let mut lines = Vec::new();
-    let clusters = [backed_up(), failing, importing(true), after_a_loss(), restored_empty()];
+    let clusters =
+        [backed_up(), failing, importing(true), with_silent_source(), after_a_loss(), restored_empty()];
     let clusters: Vec<ValkeyCluster> = clusters.into_iter().map(parsed).collect();
     for cluster in &clusters {
         lines.extend(render_summary(cluster, None, &style()));

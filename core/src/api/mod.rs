@@ -12,6 +12,7 @@ pub mod desired;
 mod disruption_budget;
 pub mod external;
 pub mod failover;
+pub mod import_status;
 pub mod journal_status;
 pub mod lenient;
 pub mod modules;

@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::storage::{StorageSpec, desired_storage};
 use crate::model::transfer::{
-    BackupChoice, BackupSettings, LATEST, PodSettings, RestoreSettings, Server, Work,
+    BackupChoice, BackupSettings, Follow, KeyFilter, LATEST, PodSettings, RdbFiles, RestoreSettings, Server,
+    Storage, Work,
 };
 use crate::model::{ClusterKey, Moment};
 
-/// Where the data of a new cluster comes from: exactly one of `backup` and `server`.
+/// Where the data of a new cluster comes from: exactly one of `backup`, `rdb` and `server`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreSpec {
@@ -21,10 +22,27 @@ pub struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<RestoreBackupSpec>,
 
-    /// Imports a running Valkey or Redis (6.2 or newer), standalone or a cluster. It is only read,
-    /// as by a replica.
+    /// Loads RDB files of Valkey or Redis, such as a `dump.rdb` or the export of a managed service, into any
+    /// number of shards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rdb: Option<RdbSpec>,
+
+    /// Imports a running Valkey or Redis (6.2 or newer): standalone, behind Sentinel, or a cluster. It is only
+    /// read, as by a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<ServerSpec>,
+
+    /// Patterns of keys that are not loaded from `rdb` or `server`, with the syntax of `KEYS`, such as `cache:*`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub exclude_keys: Vec<String>,
+
+    /// The only databases that are loaded from `rdb` or `server`. Their keys go into database 0, and a key that is
+    /// in two of them is an error. An import that follows takes only one. By default all databases are loaded, and
+    /// keep their numbers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(range(min = 0)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub source_databases: Vec<i32>,
 
     /// The ServiceAccount of the Pod that loads the data. The default is that of `spec.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,17 +100,44 @@ pub enum IfMissingSpec {
     StartEmpty,
 }
 
+/// RDB files to load.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct RdbSpec {
+    /// The names of the files below `storage.path`, such as `dump.rdb` or `export/shop-*.rdb`. The part after the
+    /// last slash may be a pattern, and each entry has to match a file. Files may be compressed with gzip. A key
+    /// that is in two files is an error.
+    #[schemars(length(min = 1, max = 500), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub files: Vec<String>,
+
+    /// The bucket or volume that has them. It is only read.
+    pub storage: StorageSpec,
+}
+
 /// A server to import.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerSpec {
-    /// The host and port of the primary, such as `redis-master.old:6379`, or of any node of a
-    /// cluster.
+    /// The host and port of the primary, such as `redis-master.old:6379`, of any node of a
+    /// cluster, or of a Sentinel.
     #[schemars(length(min = 1, max = 260))]
     pub address: String,
 
-    /// A Secret of this namespace with the key `password`, and `username` unless that is `default`.
-    /// The user needs the commands `PSYNC`, `REPLCONF`, `INFO` and, in a cluster, `CLUSTER NODES`.
+    /// The name under which the Sentinel in `address` monitors the primary, such as `mymaster`. It is needed only
+    /// if that Sentinel monitors several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256))]
+    pub master_name: Option<String>,
+
+    /// The names under which the primaries offer `PSYNC`, if it was renamed. Each primary is sent the first one
+    /// that it knows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 500), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub psync_commands: Vec<String>,
+
+    /// A Secret of this namespace with the key `password`, and `username` unless that is `default`. A Sentinel
+    /// with another login gets `sentinel-password` and `sentinel-username`. The user needs the commands `PSYNC`,
+    /// `REPLCONF`, `INFO` and, in a cluster, `CLUSTER NODES`. The cut-over compares values only if it may also read keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
@@ -103,10 +148,15 @@ pub struct ServerSpec {
 
     /// While this is true, later writes to the server are applied as well, and the cluster stays
     /// closed. For the cut-over, stop the writers and set it to false, as `kubectl valkey import cut`
-    /// does. It needs Valkey 8.1 or newer in `spec.image`. The default is false, which imports one
-    /// snapshot.
+    /// does. The cluster then opens once the source is idle, is still the primary, and has the same data. It
+    /// needs Valkey 8.1 or newer in `spec.image`. The default is false, which imports one snapshot.
     #[serde(default)]
     pub follow: bool,
+
+    /// Opens the cluster at the end of `follow` even if the checks of the cut-over fail, so that writes may be
+    /// left behind. `kubectl valkey import cut --force` sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force_cut_over: bool,
 }
 
 /// TLS towards a server.
@@ -121,7 +171,7 @@ pub struct ServerTlsSpec {
 }
 
 /// The refusal of a restore with no source or with two.
-pub(super) const ONE_SOURCE: &str = "restore needs exactly one of backup and server";
+pub(super) const ONE_SOURCE: &str = "restore needs exactly one of backup, rdb and server";
 /// The refusal of a backup that is nowhere.
 pub(super) const NO_STORAGE: &str =
     "restore.backup needs a storage: set spec.restore.backup.storage or spec.backup.storage";
@@ -131,13 +181,26 @@ pub(super) fn desired_restore(
     backup: Option<&BackupSettings>,
     key: &ClusterKey,
 ) -> Result<RestoreSettings, String> {
-    let work = match (&spec.backup, &spec.server) {
-        (Some(wanted), None) => restore_of_backup(wanted, backup, key)?,
-        (None, Some(server)) => Work::Import(Server {
+    let filter = KeyFilter {
+        excluded: spec.exclude_keys.clone(),
+        databases: spec.source_databases.iter().map(|number| number.unsigned_abs().into()).collect(),
+    };
+    let work = match (&spec.backup, &spec.rdb, &spec.server) {
+        (Some(wanted), None, None) => restore_of_backup(wanted, backup, key)?,
+        (None, Some(rdb), None) => {
+            let storage =
+                desired_storage(&rdb.storage, key).map_err(|why| format!("spec.restore.rdb.{why}"))?;
+            let storage = Storage { path: rdb.storage.path.clone().unwrap_or_default(), ..storage };
+            Work::LoadFiles(RdbFiles { storage, patterns: rdb.files.clone(), filter })
+        }
+        (None, None, Some(server)) => Work::Import(Server {
             address: server.address.clone(),
             secret: server.secret_name.clone(),
             tls: server.tls.is_some(),
             ca_secret: server.tls.as_ref().and_then(|tls| tls.ca_secret_name.clone()),
+            master_name: server.master_name.clone(),
+            psync_commands: server.psync_commands.clone(),
+            filter,
         }),
         _ => return Err(format!("spec.{ONE_SOURCE}")),
     };
@@ -146,7 +209,12 @@ pub(super) fn desired_restore(
         service_account: spec.service_account_name.clone().or(usual.service_account),
         resources: spec.resources.clone().or(usual.resources),
     };
-    Ok(RestoreSettings { work, follows: spec.server.as_ref().is_some_and(|server| server.follow), pod })
+    let follow = match &spec.server {
+        Some(server) if server.follow => Follow::On,
+        Some(server) if server.force_cut_over => Follow::ForcedOff,
+        _ => Follow::Off,
+    };
+    Ok(RestoreSettings { work, follow, pod })
 }
 
 fn restore_of_backup(

@@ -1,4 +1,4 @@
-//! `storage` of `spec.backup` and `spec.restore.backup`: a bucket or a volume, and how to reach it.
+//! `storage` of `spec.backup` and `spec.restore`: a bucket or a volume, and how to reach it.
 
 #![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
 
@@ -10,7 +10,7 @@ use crate::model::transfer::{
     AzureContainer, Bucket, GcsBucket, Place, Proxy, ServerSideEncryption, Storage,
 };
 
-/// Where backups are kept: exactly one of `s3`, `gcs`, `azure` and `persistentVolumeClaim`.
+/// Where the files are: exactly one of `s3`, `gcs`, `azure` and `persistentVolumeClaim`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
@@ -31,7 +31,7 @@ pub struct StorageSpec {
     pub persistent_volume_claim: Option<ClaimSpec>,
 
     /// The folder in the bucket or on the volume, such as `prod/demo`. The default is
-    /// `NAMESPACE/NAME` of this cluster.
+    /// `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub path: Option<String>,

@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::import_status::{ImportStatus, ReadinessReport};
 use super::journal_status::ContinuousStatus;
 pub use super::transfer_run::TransferRun;
 
@@ -181,9 +182,13 @@ pub struct RestoreStatus {
     pub progress: Option<String>,
 
     /// The bytes of writes to the imported server that are not applied yet. The field is present
-    /// only while an import follows.
+    /// only while an import follows and its source replies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_bytes: Option<i64>,
+
+    /// The state of an import that follows its source. The field is absent for any other load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<ImportStatus>,
 
     /// The slot layout that was chosen from the sizes of the data. The shards are loaded after their
     /// slots have moved. The field is absent if they keep the slots that they have.
@@ -229,7 +234,7 @@ pub struct LastRestore {
     /// The time at which the shards were opened.
     pub finished_at: Time,
 
-    /// The name of the backup, or the address of the server. The field is absent if nothing was
+    /// The name of the backup, the RDB files, or the address of the server. The field is absent if nothing was
     /// loaded to the end.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
@@ -240,6 +245,19 @@ pub struct LastRestore {
 
     /// The number of keys that were loaded.
     pub keys: i64,
+
+    /// The number of keys in the snapshots that `excludeKeys` and `sourceDatabases` have left out. The field is
+    /// absent if there were none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub excluded_keys: Option<i64>,
+
+    /// The result of comparing key counts and a sample of values with the source at the cut-over of an import.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<String>,
+
+    /// The writes that would fail on a cluster, as an import has seen them while it followed its source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub readiness: Option<ReadinessReport>,
 
     /// Why the shards may have fewer or older keys than you expect. The field is absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -269,6 +287,8 @@ impl LastRestore {
     pub fn summary(&self) -> String {
         let maker = self.cluster.as_ref().map(|cluster| format!(" of {cluster}")).unwrap_or_default();
         let journal = self.point_in_time.as_ref().map(|time| format!(" and its journal up to {time}"));
-        format!("{} keys from {}{maker}{}", self.keys, self.source, journal.unwrap_or_default())
+        let excluded = self.excluded_keys.map(|keys| format!(", without {keys} that the spec leaves out"));
+        let (journal, excluded) = (journal.unwrap_or_default(), excluded.unwrap_or_default());
+        format!("{} keys from {}{maker}{journal}{excluded}", self.keys, self.source)
     }
 }

@@ -135,6 +135,9 @@ pub struct Version {
 }
 
 impl Version {
+    /// The first release of Valkey in which the fields of a hash can expire.
+    pub const EXPIRING_FIELDS: Self = Self::new(9, 0, 0);
+
     /// Creates a version from its three numbers.
     pub const fn new(major: u16, minor: u16, patch: u16) -> Self {
         Self { major, minor, patch }

@@ -188,6 +188,12 @@ impl Info {
             .try_fold(0, |sum: u64, keys| Ok(sum.saturating_add(keys?)))
     }
 
+    /// Returns the number of keys in one database (section `keyspace`).
+    pub fn keys_in(&self, database: u32) -> u64 {
+        let found = self.databases().find(|(number, ..)| *number == database);
+        found.and_then(|(_, name, line)| parse_field(name, line, "keys").ok()).unwrap_or(0)
+    }
+
     /// Returns the numbers of the databases that hold keys (section `keyspace`).
     pub fn used_databases(&self) -> BTreeSet<u32> {
         self.databases().map(|(number, ..)| number).collect()
@@ -242,6 +248,13 @@ impl Info {
     fn replicas(&self) -> Vec<ReplicaLine> {
         let lines = self.replica_lines().filter_map(|(name, line)| parse_replica_line(name, line).ok());
         lines.filter(|replica| replica.port != 0).collect()
+    }
+
+    /// Counts the replicas that have a port, also those that announce a host name (section `replication`).
+    pub fn count_replicas(&self) -> u16 {
+        let with_port =
+            self.replica_lines().filter(|(name, line)| parse_field(name, line, "port").unwrap_or(0_u16) != 0);
+        u16::try_from(with_port.count()).unwrap_or(u16::MAX)
     }
 
     fn replica_lines(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -17,6 +17,7 @@ pub mod reply;
 pub mod segment;
 mod slot_migrations;
 mod slot_stats;
+pub mod writes;
 
 pub use acl::{AclUser, parse_acl_list};
 pub use cluster_info::ClusterInfo;

@@ -168,7 +168,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
             }
             // The condition says when it works.
             Work::Journal { .. } => return None,
-            Work::Restore { .. } | Work::Import(_) => {
+            Work::Restore { .. } | Work::LoadFiles(_) | Work::Import(_) => {
                 (9, "RestoreStarted", "Started to load slots", task.slots.to_string())
             }
         },

@@ -64,7 +64,7 @@ fn loss_of_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {
         Step::Node(NodeStep::ReassignLostSlots { on, slots }) if is_refilled() => (
             StatusReason::ShardLost,
             slots.clone(),
-            format!("Data of slots {slots} was lost; {} is closed until they are loaded again", on.pod),
+            format!("Data of slots {slots} was lost; {} has taken them over for a refill", on.pod),
         ),
         Step::Node(NodeStep::ReassignLostSlots { on, slots }) => (
             StatusReason::ShardLost,

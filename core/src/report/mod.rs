@@ -15,6 +15,7 @@ mod delayed_steps;
 mod events;
 mod failed_steps;
 mod health;
+mod import;
 mod journal;
 mod losses;
 mod modules;

@@ -26,11 +26,11 @@ pub(super) fn current_operation(
     let stage = match health.first_wait().map(|wait| wait.stage) {
         None => {
             let progress = progress_of(s, TransferKind::Backup)?;
-            return Some(transfer_operation(OperationKind::BackingUp, progress, previous, s.now));
+            return Some(transfer_operation(OperationKind::BackingUp, &progress, previous, s.now));
         }
         Some(Stage::Restoring) => {
             let progress = progress_of(s, TransferKind::Restore).unwrap_or_default();
-            return Some(transfer_operation(OperationKind::Restoring, progress, previous, s.now));
+            return Some(transfer_operation(OperationKind::Restoring, &progress, previous, s.now));
         }
         Some(stage) => stage,
     };

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::health::Health;
+use super::import::{import_status, recorded_findings};
 use super::transfer_runs::{EndedRun, ended_run, progress_of, progress_text, recorded_run};
 use super::types::{Problem, api_count, api_time, short_list};
 use crate::api::transfer_status::{LastRestore, RestoreCause, RestoreStatus, ShardSlots};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::transfer::{
-    Loaded, RestoreReason, RestoreRecord, TransferKind, TransferPhase, TransferResult,
+    Follow, Loaded, RestoreReason, RestoreRecord, TransferKind, TransferPhase, TransferResult, Work,
 };
 use crate::model::{Moment, Shard, Slots, Snapshot};
 use crate::plan::analysis::closed_layout::ClosedLayout;
@@ -37,31 +38,33 @@ pub(super) fn restore_status(
     if let Some(loaded) =
         record_end_of_run(health, &mut status).filter(|_| health.plan.shards_to_close.is_empty())
     {
-        let Loaded { source, keys, warning, is_complete, cluster, replayed_until, .. } = loaded;
-        let point_in_time = replayed_until.map(Moment::rfc_3339);
-        let stopped = status.reason == RestoreCause::Create && wanted_load(v).is_none();
-        let (finished_at, keys, complete) =
-            (api_time(s.now), api_count(keys), is_complete && warning.is_some());
-        return (
-            None,
-            Some(LastRestore {
-                finished_at,
-                source,
-                point_in_time,
-                keys,
-                warning,
-                complete,
-                stopped,
-                cluster,
-            }),
-        );
+        return (None, Some(last_restore(v, status, loaded)));
     }
     let progress = progress_of(s, TransferKind::Restore);
     status.shards = shard_indexes(&(&closed | &health.plan.shards_to_close));
-    status.progress = progress.map(progress_text);
+    status.progress = progress.as_ref().map(progress_text);
+    let progress = progress.unwrap_or_default();
     status.lag_bytes =
-        progress.filter(|p| p.phase == TransferPhase::Following).map(|p| api_count(p.lag_bytes));
+        progress.lag_bytes.filter(|_| progress.phase == TransferPhase::Following).map(api_count);
+    let imports = wanted_load(v).is_some_and(|load| matches!(load.work, Work::Import(_)));
+    status.import = import_status(progress.import, status.import.take()).filter(|_| imports);
     (Some(status), last)
+}
+
+fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, loaded: Loaded) -> LastRestore {
+    LastRestore {
+        finished_at: api_time(v.snapshot.now),
+        source: loaded.source,
+        point_in_time: loaded.replayed_until.map(Moment::rfc_3339),
+        keys: api_count(loaded.keys),
+        excluded_keys: (loaded.excluded_keys > 0).then(|| api_count(loaded.excluded_keys)),
+        complete: loaded.is_complete && loaded.warning.is_some(),
+        warning: loaded.warning,
+        stopped: closed.reason == RestoreCause::Create && wanted_load(v).is_none(),
+        cluster: loaded.cluster,
+        comparison: loaded.comparison,
+        readiness: closed.import.map(|import| import.readiness),
+    }
 }
 
 /// Returns the record that closes shards: all of a new cluster with `spec.restore`, or lost ones.
@@ -79,6 +82,7 @@ fn first_record(health: &Health<'_, '_>) -> Option<RestoreStatus> {
         since: api_time(s.now),
         progress: None,
         lag_bytes: None,
+        import: None,
         layout: Vec::new(),
         last_error: None,
         last_run: None,
@@ -107,7 +111,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
         TransferResult::Loaded(loaded) => {
             // A primary that is silent for a moment has not lost its keys: wait for it.
             let (slots, owners) = closed_owners(v)?;
-            if slots == task.slots && owners == loaded.owners && !load.follows {
+            if slots == task.slots && owners == loaded.owners && load.follow != Follow::On {
                 return Some(loaded);
             }
             None
@@ -138,6 +142,7 @@ pub(super) fn recorded_restore(status: &RestoreStatus) -> RestoreRecord {
         shards: status.shards.iter().filter_map(|&index| u16::try_from(index).ok()).map(Shard).collect(),
         run: status.last_run.as_ref().map(recorded_run),
         error: status.last_error.clone(),
+        findings: status.import.as_ref().map(recorded_findings),
     }
 }
 

@@ -79,30 +79,35 @@ pub(super) fn recorded_run(run: &TransferRun) -> LastRun {
 
 /// Returns the progress of the Pod of this kind, unless there is none or it has ended.
 pub(super) fn progress_of(s: &Snapshot, kind: TransferKind) -> Option<TransferProgress> {
-    match s.kubernetes.transfers.of(kind)?.state {
+    match &s.kubernetes.transfers.of(kind)?.state {
         TransferState::Pending(_) => Some(TransferProgress::default()),
-        TransferState::Running(progress) => Some(progress),
+        TransferState::Running(progress) => Some(progress.clone()),
         TransferState::Ended(_) => None,
     }
 }
 
 /// Returns the progress as text, such as `Copying 12000/50000 keys`.
-pub(super) fn progress_text(progress: TransferProgress) -> String {
-    let TransferProgress { phase, done, total, lag_bytes } = progress;
+pub(super) fn progress_text(progress: &TransferProgress) -> String {
+    let TransferProgress { phase, done, total, lag_bytes, .. } = progress;
     match phase {
         TransferPhase::Preparing => format!("{phase:?}"),
+        // RDB files do not say how many keys they have.
+        TransferPhase::Verifying if *total == 0 => format!("{phase:?} {done} keys"),
         TransferPhase::Verifying | TransferPhase::Copying => {
             format!("{phase:?} {}/{total} keys", done.min(total))
         }
         TransferPhase::Replaying => format!("{phase:?} {}/{total} segments", done.min(total)),
-        TransferPhase::Following => format!("{phase:?}, {lag_bytes} bytes behind"),
+        TransferPhase::Following => match lag_bytes {
+            Some(bytes) => format!("{phase:?}, {bytes} bytes behind"),
+            None => format!("{phase:?}, lag unknown"),
+        },
     }
 }
 
 /// Returns the operation of a transfer with this progress.
 pub(super) fn transfer_operation(
     kind: OperationKind,
-    progress: TransferProgress,
+    progress: &TransferProgress,
     previous: Option<&ValkeyClusterStatus>,
     now: Moment,
 ) -> Operation {

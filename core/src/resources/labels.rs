@@ -34,7 +34,7 @@ pub const APART: &str = "valkey.io/apart";
 pub const TRANSFER_OF: &str = "valkey.io/transfer-of";
 /// Annotation of that Pod: its task as JSON.
 pub const TASK: &str = "valkey.io/task";
-/// Annotation of that Pod: `true` while an import is to follow its source.
+/// Annotation of that Pod: `true` while an import is to follow its source, and else `false` or `force`.
 pub const FOLLOW: &str = "valkey.io/follow";
 /// Annotation of a Pod or of the Service: the labels and annotations that the spec added.
 pub const ADDED_METADATA: &str = "valkey.io/given";

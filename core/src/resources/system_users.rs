@@ -84,6 +84,9 @@ const RESTORE_RIGHTS: &str = "~* resetchannels -@all +@write +pfcount +select +w
                               +command +client";
 /// Permissions to keep keys from expiring during a replay, and to repeat a flush for some slots.
 const REPLAY_RIGHTS: &str = "+config|set +cluster|getkeysinslot";
+/// Permissions to look for the types of modules, to repeat a command across slots on copies of its keys, and to
+/// compare values at a cut-over.
+const READ_RIGHTS: &str = "+@read";
 /// Permissions to read the replication stream, and to see whether the primary lacks replicas.
 const JOURNAL_RIGHTS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|get";
 
@@ -95,7 +98,7 @@ pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
         }
         REPLICATION_USER => &[REPLICATION_RIGHTS],
         BACKUP_USER => &[BACKUP_RIGHTS, PACING_RIGHTS, SWITCH_RIGHTS],
-        RESTORE_USER => &[RESTORE_RIGHTS, REPLAY_RIGHTS],
+        RESTORE_USER => &[RESTORE_RIGHTS, REPLAY_RIGHTS, READ_RIGHTS],
         JOURNAL_USER => &[JOURNAL_RIGHTS],
         _ => &[EXPORTER_RIGHTS],
     };
@@ -104,12 +107,11 @@ pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
 
 /// Returns the permissions of [`BACKUP_USER`], [`RESTORE_USER`] or [`JOURNAL_USER`].
 ///
-/// With modules, a restore asks by `SCAN` whether a type is known, and an import repeats their
-/// commands. Those are in no category unless their module says so, while every command of Valkey
-/// itself is `@fast` or `@slow` (measured on 8.0.1, 8.1.1 and 9.1.2).
+/// With modules, an import repeats their commands. Those are in no category unless their module says so,
+/// while every command of Valkey itself is `@fast` or `@slow` (measured on 8.0.1, 8.1.1 and 9.1.2).
 pub fn transfer_rights(user: &str, has_modules: bool) -> Vec<&'static str> {
     let with_modules = |right| match right {
-        "-@all" if has_modules && user == RESTORE_USER => vec!["+@all", "-@fast", "-@slow", "+scan"],
+        "-@all" if has_modules && user == RESTORE_USER => vec!["+@all", "-@fast", "-@slow"],
         right => vec![right],
     };
     user_rights(user).flat_map(with_modules).collect()

@@ -48,6 +48,7 @@ fn loaded(shape: Shape, present: &[Slots], data: &SourceData) -> Result<Vec<Slot
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
         journal: None,
+        following: None,
         work: Work::Import(Server::default()),
         order: Order::default(),
     };

@@ -68,6 +68,11 @@ const SAMPLES: &[(&str, &str, &str)] = &[
         r#"{"bucket": "a", "secretName": "s"}"#,
         r#"{"bucket": "a", "workloadIdentity": true}"#,
     ),
+    (
+        "restore.rdb.storage.gcs",
+        r#"{"bucket": "a", "secretName": "s"}"#,
+        r#"{"bucket": "a", "workloadIdentity": true}"#,
+    ),
     ("exporter.securityContext", r#"{"runAsUser": 1}"#, r#"{"runAsUser": 2}"#),
 ];
 
@@ -95,6 +100,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("balance.windowSeconds", "the plan cases `load`"),
     ("backup.schedule", "the report tests `backups`"),
     ("backup.onShardLoss", "the plan cases `restore`"),
+    ("restore.server.forceCutOver", "the tests of `import cut` and of `plan`"),
     ("deletionProtection", "the admission policy of the installation"),
 ];
 
@@ -127,6 +133,22 @@ const BESIDE: &[(&str, &str)] = &[
         r#"{"restore": {"backup": {"storage": {"proxy": {"url": "http://proxy"}}}}}"#,
     ),
     ("restore.server.", r#"{"restore": {"backup": null, "server": {"address": "old:6379"}}}"#),
+    ("restore.excludeKeys", r#"{"restore": {"backup": null, "server": {"address": "old:6379"}}}"#),
+    ("restore.sourceDatabases", r#"{"restore": {"backup": null, "server": {"address": "old:6379"}}}"#),
+    (
+        "restore.rdb.",
+        r#"{"restore": {"backup": null, "rdb": {"files": ["f"], "storage": {"s3": {"bucket": "b"}}}}}"#,
+    ),
+    ("restore.rdb.storage.persistentVolumeClaim.", r#"{"restore": {"rdb": {"storage": {"s3": null}}}}"#),
+    ("restore.rdb.storage.gcs", r#"{"restore": {"rdb": {"storage": {"s3": null}}}}"#),
+    (
+        "restore.rdb.storage.azure.",
+        r#"{"restore": {"rdb": {"storage": {"s3": null, "azure": {"account": "a", "container": "c"}}}}}"#,
+    ),
+    (
+        "restore.rdb.storage.proxy.",
+        r#"{"restore": {"rdb": {"storage": {"proxy": {"url": "http://proxy"}}}}}"#,
+    ),
 ];
 
 /// A field of the schema.

@@ -234,6 +234,39 @@ fn an_import_follows_until_the_cut_over() {
 }
 
 #[test]
+fn a_refused_cut_over_is_called_off_without_a_new_copy() {
+    let mut c = loading("restore follow");
+    c.after(&["backup off", "transfer restore silent"]);
+    let restore = c.status.restore.clone().unwrap();
+    assert_eq!((restore.lag_bytes, restore.progress.as_deref()), (None, Some("Following, lag unknown")));
+    assert!(restore.import.unwrap().source_problem.is_some());
+    assert_eq!(c.after(&["restore import"]), ["cut over"]);
+    c.after(&["transfer restore silent"]);
+    assert!(
+        c.status.message.contains("the cut-over waits, because the source does not reply"),
+        "{}",
+        c.status.message
+    );
+    assert_eq!(c.after(&["restore follow"]), ["call off the cut-over"]);
+    assert_eq!(c.after(&["restore force"]), ["force the cut-over"]);
+    assert_closed(&c);
+}
+
+#[test]
+fn the_next_pod_of_an_import_checks_the_cut_over_and_goes_on_counting() {
+    let mut c = loading("restore follow");
+    c.after(&["backup off", "transfer restore following"]);
+    c.after(&["restore import"]);
+    c.restart_operator();
+    assert_eq!(c.after(&["transfer restore absent"]), [START]);
+    assert!(c.snapshot.kubernetes.transfers.restore.as_ref().unwrap().checks_cut_over());
+    c.after(&["transfer restore following"]);
+    assert_eq!(c.status.restore.clone().unwrap().import.unwrap().source_replicas["old:6379"], 2);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!(c.status.last_restore.unwrap().readiness.unwrap().cross_slot_commands, 2);
+}
+
+#[test]
 fn an_import_that_is_to_follow_begins_again_when_its_pod_has_ended() {
     let mut c = loading("restore follow");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP, START]);

@@ -97,6 +97,12 @@ impl BackupStorage {
         Ok(Self { spec, folder: folder.join("demo"), _server: None })
     }
 
+    /// Puts a file into its folder.
+    pub(crate) fn put(&self, name: &str, bytes: &[u8]) -> Result<()> {
+        std::fs::create_dir_all(&self.folder)?;
+        Ok(std::fs::write(self.folder.join(name), bytes)?)
+    }
+
     /// Returns the names of the complete backups, the oldest first.
     pub(crate) fn backups(&self) -> Result<Vec<String>> {
         let folders = std::fs::read_dir(&self.folder)?.collect::<Result<Vec<_>, _>>()?;

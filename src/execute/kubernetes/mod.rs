@@ -99,9 +99,9 @@ impl Executor<'_> {
             ApiStep::PurgeKeys { on, shape } => self.purge_keys(on, shape).await,
             ApiStep::StartTransfer(task) => self.start_transfer(task).await,
             ApiStep::StopTransfer { kind, uid, at_once } => self.stop_transfer(*kind, uid, *at_once).await,
-            ApiStep::CutOver { uid } => {
+            ApiStep::CutOver { uid, follow } => {
                 let name = labels::transfer_pod_name(&self.snapshot.desired.key.name, TransferKind::Restore);
-                self.set_annotation(&PodName::new(name), uid, labels::FOLLOW, "false").await
+                self.set_annotation(&PodName::new(name), uid, labels::FOLLOW, follow.annotation()).await
             }
         };
         result.unwrap_or_else(|error| Outcome::Failed(error_message(&error)))

@@ -13,13 +13,15 @@ use serde_json::Value;
 use valkey_cluster_core::api::{self, ValkeyCluster};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::{Routes, Snapshot};
-use valkey_cluster_core::model::{NodeId, SLOTS, Slots, acl};
+use valkey_cluster_core::model::transfer::matches_pattern;
+use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version, acl};
 use valkey_cluster_core::protocol::error::ValkeyError;
 use valkey_cluster_core::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 use valkey_cluster_core::protocol::rdb;
 use valkey_cluster_core::protocol::replication_stream::{Scanner, split_command};
 use valkey_cluster_core::protocol::reply::Reply;
 use valkey_cluster_core::protocol::segment::{Envelope, Segment, first_line};
+use valkey_cluster_core::protocol::writes::{Effect, Write};
 use valkey_cluster_core::protocol::{
     AclUser, ClusterInfo, Info, parse_acl_list, parse_cluster_nodes, parse_owned_slots,
     parse_slot_migrations, parse_slot_stats,
@@ -40,7 +42,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 12] = [
     Target { name: "nodes", recorded: Some("-nodes-"), run: nodes },
     Target { name: "cluster-info", recorded: Some("-cluster-info-"), run: cluster_info },
     Target { name: "info", recorded: Some("-info-"), run: info },
@@ -51,6 +53,7 @@ pub const TARGETS: [Target; 11] = [
     Target { name: "spec", recorded: None, run: spec },
     Target { name: "objects", recorded: None, run: choices },
     Target { name: "rdb", recorded: None, run: snapshot },
+    Target { name: "writes", recorded: None, run: writes },
     Target { name: "segments", recorded: None, run: segments },
 ];
 
@@ -71,6 +74,10 @@ impl Target {
         Ok(files)
     }
 }
+
+/// How many times its size in an RDB a converted value may allocate. LZF expands up to 88 times, a packed
+/// field without a time 3 times, and a vector doubles.
+const MOST_GROWTH: usize = 88 * 3 * 2;
 
 /// Maximum length of an error about an unreadable reply, in bytes: it is logged in every pass.
 const SENTENCE: usize = 1000;
@@ -204,21 +211,63 @@ fn snapshot(text: &str) {
         let stream = io::BufReader::with_capacity(buffer, bytes.as_slice());
         let end = rdb::Reader::new(stream, &mut copy).and_then(|mut reader| {
             while let Some(entry) = reader.next_entry()? {
-                let has_value = matches!(entry, rdb::Entry::Key(_));
+                let has_value = matches!(&entry, rdb::Entry::Key(key) if key.foreign_type.is_none());
                 entries.push(entry);
                 if has_value && takes_values {
                     reader.read_value(&mut payload)?;
+                    assert_eq!(
+                        rdb::convert_payload(&payload).ok().as_ref(),
+                        Some(&payload),
+                        "it is not converted whole"
+                    );
                 }
             }
             Ok(())
         });
         assert!(bytes.starts_with(&copy), "the copy has other bytes");
-        assert!(payload.capacity() <= 4 * bytes.len() + 64, "a length has allocated memory");
+        assert!(payload.capacity() <= MOST_GROWTH * bytes.len() + 64, "a length has allocated memory");
         (entries, end.map(|()| copy.len()).map_err(|error| error.to_string()))
     };
     let skipped = read(bytes.len().max(1), false);
-    assert_eq!(read(7, true), skipped);
+    assert_eq!(read(7, false), skipped);
+    // Only a conversion looks into a value, and may find it damaged.
+    let taken = read(7, true);
+    assert!(taken == skipped || (taken.1.is_err() && skipped.0.starts_with(&taken.0)));
     assert!(skipped.1.err().is_none_or(|sentence| sentence.len() < SENTENCE));
+    drop(rdb::convert_payload(&bytes));
+}
+
+/// Reads each line as a command of a replication stream, and its first two arguments as a pattern and a key.
+fn writes(text: &str) {
+    for line in text.lines() {
+        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
+        for major in [8, 9] {
+            match Write::parse(&name, &words, Version::new(major, 1, 0)).effect {
+                Effect::Command(kept) => {
+                    assert!(kept.len() <= words.len(), "a command has grown");
+                    assert_eq!(kept.get(1), words.get(1), "a command has another key");
+                }
+                Effect::PerKey(all) => {
+                    assert!(all.iter().all(|command| command.get(1).is_some_and(|key| words.contains(key))));
+                    assert!(
+                        all.iter().map(Vec::len).sum::<usize>() <= 5 * words.len(),
+                        "a command has grown"
+                    );
+                }
+                _ => {}
+            }
+        }
+        if let [_, pattern, key, ..] = words[..] {
+            let (pattern, key) = (pattern.get(..256).unwrap_or(pattern), key.get(..256).unwrap_or(key));
+            let escaped: Vec<u8> = key.iter().flat_map(|byte| [b'\\', *byte]).collect();
+            assert!(matches_pattern(&escaped, key));
+            assert!(
+                !matches_pattern(pattern, key)
+                    || matches_pattern(&[b"*", pattern].concat(), &[b"x", key].concat())
+            );
+        }
+    }
 }
 
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {

@@ -13,7 +13,7 @@ use super::survey::SurveyedShard;
 use crate::archive::{ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::node::{
-    Access, Connection, introduce_replica, own_id, own_line, read_full_resync, request_snapshot,
+    Access, Connection, PSYNC, introduce_replica, own_id, own_line, read_full_resync, request_snapshot,
 };
 
 /// How long a replica may take to receive what its primary has written.
@@ -73,7 +73,7 @@ impl Source {
 
     /// Makes the node fork now.
     pub(super) fn snapshot(mut self) -> Result<Snapshot> {
-        request_snapshot(&mut self.stream)?;
+        request_snapshot(&mut self.stream, PSYNC)?;
         let position = read_full_resync(&mut self.stream, FORKING)?;
         self.forked_at(position)
     }
@@ -116,7 +116,7 @@ pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<S
     for (source, primary) in sources.iter_mut().zip(&before) {
         source.guard.replica.iter_mut().try_for_each(|replica| wait_for_writes(replica, primary))?;
     }
-    sources.iter_mut().try_for_each(|source| request_snapshot(&mut source.stream))?;
+    sources.iter_mut().try_for_each(|source| request_snapshot(&mut source.stream, PSYNC))?;
     let positions = sources.iter_mut().map(|source| read_full_resync(&mut source.stream, FORKING));
     let positions = positions.collect::<Result<Vec<_>>>()?;
     for (source, before) in sources.iter_mut().zip(&before) {

@@ -1,143 +1,200 @@
 //! Imports a running server or cluster into closed shards: its snapshots, and then its writes until
 //! the cut-over.
 
+mod across_slots;
+mod cut_over;
+mod following;
+mod group_counters;
+mod lane;
+mod readiness;
+mod repeater;
+mod sample;
+mod server;
 mod sources;
 mod stream;
+mod supervisor;
+mod watch;
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::REPLAY_SINCE;
-use valkey_cluster_core::model::transfer::{Loaded, Task, TransferPhase};
+use valkey_cluster_core::model::transfer::{Findings, Loaded, Task, TransferPhase};
 
-use self::sources::Sources;
-use self::stream::{Offsets, Stream};
+pub use self::following::Following;
+use self::group_counters::GroupCounters;
+use self::lane::Lane;
+use self::readiness::ReadinessCounter;
+use self::repeater::Repeater;
+pub use self::server::ImportedServer;
+use self::sources::{Source, Sources};
+use self::stream::Stream;
+use self::supervisor::Supervisor;
 use crate::error::{Error, Result, with_attempts};
-use crate::load::{Targets, Writer, summary_of};
-use crate::node::{Access, Connection, SILENCE, introduce_replica, read_full_resync, request_snapshot};
+use crate::load::{CommandKeys, Router, Screen, Selection, Targets, Writer, load_snapshot, summary_of};
+use crate::node::{Access, Connection, introduce_replica, read_full_resync, read_snapshot, request_snapshot};
 use crate::parallel::{Stop, joined, map_parallel, map_until};
 use crate::progress::Progress;
 
 /// How long a source may take to fork. It may wait for another child first.
 const FORKING: Duration = Duration::from_mins(10);
-/// Time between two looks at whether to cut over.
-const POLL: Duration = Duration::from_millis(20);
-/// Time between two checks of the sources and the targets.
-const CHECK: Duration = Duration::from_secs(1);
+/// How long an attempt has to follow before its end no longer counts as a failure. An import may run for days.
+const ESTABLISHED: Duration = Duration::from_mins(1);
 
-/// Replaces all keys with those of the server at `address`, which is only read. If `follows` is true
-/// at the start, later writes are applied until it is false.
+/// The connection to a source that has forked, and the place of its snapshot.
+type Link = (Connection, StreamPosition);
+
+/// Replaces all keys with those of a server, which is only read. With `following`, later writes are applied
+/// until the cut-over.
 ///
 /// # Errors
-/// If the nodes cannot take the data or a write, or if the import has to begin again four times.
+/// If the nodes cannot take the data or a write, or if the import has to begin again four times in a row.
 pub fn import(
     task: &Task,
     access: &Access,
-    (address, source_access): (&str, &Access),
-    follows: &dyn Fn() -> bool,
+    server: &ImportedServer,
+    following: Option<&Following<'_>>,
     progress: &Progress,
 ) -> Result<Loaded> {
-    with_attempts(|| {
-        let (sources, targets) =
-            (Sources::find(address, source_access)?, Targets::find(task, access, &task.slots)?);
-        let is_following = follows();
-        if let Some(old) = targets.oldest_version().filter(|own| is_following && *own < REPLAY_SINCE) {
-            return Err(Error::Refused(format!(
-                "Valkey {old} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
-            )));
+    loop {
+        // `None` begins again with all attempts left.
+        let loaded =
+            with_attempts(|| match (attempt(task, access, server, following, progress), following) {
+                (Err(Error::Interrupted(why)), Some(following)) => {
+                    progress.begin(TransferPhase::Preparing, 0);
+                    if following.note_restart(&why, progress) >= ESTABLISHED {
+                        tracing::warn!(why, "interrupted, beginning again");
+                        return Ok(None);
+                    }
+                    Err(Error::Interrupted(why))
+                }
+                (result, _) => result.map(Some),
+            });
+        if let Some(loaded) = loaded.map_err(Screen::with_remedy)? {
+            return Ok(loaded);
         }
-        sources.check_fit(task, &targets)?;
-        let links = open_links(&sources, is_following)?;
-        // Not earlier: if the source is gone for good, what was imported is all that is left of it.
-        targets.empty(true)?;
-        progress.begin(TransferPhase::Copying, sources.keys());
-        let run =
-            Run { sources: &sources, targets: &targets, progress, follows: is_following.then_some(follows) };
-        run.run_streams(links)?;
-        let (shards, failure) = targets.loaded_shards()?;
-        failure.map_or_else(|| Ok(summary_of(address.to_owned(), &shards, sources.modules.warning())), Err)
-    })
+    }
+}
+
+fn attempt(
+    task: &Task,
+    access: &Access,
+    server: &ImportedServer,
+    following: Option<&Following<'_>>,
+    progress: &Progress,
+) -> Result<Loaded> {
+    let (sources, targets) = (Sources::find(server)?, Targets::find(task, access, &task.slots)?);
+    let version = targets.oldest_version();
+    if following.is_some() && version < REPLAY_SINCE {
+        return Err(Error::Refused(format!(
+            "Valkey {version} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
+        )));
+    }
+    // Admission refuses this only while `follow` is true, and an import that has followed goes on doing so.
+    if following.is_some() && sources.filter.databases.len() > 1 {
+        let why = "an import that has followed its source takes only one database; list one in \
+                   spec.restore.sourceDatabases, or create the cluster again without follow";
+        return Err(Error::Refused(why.to_owned()));
+    }
+    sources.check_fit(task, &targets)?;
+    let links = open_links(&sources, following.is_some())?;
+    // Not earlier: if the source is gone for good, what was imported is all that is left of it.
+    targets.empty(true)?;
+    progress
+        .begin(TransferPhase::Copying, sources.all.iter().map(|source| sources.keys_in(&source.info)).sum());
+    let (screen, stop) = (Screen::new(sources.filter, &sources.modules), Stop::default());
+    let lanes: Vec<Lane> = links.iter().map(|_| Lane::new()).collect();
+    let supervisor =
+        Supervisor { sources: &sources, targets: &targets, screen: &screen, lanes: &lanes, progress };
+    let findings = following.map(|following| &following.findings);
+    let outcome = std::thread::scope(|scope| {
+        let streams = scope.spawn(|| {
+            let all = links.into_iter().zip(&sources.all).zip(&lanes);
+            map_until(all, lanes.len(), &stop, |((link, source), lane), stop| {
+                run_stream(supervisor, (source, lane, link), findings, stop)
+            })
+        });
+        let outcome = supervisor
+            .run(following, || streams.is_finished() || (following.is_some() && stop.is_requested()));
+        if outcome.is_err() {
+            stop.request();
+        }
+        lanes.iter().for_each(Lane::end);
+        let streamed = joined(streams);
+        outcome.and_then(|outcome| streamed.map(|_| outcome))
+    })?;
+    screen.check()?;
+    let (shards, failure) = targets.loaded_shards()?;
+    if let Some(failure) = failure {
+        return Err(failure);
+    }
+    let mut loaded = summary_of(server.settings.address.clone(), &shards, sources.modules.warning());
+    let outcome = outcome.unwrap_or_default();
+    (loaded.excluded_keys, loaded.comparison) = (screen.excluded_keys(), outcome.comparison);
+    if let Some(objection) = outcome.objection {
+        loaded.mark_incomplete(&format!("the cut-over was forced past a failed check: {objection}"));
+    }
+    Ok(loaded)
 }
 
 /// Makes all sources fork.
-fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<(Connection, StreamPosition)>> {
+fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
     let links = map_parallel(&sources.all, sources.all.len(), |source, _| {
         let mut link = Connection::open(&source.address, sources.access)?;
-        introduce_replica(&mut link, !is_following)
-            .and_then(|()| request_snapshot(&mut link))
-            .and_then(|()| read_full_resync(&mut link, FORKING))
-            .map(|position| (link, position))
-            .map_err(|error| error.within("the source does not send its data to a replica"))
-    })?;
-    sources.check_unchanged().map(|()| links)
-}
-
-/// One attempt.
-struct Run<'a> {
-    sources: &'a Sources<'a>,
-    targets: &'a Targets<'a>,
-    progress: &'a Progress,
-    /// Whether to go on following; `None` if only the snapshots are wanted.
-    follows: Option<&'a dyn Fn() -> bool>,
-}
-
-impl Run<'_> {
-    fn run_streams(&self, links: Vec<(Connection, StreamPosition)>) -> Result<()> {
-        let (sources, targets, progress, is_following) =
-            (self.sources, self.targets, self.progress, self.follows.is_some());
-        let offsets: Vec<Offsets> = links.iter().map(|_| Offsets::default()).collect();
-        let (count, cancel) = (links.len(), Stop::default());
-        std::thread::scope(|scope| {
-            let streams = scope.spawn(|| {
-                let all = links.into_iter().zip(&sources.all).zip(&offsets).enumerate();
-                map_until(all, count, &cancel, |(at, (((link, position), source), offsets)), stop| {
-                    let writer = Writer::new(targets, count, is_following);
-                    let stream = Stream {
-                        source,
-                        access: sources.access,
-                        modules: &sources.modules,
-                        link,
-                        position,
-                        offsets,
-                        has_libraries: at == 0,
-                    };
-                    stream.run(writer, is_following.then_some(targets), progress, stop)
-                })
-            });
-            let supervised =
-                self.supervise(&offsets, || streams.is_finished()).inspect_err(|_| cancel.request());
-            let streamed = joined(streams);
-            supervised.and(streamed.map(drop))
-        })
-    }
-
-    /// Watches sources and targets until the streams end, and tells them where the cut-over is.
-    fn supervise(&self, offsets: &[Offsets], has_ended: impl Fn() -> bool) -> Result<()> {
-        let (mut checked, mut replied, mut is_cut) = (None::<Instant>, Instant::now(), false);
-        while !has_ended() {
-            let applied: Option<Vec<u64>> = offsets.iter().map(Offsets::applied).collect();
-            let cuts_over = applied.is_some() && !is_cut && self.follows.is_some_and(|follows| !follows());
-            if cuts_over || checked.is_none_or(|at| at.elapsed() >= CHECK) {
-                checked = Some(Instant::now());
-                if self.targets.reply_unchanged()? {
-                    replied = Instant::now();
-                } else if replied.elapsed() > SILENCE {
-                    return Err(Error::Interrupted("a primary of the new cluster does not reply".to_owned()));
-                }
-                // A source that does not reply is a matter for its stream, which reconnects.
-                if let Some((applied, written)) = applied.zip(self.sources.offsets()?) {
-                    self.progress
-                        .follow(written.iter().zip(applied).map(|(all, own)| all.saturating_sub(own)).sum());
-                    if cuts_over {
-                        tracing::info!("cutting over");
-                        offsets.iter().zip(written).for_each(|(stream, last)| stream.end_at(last));
-                        is_cut = true;
-                    }
-                }
-            }
-            sleep(POLL);
+        let position = introduce_replica(&mut link, !is_following)
+            .and_then(|()| request_snapshot(&mut link, &source.psync))
+            .and_then(|()| read_full_resync(&mut link, FORKING));
+        match position {
+            Ok(position) => Ok((link, position)),
+            Err(Error::Refused(why)) => Err(Error::Refused(format!(
+                "the source does not send its data to a replica ({why}); allow PSYNC and REPLCONF, or export RDB files \
+                 and load them with spec.restore.rdb"
+            ))),
+            Err(error) => Err(error),
         }
-        Ok(())
+    })?;
+    sources.check_unchanged().map(|_| links)
+}
+
+/// Loads the snapshot of one source. With `findings`, it then follows until its lane is ended.
+fn run_stream(
+    Supervisor { sources, targets, screen, progress, .. }: Supervisor<'_>,
+    (source, lane, (mut link, position)): (&Source, &Lane, Link),
+    findings: Option<&Mutex<Findings>>,
+    stop: &Stop,
+) -> Result<()> {
+    lane.remember_link(&link)?;
+    let selection = Selection {
+        slots: &source.slots,
+        // All primaries of a cluster have the same libraries.
+        libraries: source.slots.contains(0),
+        modules: &sources.modules,
+        except: None,
+        screen: Some(screen),
+    };
+    let mut writer = Writer::new(targets, sources.all.len(), findings.is_some());
+    let version = source.info.get("valkey_version").and_then(|text| text.parse().ok());
+    read_snapshot(&mut link, io::sink(), |reader| {
+        load_snapshot(reader, &selection, &mut writer, (progress, stop))
+    })
+    .map_err(|error| error.in_snapshot_of(version))?;
+    let Some(findings) = findings else { return writer.finish() };
+    // The supervisor names the keys that cannot be loaded once it has those of all sources.
+    if screen.check().is_err() {
+        lane.note_applied(position.offset);
+        return Ok(());
     }
+    let mut repeater = Repeater {
+        router: Router::new(targets, selection, 0),
+        source_commands: CommandKeys::new(&source.address, sources.access),
+        readiness: ReadinessCounter::new(findings),
+        groups: GroupCounters::default(),
+        is_cutting: &lane.is_cutting,
+    };
+    Stream { source, access: sources.access, link, position, lane }.follow(&mut repeater, &mut writer)?;
+    stop.check()?;
+    repeater.groups.correct(&mut writer)?;
+    writer.finish()
 }

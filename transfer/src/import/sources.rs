@@ -1,22 +1,25 @@
 //! The primaries that an import reads: one server, or those of a cluster.
 
 use valkey_cluster_core::model::Slots;
-use valkey_cluster_core::model::transfer::Task;
+use valkey_cluster_core::model::transfer::{KeyFilter, Task};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
 use valkey_cluster_core::protocol::Info;
 
+use super::server::{ImportedServer, PROMPT, Sentinel};
 use crate::error::{Error, Result};
 use crate::load::{Needs, SourceModules, Targets};
-use crate::node::{Access, Connection, ShardNodes, own_line, shards_listed_by};
+use crate::node::{Access, Connection, PSYNC, ShardNodes, Value, own_line, shards_listed_by};
 use crate::parallel::map_parallel;
 
 /// Servers that are asked at the same time.
-const PARALLEL: usize = 16;
+pub(super) const PARALLEL: usize = 16;
 
 pub(super) struct Sources<'a> {
     pub(super) access: &'a Access,
+    pub(super) filter: &'a KeyFilter,
     pub(super) all: Vec<Source>,
     pub(super) modules: SourceModules,
+    sentinel: Option<Sentinel<'a>>,
 }
 
 pub(super) struct Source {
@@ -27,11 +30,18 @@ pub(super) struct Source {
     shard: Option<ShardNodes>,
     /// What it has said about itself at the start.
     pub(super) info: Info,
+    /// Its name for `PSYNC`.
+    pub(super) psync: String,
 }
 
 impl<'a> Sources<'a> {
-    pub(super) fn find(address: &str, access: &'a Access) -> Result<Self> {
-        let mut seed = Connection::open(address, access)?;
+    pub(super) fn find(server: &'a ImportedServer) -> Result<Self> {
+        let (access, settings, sentinel) = (&server.access, &server.settings, Sentinel::at(server)?);
+        let address = match &sentinel {
+            Some(sentinel) => sentinel.primary()?,
+            None => settings.address.clone(),
+        };
+        let mut seed = Connection::open(&address, access)?;
         let shards = if seed.info(&["cluster"])?.flag("cluster_enabled") {
             shards_listed_by(&mut seed, &Slots::all())?.into_iter().map(Some).collect()
         } else {
@@ -40,77 +50,109 @@ impl<'a> Sources<'a> {
         let modules = SourceModules::named(seed.modules()?);
         let all = map_parallel(shards, PARALLEL, |shard, _| {
             let (address, slots) =
-                shard.as_ref().map_or((address, Slots::all()), |s| (&s.primary, s.slots.clone()));
-            let info = Connection::open(address, access)?.info(&["server", "memory", "keyspace"])?;
-            Ok(Source { address: address.to_owned(), slots, shard, info })
+                shard.as_ref().map_or((&address, Slots::all()), |s| (&s.primary, s.slots.clone()));
+            let mut primary = Connection::open(address, access)?;
+            let info = primary.info(&["server", "memory", "replication", "keyspace"])?;
+            // A replica cannot tell whether it has the last writes.
+            if info.get("role") != Some("master") {
+                let why = "the source is a replica; set spec.restore.server.address to its primary";
+                let is_named_by_spec = sentinel.is_none() && shard.is_none();
+                let error = if is_named_by_spec { Error::Refused(why.to_owned()) } else { failed_over() };
+                return Err(primary.failure(error));
+            }
+            let psync = name_of_psync(&mut primary, &settings.psync_commands)?;
+            Ok(Source { address: address.clone(), slots, shard, info, psync })
         })?;
-        let this = Self { access, all, modules };
-        this.check_unchanged().map(|()| this)
+        let this = Self { access, filter: &settings.filter, all, modules, sentinel };
+        this.check_unchanged().map(|_| this)
     }
 
-    pub(super) fn keys(&self) -> u64 {
-        self.all.iter().filter_map(|source| source.info.keys().ok()).fold(0, u64::saturating_add)
+    /// Returns the only source if nobody can be asked who the primary is: neither a Sentinel nor a cluster.
+    pub(super) fn unmanaged(&self) -> Option<&Source> {
+        self.all.first().filter(|source| source.shard.is_none() && self.sentinel.is_none())
+    }
+
+    /// Returns the number of keys in the databases that are loaded.
+    pub(super) fn keys_in(&self, info: &Info) -> u64 {
+        let loaded = info
+            .used_databases()
+            .into_iter()
+            .filter(|number| self.filter.target_of((*number).into()).is_some());
+        loaded.map(|number| info.keys_in(number)).fold(0, u64::saturating_add)
     }
 
     /// Refuses data that the targets cannot take, as far as `INFO` shows it.
     pub(super) fn check_fit(&self, task: &Task, targets: &Targets<'_>) -> Result<()> {
         let infos = || self.all.iter().map(|source| &source.info);
-        let by_slot = self.all.iter().flat_map(|source| {
+        // The size of a part of the keys is not known, and shows only when they arrive.
+        let by_slot = self.all.iter().filter(|_| self.filter.takes_all()).flat_map(|source| {
             let average = source.info.count("used_memory_dataset") / u64::from(source.slots.len().max(1));
             source.slots.iter().map(move |slot| (slot, average))
         });
         let shards = self.all.iter().map(|source| source.slots.clone()).collect();
+        let databases =
+            infos().flat_map(Info::used_databases).filter_map(|number| self.filter.target_of(number.into()));
         let needs = Needs {
             version: infos().filter_map(|info| info.get("valkey_version")?.parse().ok()).max(),
-            databases: infos()
-                .flat_map(Info::used_databases)
-                .map(|number| u64::from(number) + 1)
-                .max()
-                .unwrap_or(0),
+            databases: databases.max().map_or(0, |highest| highest + 1),
             data: SourceData { bytes: by_slot.collect(), shards, largest_value: 0 },
         };
         targets.check(task, &needs)
     }
 
-    /// Returns an error unless all reply, and have the slots that they had.
-    pub(super) fn check_unchanged(&self) -> Result<()> {
-        map_parallel(&self.all, PARALLEL, |source, _| {
-            source.offset(&mut Connection::open(&source.address, self.access)?)
-        })
-        .map(drop)
-    }
-
-    /// Returns how many bytes of writes each has had; `None` if one does not reply.
+    /// Asks whether these are still the primaries. Returns why that is not known if a Sentinel does not reply.
     ///
     /// # Errors
-    /// If one has other slots or another role than at the start.
-    pub(super) fn offsets(&self) -> Result<Option<Vec<u64>>> {
-        let all = map_parallel(&self.all, PARALLEL, |source, _| {
-            let Ok(mut server) = Connection::open(&source.address, self.access) else { return Ok(None) };
-            match source.offset(&mut server) {
-                Err(_) if server.info(&["cluster"]).is_err() => Ok(None),
-                offset => offset.map(Some),
-            }
-        })?;
-        Ok(all.into_iter().collect())
+    /// If one was replaced, or has other slots. The import then has to begin again.
+    pub(super) fn check_unchanged(&self) -> Result<Option<String>> {
+        if let Some(sentinel) = &self.sentinel {
+            return match sentinel.primary() {
+                Ok(primary) if self.all.iter().all(|source| source.address == primary) => Ok(None),
+                Ok(_) => Err(failed_over()),
+                Err(error) => Ok(Some(format!("the Sentinel cannot be asked for the primary ({error})"))),
+            };
+        }
+        let shards: Vec<&ShardNodes> = self.all.iter().filter_map(|source| source.shard.as_ref()).collect();
+        map_parallel(shards, PARALLEL, |shard, _| check_shard(shard, self.access))?;
+        Ok(None)
     }
 }
 
-impl Source {
-    /// Returns its replication offset. A moving slot is deleted in one stream and written in
-    /// another, in no order, so that the import has to begin again.
-    fn offset(&self, server: &mut Connection) -> Result<u64> {
-        if let Some(shard) = &self.shard
-            && !own_line(server, shard)?.open_slots.is_empty()
-        {
-            return Err(server.failure(Error::Interrupted("the source moves slots".to_owned())));
-        }
-        let info = server.info(&["replication"])?;
-        // A replica cannot tell whether it has the last writes.
-        if info.get("role") != Some("master") {
-            let why = "the source is a replica; set spec.restore.server.address to its primary";
-            return Err(server.failure(Error::Refused(why.to_owned())));
-        }
-        Ok(info.number("master_repl_offset")?)
+fn failed_over() -> Error {
+    Error::Interrupted("the source has failed over".to_owned())
+}
+
+/// A moving slot is deleted in one stream and written in another, in no order.
+fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
+    let reach = |address: &String| {
+        let mut node = Connection::open_with_limit(address, access, PROMPT).ok()?;
+        let is_serving = node.info(&["persistence"]).is_ok_and(|info| !info.is_loading());
+        is_serving.then_some(node)
+    };
+    if let Some(mut primary) = reach(&shard.primary) {
+        return match own_line(&mut primary, shard) {
+            Ok(line) if line.open_slots.is_empty() => Ok(()),
+            Ok(_) => Err(primary.failure(Error::Interrupted("the source moves slots".to_owned()))),
+            // It has fallen silent since, which is reported elsewhere.
+            Err(_) if reach(&shard.primary).is_none() => Ok(()),
+            Err(error) => Err(error),
+        };
     }
+    let listed =
+        shard.replicas.iter().find_map(|replica| shards_listed_by(&mut reach(replica)?, &shard.slots).ok());
+    if listed.is_some_and(|owners| owners.iter().any(|owner| owner.id != shard.id)) {
+        return Err(failed_over());
+    }
+    Ok(())
+}
+
+/// Returns the first of these commands that a server has. Without arguments, it does nothing.
+fn name_of_psync(server: &mut Connection, names: &[String]) -> Result<String> {
+    for name in names {
+        server.send(&[name])?;
+        if matches!(server.receive()?, Value::Error(words) if words.contains("wrong number of arguments")) {
+            return Ok(name.clone());
+        }
+    }
+    Ok(PSYNC.to_owned())
 }

@@ -1,167 +1,132 @@
-//! Reads one source: its snapshot, and then its writes, across lost connections.
+//! Reads the writes of one source after its snapshot, across lost connections.
 
-use std::io;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 
+use super::lane::Lane;
+use super::repeater::Repeater;
 use super::sources::Source;
 use crate::error::{Error, Result};
-use crate::load::{Routed, Router, Selection, SourceModules, Targets, Writer, load_snapshot};
-use crate::node::{Access, Connection, continue_stream, introduce_replica, read_command, read_snapshot};
-use crate::parallel::Stop;
-use crate::progress::Progress;
+use crate::load::Writer;
+use crate::node::{Access, Connection, continue_stream, introduce_replica, read_command};
 
 /// Time between two acknowledgements, and the longest wait for a write.
 const TICK: Duration = Duration::from_millis(100);
-/// How long a source may be silent, or unreachable. It sends a `PING` every 10 s.
+/// Time between two looks at whether a held stream may go on.
+const HELD: Duration = Duration::from_millis(2);
+/// How long a connection may be silent before it is opened again. A source sends a `PING` every 10 s.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// What a stream and its supervisor tell each other.
-#[derive(Default)]
-pub(super) struct Offsets {
-    is_following: AtomicBool,
-    applied: AtomicU64,
-    last: OnceLock<u64>,
-}
-
-impl Offsets {
-    /// Returns the offset up to which writes are applied; `None` until the snapshot is.
-    pub(super) fn applied(&self) -> Option<u64> {
-        self.is_following.load(SeqCst).then(|| self.applied.load(SeqCst))
-    }
-
-    /// Makes the stream end once it has reached this offset.
-    pub(super) fn end_at(&self, offset: u64) {
-        self.last.get_or_init(|| offset);
-    }
-
-    fn record(&self, offset: u64) {
-        self.applied.store(offset, SeqCst);
-        self.is_following.store(true, SeqCst);
-    }
-}
+/// The words of a command, and its size in bytes.
+type Command = (Vec<Vec<u8>>, u64);
 
 pub(super) struct Stream<'a> {
     pub(super) source: &'a Source,
     pub(super) access: &'a Access,
-    pub(super) modules: &'a SourceModules,
     pub(super) link: Connection,
-    /// The place up to which the source is read.
+    /// The place up to which the writes are applied.
     pub(super) position: StreamPosition,
-    pub(super) offsets: &'a Offsets,
-    /// Whether the function libraries come from this source. All of a cluster have the same.
-    pub(super) has_libraries: bool,
+    pub(super) lane: &'a Lane,
 }
 
 impl Stream<'_> {
-    /// Loads the snapshot. With `following`, applies later writes to these targets until the
-    /// cut-over.
-    pub(super) fn run(
-        mut self,
-        mut writer: Writer<'_>,
-        following: Option<&Targets<'_>>,
-        progress: &Progress,
-        stop: &Stop,
-    ) -> Result<()> {
-        let selection = Selection {
-            slots: &self.source.slots,
-            libraries: self.has_libraries,
-            modules: self.modules,
-            except: None,
-        };
-        let version = self.source.info.get("valkey_version").and_then(|text| text.parse().ok());
-        read_snapshot(&mut self.link, io::sink(), |reader| {
-            load_snapshot(reader, &selection, &mut writer, (progress, stop))
-        })
-        .map_err(|error| error.in_snapshot_of(version))?;
-        if let Some(targets) = following {
-            self.follow(&mut Router::new(targets, selection, 0), &mut writer, stop)?;
-        }
-        writer.finish()
-    }
-
-    fn follow(&mut self, router: &mut Router<'_>, writer: &mut Writer<'_>, stop: &Stop) -> Result<()> {
-        let (mut heard, mut acknowledged) = (Instant::now(), None);
-        while self.offsets.last.get().is_none_or(|last| self.position.offset < *last) {
-            stop.check()?;
-            if !self.link.has_buffered_input() {
+    /// Applies writes until the lane is ended.
+    pub(super) fn follow(mut self, repeater: &mut Repeater<'_>, writer: &mut Writer<'_>) -> Result<()> {
+        let (mut heard, mut ticked, mut next) = (Instant::now(), None::<Instant>, None);
+        while !self.lane.has_ended() {
+            let is_due = ticked.is_none_or(|at| at.elapsed() >= TICK);
+            if is_due {
+                ticked = Some(Instant::now());
+                // The source sends no write before the first acknowledgement, and drops a silent replica. The
+                // offset 0 never satisfies a `WAIT` there: this is no copy that could take over. If the
+                // connection is lost, the next read says so.
+                drop(self.link.send(&["REPLCONF", "ACK", "0"]));
+            }
+            if is_due || !self.link.has_buffered_input() || self.lane.is_held_at(self.position.offset) {
                 writer.keep_alive()?;
                 writer.flush()?;
+                self.lane.note_applied(self.position.offset);
             }
-            self.offsets.record(self.position.offset);
-            match self.next_command(&mut acknowledged) {
-                Ok(Some((words, size))) => {
-                    repeat(&words, router, writer)
-                        .map_err(|error| error.within(format!("a write of {}", self.source.address)))?;
-                    (self.position.offset, heard) = (self.position.offset + size, Instant::now());
+            if next.is_none() {
+                match self.next_command() {
+                    Ok(Some(command)) => (next, heard) = (Some(command), Instant::now()),
+                    Ok(None) if heard.elapsed() < PATIENCE => {}
+                    Ok(None) | Err(Error::Interrupted(_)) => {
+                        self.lane.set_connected(false);
+                        self.reconnect(writer)?;
+                        self.lane.set_connected(true);
+                        (heard, ticked) = (Instant::now(), None);
+                    }
+                    Err(refusal) => return Err(refusal),
                 }
-                Ok(None) if heard.elapsed() < PATIENCE => {}
-                Ok(None) | Err(Error::Interrupted(_)) => {
-                    self.reconnect(stop)?;
-                    heard = Instant::now();
-                }
-                Err(refusal) => return Err(refusal),
+            }
+            // After the read, which may have waited while the supervisor set the limit.
+            if self.lane.is_held_at(self.position.offset) {
+                sleep(HELD);
+            } else if let Some(command) = next.take() {
+                self.apply(command, repeater, writer)?;
             }
         }
         Ok(())
     }
 
-    /// Returns the next command with its size; `None` if there is none for a moment.
-    fn next_command(&mut self, acknowledged: &mut Option<Instant>) -> Result<Option<(Vec<Vec<u8>>, u64)>> {
-        // The source sends no write before the first acknowledgement, and drops a silent replica.
-        // The offset 0 never satisfies a `WAIT` there: this is no copy that could take over.
-        if acknowledged.is_none_or(|at| at.elapsed() >= TICK) {
-            self.link.send(&["REPLCONF", "ACK", "0"])?;
-            *acknowledged = Some(Instant::now());
+    fn apply(
+        &mut self,
+        (words, size): Command,
+        repeater: &mut Repeater<'_>,
+        writer: &mut Writer<'_>,
+    ) -> Result<()> {
+        let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        let is_of_application = repeater
+            .repeat(&words, writer)
+            .map_err(|error| error.within(format!("a write of {}", self.source.address)))?;
+        self.position.offset += size;
+        if is_of_application {
+            self.lane.note_write(self.position.offset);
         }
+        Ok(())
+    }
+
+    /// Returns the next command; `None` if there is none for a moment.
+    fn next_command(&mut self) -> Result<Option<Command>> {
         if !self.link.has_buffered_input() && !self.link.wait_for_input(TICK)? {
             return Ok(None);
         }
         read_command(self.link.stream()).map(Some).map_err(|error| self.link.failure(error))
     }
 
-    /// Continues from the backlog of the source.
-    fn reconnect(&mut self, stop: &Stop) -> Result<()> {
-        tracing::warn!(source = self.source.address, "lost the connection to the source");
-        let began = Instant::now();
-        loop {
-            stop.check()?;
-            let continued = Connection::open(&self.source.address, self.access).and_then(|mut link| {
-                introduce_replica(&mut link, false)?;
-                Ok(continue_stream(&mut link, &mut self.position)?.then_some(link))
-            });
+    /// Continues from the backlog of the source. It waits for a source that does not reply as long as that
+    /// takes: what was imported may be all that is left of it, and a forced cut-over opens that.
+    fn reconnect(&mut self, writer: &mut Writer<'_>) -> Result<()> {
+        writer.flush()?;
+        self.lane.note_applied(self.position.offset);
+        while !self.lane.has_ended() {
+            writer.keep_alive()?;
+            let continued = if self.lane.is_unwelcome() { None } else { Some(self.continue_link()) };
             match continued {
-                Ok(Some(link)) => {
-                    self.link = link;
+                Some(Ok(true)) => {
+                    tracing::warn!(source = self.source.address, "continuing after a lost connection");
                     return Ok(());
                 }
-                Ok(None) => {
+                Some(Ok(false)) => {
                     let why = "the source no longer has the writes since the connection was lost; raise its repl-backlog-size \
                                and its client-output-buffer-limit for replicas";
                     return Err(self.link.failure(Error::Interrupted(why.to_owned())));
                 }
-                Err(Error::Interrupted(_)) if began.elapsed() < PATIENCE => sleep(TICK),
-                Err(error) => return Err(error),
+                None | Some(Err(Error::Interrupted(_))) => sleep(TICK),
+                Some(Err(refusal)) => return Err(refusal),
             }
         }
+        Ok(())
     }
-}
 
-fn repeat(words: &[Vec<u8>], router: &mut Router<'_>, writer: &mut Writer<'_>) -> Result<()> {
-    let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-    let Some(name) = words.first().map(|name| name.to_ascii_uppercase()) else { return Ok(()) };
-    let begin_again =
-        || Error::Interrupted(format!("after {}, the import has to begin again", name.escape_ascii()));
-    if matches!(name.as_slice(), b"SWAPDB" | b"RESTORE-ASKING") {
-        return Err(begin_again());
-    }
-    match router.apply(&name, &words, writer)? {
-        Routed::Done => Ok(()),
-        Routed::Flush(_) => Err(begin_again()),
-        Routed::Keyless => Err(Error::Refused(format!("{} has no key", name.escape_ascii()))),
+    /// Connects again, and returns whether the source still has the next write.
+    fn continue_link(&mut self) -> Result<bool> {
+        self.link = Connection::open(&self.source.address, self.access)?;
+        self.lane.remember_link(&self.link)?;
+        introduce_replica(&mut self.link, false)?;
+        continue_stream(&mut self.link, &self.source.psync, &mut self.position)
     }
 }

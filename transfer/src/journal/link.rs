@@ -14,7 +14,7 @@ use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
 use super::surroundings::{Event, Surroundings};
 use crate::archive::LARGEST_SEGMENT;
 use crate::error::{Error, Result};
-use crate::node::{Connection, continue_stream, request_snapshot};
+use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};
 
 /// How long a primary may be silent. It sends a `PING` every 2 s, and drops a reader after 20 s.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -131,7 +131,7 @@ impl Shared {
 
     fn read(&self, address: &str, after: &StreamPosition, intake: &Intake) -> Result<()> {
         let (mut server, mut position) = (introduce(address, &*intake.surroundings)?, after.clone());
-        if !continue_stream(&mut server, &mut position)? || position != *after {
+        if !continue_stream(&mut server, PSYNC, &mut position)? || position != *after {
             return Err(Error::Interrupted("the primary no longer has the next writes".to_owned()));
         }
         tracing::info!(address, id = after.id, offset = after.offset, "reading the stream");
@@ -200,7 +200,7 @@ fn introduce(address: &str, surroundings: &dyn Surroundings) -> Result<Connectio
 pub(super) fn create_backlog(address: String, surroundings: Arc<dyn Surroundings>) {
     std::thread::spawn(move || {
         if let Err(error) =
-            introduce(&address, &*surroundings).and_then(|mut server| request_snapshot(&mut server))
+            introduce(&address, &*surroundings).and_then(|mut server| request_snapshot(&mut server, PSYNC))
         {
             tracing::warn!(address, %error, "failed to make the primary keep a backlog");
         }

@@ -1,20 +1,25 @@
-//! Writes keys into closed shards, for a restore and for an import.
+//! Writes keys into closed shards, from a backup, from RDB files or from a server.
 
+mod command_keys;
 mod modules;
 mod router;
+mod screen;
+mod selection;
 mod slot_keys;
+mod stream_entries;
 mod targets;
 mod writer;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Write};
 
-use valkey_cluster_core::model::Slots;
-use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
+pub(crate) use command_keys::CommandKeys;
 pub(crate) use modules::SourceModules;
 pub(crate) use router::{Routed, Router};
+pub(crate) use screen::Screen;
+pub(crate) use selection::Selection;
+pub(crate) use stream_entries::{count_entries_after, field_of};
 pub(crate) use targets::{LoadedShard, Needs, Targets, summary_of};
 pub(crate) use writer::Writer;
 
@@ -22,33 +27,15 @@ use crate::error::Result;
 use crate::parallel::Stop;
 use crate::progress::Progress;
 
-/// The memory of the largest value so far is given back above this size, in bytes.
-const KEPT_PAYLOAD: usize = 16 << 20;
+/// The size in bytes above which a value is large: its memory is given back, and no other is read beside it.
+const LARGE_VALUE: usize = 16 << 20;
+/// Snapshots that are read at the same time.
+const STREAMS: usize = 4;
 
-/// What to take from a snapshot, and from the writes after it.
-#[derive(Clone, Copy)]
-pub(crate) struct Selection<'a> {
-    /// The keys of these slots.
-    pub(crate) slots: &'a Slots,
-    /// Whether to take its function libraries, which all shards have.
-    pub(crate) libraries: bool,
-    /// Checks the keys of modules, and learns of their other data.
-    pub(crate) modules: &'a SourceModules,
-    /// Keys that are left as they are.
-    pub(crate) except: Option<&'a KeySet>,
+/// Returns how many of so many snapshots are read at the same time. Each reader holds a whole value.
+pub(crate) fn count_streams(snapshots: usize, largest_value: u64) -> usize {
+    if largest_value > LARGE_VALUE as u64 { 1 } else { STREAMS.min(snapshots) }
 }
-
-impl Selection<'_> {
-    /// Returns the slot of a key that is to be taken.
-    fn slot_if_taken(&self, database: u64, key: &[u8]) -> Option<u16> {
-        let is_excepted =
-            self.except.and_then(|all| all.get(&database)).is_some_and(|names| names.contains(key));
-        Some(slot_of(key)).filter(|slot| self.slots.contains(*slot) && !is_excepted)
-    }
-}
-
-/// The names of keys, by database.
-pub(crate) type KeySet = BTreeMap<u64, BTreeSet<Vec<u8>>>;
 
 /// Sends the selected entries of a snapshot to their shards.
 pub(crate) fn load_snapshot<R: BufRead, W: Write>(
@@ -73,32 +60,29 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
             }
         };
         let Some(slot) = selection.slot_if_taken(key.database, &key.name) else { continue };
-        if let Some(name) = &key.module_type {
-            selection.modules.check_type(writer.targets, name)?;
-        }
-        reader.read_value(&mut payload)?;
+        let database = if let Some(screen) = selection.screen {
+            let Some(database) = screen.admit(&key, reader, &mut payload, writer.targets)? else { continue };
+            database
+        } else {
+            reader.read_value(&mut payload)?;
+            key.database
+        };
         let [expiry, usage] = &mut numbers;
         // 0 means no expiry, and a key that has expired is not created.
         let expiry = expiry.format(key.expires_ms.map_or(0, |ms| ms.max(1))).as_bytes();
-        let (option, usage) = match (key.idle_seconds, key.frequency) {
-            (Some(seconds), _) => ("IDLETIME", usage.format(seconds)),
-            (None, Some(counter)) => ("FREQ", usage.format(counter)),
-            (None, None) => ("", ""),
-        };
-        let words = [
-            &b"RESTORE"[..],
-            &key.name,
-            expiry,
-            &payload,
-            b"ABSTTL",
-            b"REPLACE",
-            option.as_bytes(),
-            usage.as_bytes(),
-        ];
-        let words = if option.is_empty() { &words[..6] } else { &words };
-        writer.send(slot, key.database, words)?;
+        let mut words = vec![&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"];
+        // In a backup, both ends of a migration may have a key. Anywhere else, the node has to refuse the second.
+        if selection.screen.is_none() {
+            words.push(b"REPLACE");
+        }
+        match (key.idle_seconds, key.frequency) {
+            (Some(seconds), _) => words.extend([b"IDLETIME", usage.format(seconds).as_bytes()]),
+            (None, Some(counter)) => words.extend([b"FREQ", usage.format(counter).as_bytes()]),
+            (None, None) => {}
+        }
+        writer.send(slot, database, &words)?;
         progress.add_keys(1);
-        if payload.capacity() > KEPT_PAYLOAD {
+        if payload.capacity() > LARGE_VALUE {
             payload = Vec::new();
         }
     }

@@ -4,19 +4,25 @@
 //! since Redis and Valkey have modules of different names for one type. The names of the source's
 //! modules only complete the sentences.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 
 use super::targets::Targets;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::node::{Connection, Value};
+use crate::parallel::locked;
+
+/// The types of the modules for probabilistic data, time series, graphs and vector sets in Redis Stack and
+/// Redis 8. The Bloom filters of valkey-bloom have another type, `bloomfltr`.
+const ONLY_IN_REDIS: [&str; 8] =
+    ["MBbloom--", "MBbloomCF", "CMSk-TYPE", "TopK-TYPE", "TDIS-TYPE", "TSDB-TYPE", "graphdata", "vectorset"];
 
 /// The modules of a backup or of a server that is imported.
 #[derive(Default)]
 pub(crate) struct SourceModules {
     names: BTreeSet<String>,
-    /// The types that all targets know.
-    known: Mutex<BTreeSet<String>>,
+    /// The answer of the targets for each type.
+    obstacles: Mutex<BTreeMap<String, Option<String>>>,
     /// The types with data that belongs to no key. No command loads such data.
     left_out: Mutex<BTreeSet<String>>,
 }
@@ -26,37 +32,45 @@ impl SourceModules {
         Self { names: names.into_iter().collect(), ..Self::default() }
     }
 
-    /// Refuses keys of this type unless all targets have a module for it.
-    pub(crate) fn check_type(&self, targets: &Targets<'_>, name: &str) -> Result<()> {
-        let mut known = locked(&self.known);
-        if !known.contains(name) {
-            targets.on_each(|_, node| self.check_type_on(node, name))?;
-            known.insert(name.to_owned());
+    /// Returns why the targets cannot load keys of this type; `None` if all have a module for it.
+    pub(crate) fn obstacle_to(&self, targets: &Targets<'_>, name: &str) -> Result<Option<String>> {
+        let mut obstacles = locked(&self.obstacles);
+        if let Some(known) = obstacles.get(name) {
+            return Ok(known.clone());
         }
-        Ok(())
+        let found = targets.on_each(|_, node| self.obstacle_on(node, name))?.into_iter().flatten().next();
+        obstacles.insert(name.to_owned(), found.clone());
+        Ok(found)
     }
 
-    fn check_type_on(&self, node: &mut Connection, name: &str) -> Result<()> {
-        let loaded = node.modules()?;
-        // Without modules, the user of a restore may not scan.
-        if !loaded.is_empty() {
-            node.send(&["SCAN", "0", "COUNT", "1", "TYPE", name])?;
-            match node.receive()? {
-                Value::Error(words) if words.contains("unknown type") => {}
-                Value::Error(words) => return Err(node.refusal(&words)),
-                _ => return Ok(()),
-            }
+    fn obstacle_on(&self, node: &mut Connection, name: &str) -> Result<Option<String>> {
+        node.send(&["SCAN", "0", "COUNT", "1", "TYPE", name])?;
+        match node.receive()? {
+            Value::Error(words) if words.contains("unknown type") => {}
+            Value::Error(words) => return Err(node.refusal(&words)),
+            _ => return Ok(None),
         }
-        Err(Error::Refused(format!(
-            "the data has keys of the type {name}, which needs a module that the cluster lacks{}; add it to \
-             spec.modules",
-            remark(self.names.difference(&loaded), "only the source has")
+        if ONLY_IN_REDIS.contains(&name) {
+            return Ok(Some(format!(
+                "the type {name} of a Redis module, which no module of Valkey can load"
+            )));
+        }
+        Ok(Some(format!(
+            "the type {name}, which needs a module that the cluster lacks{}; add it to spec.modules",
+            remark(self.names.difference(&node.modules()?), "only the source has")
         )))
     }
 
-    /// Returns the modules of the source that this node lacks, as the end of a sentence.
-    pub(crate) fn lacking_on(&self, node: &mut Connection) -> Result<String> {
-        Ok(remark(self.names.difference(&node.modules()?), "spec.modules lacks"))
+    /// Returns the module of the source that may have this command and that the node lacks, as the end of a
+    /// sentence. The commands of modules have a dot in their names.
+    pub(crate) fn lacking_for(&self, command: &[u8], node: &mut Connection) -> Result<String> {
+        if !command.contains(&b'.') {
+            return Ok(String::new());
+        }
+        let loaded = node.modules()?;
+        // Redis 8 has this one built in, and its commands have no dot.
+        let lacking = self.names.difference(&loaded).filter(|name| *name != "vectorset");
+        Ok(remark(lacking, "spec.modules lacks"))
     }
 
     /// Notes that a snapshot has data of this type that belongs to no key.
@@ -85,8 +99,4 @@ fn remark<'a>(modules: impl Iterator<Item = &'a String>, start: &str) -> String 
         [one] => format!(" ({start} the module {one})"),
         several => format!(" ({start} the modules {})", several.join(", ")),
     }
-}
-
-fn locked(set: &Mutex<BTreeSet<String>>) -> MutexGuard<'_, BTreeSet<String>> {
-    set.lock().unwrap_or_else(PoisonError::into_inner)
 }

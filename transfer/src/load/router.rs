@@ -1,134 +1,156 @@
 //! Repeats the commands of a replication stream on a cluster.
 //!
-//! The stream has effects only, such as `SREM` for `SPOP`, and no scripts. Transactions are taken
-//! apart, which no user can see on a closed shard.
+//! Transactions are taken apart, which no user can see on a closed shard.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
+use valkey_cluster_core::model::Version;
+use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::protocol::rdb::{convert_libraries, convert_payload, quoted_key};
+use valkey_cluster_core::protocol::writes::{Effect, Words, Write, is_one_of};
 
-use valkey_cluster_core::model::Slots;
-use valkey_cluster_core::protocol::rdb::with_common_version;
-
-use super::{Selection, Targets, Writer};
+use super::command_keys::CommandKeys;
+use super::selection::Selection;
+use super::stream_entries::delete_entries;
+use super::targets::Targets;
+use super::writer::Writer;
 use crate::error::{Error, Result};
-use crate::node::{Connection, Value};
+use crate::node::Connection;
 
 /// What has become of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Routed {
     /// It was sent, or changes none of the selected keys.
     Done,
-    /// It deletes the keys of these databases; `None` means all. Nothing was sent.
-    Flush(Option<u64>),
+    /// It has keys in several slots, and nothing was sent. Valkey does not check that for every command.
+    AcrossSlots,
     /// It has no key, and nothing was sent.
     Keyless,
 }
 
-/// Sends each command of one stream to the shard of its key.
+/// Sends each command of one stream to the shard of its keys.
 pub(crate) struct Router<'a> {
     targets: &'a Targets<'a>,
-    selection: Selection<'a>,
+    pub(crate) selection: Selection<'a>,
     /// The database that the stream has selected.
-    database: u64,
-    /// The place of the first key of each command; 0 if that depends on its arguments.
-    first_keys: BTreeMap<Vec<u8>, usize>,
-    /// A target that is asked for the keys of commands.
-    adviser: Option<Connection>,
+    pub(crate) database: u64,
+    /// What the targets know about commands.
+    pub(crate) commands: CommandKeys<'a>,
+    version: Version,
 }
 
 impl<'a> Router<'a> {
     pub(crate) fn new(targets: &'a Targets<'a>, selection: Selection<'a>, database: u64) -> Self {
-        // `COMMAND INFO` has the key of this command only for each of its subcommands.
-        let first_keys = BTreeMap::from([(b"XGROUP".to_vec(), 2)]);
-        Self { targets, selection, database, first_keys, adviser: None }
+        let commands = CommandKeys::new(targets.any_address(), targets.access);
+        Self { targets, selection, database, commands, version: targets.oldest_version() }
     }
 
-    /// Repeats a command. `name` is its first word in upper case.
-    pub(crate) fn apply(&mut self, name: &[u8], words: &[&[u8]], writer: &mut Writer<'_>) -> Result<Routed> {
-        match (name, words.get(1..).unwrap_or_default()) {
-            (b"PING" | b"REPLCONF" | b"MULTI" | b"EXEC" | b"PUBLISH" | b"SPUBLISH" | b"SCRIPT", _) => {}
-            (b"SELECT", [number]) => {
-                let number = str::from_utf8(number).ok().and_then(|number| number.parse().ok());
-                self.database = number.ok_or_else(|| Error::Refused("SELECT has no number".to_owned()))?;
-            }
-            (b"FUNCTION", _) => {
+    /// Reads a command. `name` is its first word in upper case.
+    pub(crate) fn parse<'w>(&self, name: &[u8], words: &'w [&'w [u8]]) -> Write<'w> {
+        Write::parse(name, words, self.version)
+    }
+
+    /// Whether the fields of a hash can expire on the targets.
+    pub(crate) fn has_expiring_fields(&self) -> bool {
+        self.version >= Version::EXPIRING_FIELDS
+    }
+
+    /// Returns the keys of a write; `None` if the targets do not have its command.
+    pub(crate) fn keys_of<'w>(&mut self, write: &Write<'w>) -> Result<Option<Words<'w>>> {
+        Ok(Some(match &write.effect {
+            Effect::Command(words) => return self.commands.keys_of(words),
+            Effect::PerKey(all) => all.iter().filter_map(|words| words.get(1).copied()).collect(),
+            Effect::Restore { key, .. } | Effect::Impossible(key) => vec![key],
+            Effect::DeleteEntries(deletion) => vec![deletion.key],
+            _ => Vec::new(),
+        }))
+    }
+
+    /// Returns the error for a command that the targets do not have.
+    pub(crate) fn unknown_command(&self, name: &[u8]) -> Error {
+        let node = Connection::open(self.targets.any_address(), self.targets.access);
+        match node.and_then(|mut node| self.selection.modules.lacking_for(name, &mut node)) {
+            Ok(modules) => Error::Refused(format!(
+                "the Valkey of spec.image has no command {}{modules}",
+                name.escape_ascii()
+            )),
+            Err(error) => error,
+        }
+    }
+
+    /// Repeats a write with these keys.
+    pub(crate) fn apply(
+        &mut self,
+        write: &Write<'_>,
+        keys: &[&[u8]],
+        writer: &mut Writer<'_>,
+    ) -> Result<Routed> {
+        match &write.effect {
+            Effect::Nothing | Effect::Begin | Effect::Commit => {}
+            Effect::Select(database) => self.database = *database,
+            Effect::Libraries(words) => {
                 if self.selection.libraries {
-                    writer.send_to_all(words)?;
+                    change_libraries(words, writer)?;
                 }
             }
-            (b"FLUSHALL", _) => return Ok(Routed::Flush(None)),
-            (b"FLUSHDB", _) => return Ok(Routed::Flush(Some(self.database))),
-            // The keys of these commands may be in different slots.
-            (b"DEL" | b"UNLINK", keys) => {
-                keys.iter().try_for_each(|key| self.send(key, &[name, key], writer))?;
-            }
-            (b"MSET" | b"MSETNX", pairs) => {
-                for [key, value] in pairs.as_chunks::<2>().0 {
-                    self.send(key, &[b"SET", key, value], writer)?;
+            Effect::FlushAll => self.flush(None, writer)?,
+            Effect::FlushDatabase => {
+                if let Some(database) = self.selection.target_of(self.database) {
+                    self.flush(Some(database), writer)?;
                 }
             }
-            (b"RESTORE" | b"RESTORE-ASKING", [key, expiry, payload, options @ ..]) => {
-                let payload = with_common_version(payload.to_vec());
+            Effect::PerKey(all) => {
+                for (key, words) in keys.iter().zip(all) {
+                    self.send(key, words, writer)?;
+                }
+            }
+            Effect::Restore { key, expiry, payload, options } => {
+                let payload =
+                    convert_payload(payload).map_err(|error| Error::from(error).within(quoted_key(key)))?;
                 let start: [&[u8]; 5] = [b"RESTORE", key, expiry, &payload, b"REPLACE"];
-                self.send(key, &[&start, options].concat(), writer)?;
+                self.send(key, &[&start, *options].concat(), writer)?;
             }
-            _ => match self.first_key(name, words)? {
-                Some(key) => self.send(&key, words, writer)?,
-                None => return Ok(Routed::Keyless),
-            },
+            Effect::DeleteEntries(deletion) => {
+                if let Some(place) = self.selection.place_of(self.database, deletion.key) {
+                    delete_entries(place, deletion, writer)?;
+                }
+            }
+            Effect::Impossible(key) => {
+                return Err(Error::Refused(format!(
+                    "{} was changed by {}, which the Valkey of spec.image does not have",
+                    quoted_key(key),
+                    write.lacking.unwrap_or("a command")
+                )));
+            }
+            Effect::Command(words) => {
+                let [first, others @ ..] = keys else { return Ok(Routed::Keyless) };
+                if others.iter().any(|other| slot_of(other) != slot_of(first)) {
+                    return Ok(Routed::AcrossSlots);
+                }
+                self.send(first, words, writer)?;
+            }
         }
         Ok(Routed::Done)
     }
 
-    /// Returns the slots whose commands it repeats.
-    pub(crate) fn slots(&self) -> &'a Slots {
-        self.selection.slots
+    /// Deletes the selected keys in one database, or else in all.
+    fn flush(&self, database: Option<u64>, writer: &mut Writer<'_>) -> Result<()> {
+        writer.flush()?;
+        self.targets.delete_keys(self.selection.slots, database)
     }
 
     fn send(&self, key: &[u8], words: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
-        match self.selection.slot_if_taken(self.database, key) {
-            Some(slot) => writer.send(slot, self.database, words),
+        match self.selection.place_of(self.database, key) {
+            Some((slot, database)) => writer.send(slot, database, words),
             None => Ok(()),
         }
     }
+}
 
-    fn first_key<'w>(&mut self, name: &[u8], words: &[&'w [u8]]) -> Result<Option<Cow<'w, [u8]>>> {
-        let place = if let Some(place) = self.first_keys.get(name) {
-            *place
-        } else {
-            let place = self.ask_for_first_key(name)?;
-            *self.first_keys.entry(name.to_vec()).or_insert(place)
-        };
-        if let Some(key) = words.get(place).filter(|_| place > 0) {
-            return Ok(Some(Cow::Borrowed(key)));
+/// Sends a `FUNCTION` command to all shards.
+fn change_libraries(words: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
+    match words {
+        [name, action, payload, policy @ ..] if is_one_of(action, &["RESTORE"]) => {
+            writer.send_to_all(&[&[*name, action, &convert_libraries(payload)], policy].concat())
         }
-        match self.ask(&[&[&b"COMMAND"[..], b"GETKEYS"], words].concat()) {
-            Ok(keys) => Ok(if let [Value::Text(key), ..] = keys.items() {
-                Some(Cow::Owned(key.clone()))
-            } else {
-                None
-            }),
-            Err(Error::Refused(why)) if why.contains("no key arguments") => Ok(None),
-            Err(error) => Err(error.within(name.escape_ascii())),
-        }
-    }
-
-    fn ask_for_first_key(&mut self, name: &[u8]) -> Result<usize> {
-        match self.ask(&[b"COMMAND", b"INFO", name])?.items().first().map(Value::items) {
-            Some([_, _, _, Value::Number(place), ..]) => Ok(usize::try_from(*place).unwrap_or(0)),
-            _ => Err(Error::Refused(format!(
-                "the Valkey of spec.image has no command {}{}",
-                name.escape_ascii(),
-                self.selection.modules.lacking_on(&mut self.targets.open_any()?)?
-            ))),
-        }
-    }
-
-    fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
-        // The node may have closed the connection while it was idle.
-        match self.adviser.as_mut().map(|adviser| adviser.call(words)) {
-            Some(Ok(reply)) => Ok(reply),
-            _ => self.adviser.insert(self.targets.open_any()?).call(words),
-        }
+        _ => writer.send_to_all(words),
     }
 }

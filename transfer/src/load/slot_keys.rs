@@ -3,8 +3,8 @@
 
 use valkey_cluster_core::model::Slots;
 
-use super::KeySet;
-use super::targets::{Targets, wait_for_replicas};
+use super::selection::KeySet;
+use super::targets::{Targets, wait_for_free_memory, wait_for_replicas};
 use crate::error::Result;
 use crate::node::{Connection, Value};
 
@@ -23,7 +23,7 @@ impl Targets<'_> {
                 for slot in target.shard.slots.and(slots).iter() {
                     let all =
                         node.call(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &i32::MAX.to_string()])?;
-                    found.push((u64::from(database), names_in(&all).map(<[u8]>::to_vec).collect::<Vec<_>>()));
+                    found.push((u64::from(database), all.texts().map(<[u8]>::to_vec).collect::<Vec<_>>()));
                 }
             }
             Ok(found)
@@ -47,7 +47,9 @@ impl Targets<'_> {
             for number in used.filter(|number| database.is_none_or(|only| only == *number)) {
                 node.call(&["SELECT", &number.to_string()])?;
                 if concerned == target.shard.slots {
-                    node.call(&["FLUSHDB", "SYNC"])?;
+                    // Freeing many keys at once would keep the node from its pings.
+                    node.call(&["FLUSHDB", "ASYNC"])?;
+                    wait_for_free_memory(node)?;
                 } else {
                     delete_by_slot(node, concerned.iter().collect())?;
                 }
@@ -69,18 +71,11 @@ fn delete_by_slot(node: &mut Connection, mut left: Vec<u16>) -> Result<()> {
         let replies = slots.iter().map(|_| node.expect_reply()).collect::<Result<Vec<Value>>>()?;
         let mut deletions = Vec::new();
         for (slot, keys) in slots.iter().zip(&replies).filter(|(_, keys)| !keys.items().is_empty()) {
-            deletions.push([&b"DEL"[..]].into_iter().chain(names_in(keys)).collect::<Vec<_>>());
+            deletions.push([&b"DEL"[..]].into_iter().chain(keys.texts()).collect::<Vec<_>>());
             left.extend((keys.items().len() == KEYS_AT_A_TIME).then_some(slot));
         }
         node.send_all(deletions.iter().map(Vec::as_slice))?;
         deletions.iter().try_for_each(|_| node.expect_reply().map(drop))?;
     }
     Ok(())
-}
-
-fn names_in(reply: &Value) -> impl Iterator<Item = &[u8]> {
-    reply
-        .items()
-        .iter()
-        .filter_map(|key| if let Value::Text(name) = key { Some(name.as_slice()) } else { None })
 }

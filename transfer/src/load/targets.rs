@@ -8,6 +8,7 @@ use valkey_cluster_core::model::transfer::{Loaded, NodeMemory, Task, fingerprint
 use valkey_cluster_core::model::valkey_config::IMPORT_MODE;
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
+use valkey_cluster_core::protocol::rdb::KNOWN_RELEASE;
 use valkey_cluster_core::resources::system_users::RESTORE_USER;
 
 use crate::error::{Error, Result};
@@ -80,14 +81,18 @@ impl<'a> Targets<'a> {
     }
 
     /// Returns the oldest version among them.
-    pub(crate) fn oldest_version(&self) -> Option<Version> {
-        self.all.iter().map(|target| target.version).min()
+    pub(crate) fn oldest_version(&self) -> Version {
+        self.all.iter().map(|target| target.version).min().unwrap_or(KNOWN_RELEASE)
     }
 
-    /// Connects to one of them, for questions that each can answer.
-    pub(crate) fn open_any(&self) -> Result<Connection> {
-        let first = self.all.first().ok_or_else(|| Error::Refused("there is no shard to load".to_owned()))?;
-        Connection::open(&first.shard.primary, self.access)
+    /// Returns the number of their keys in all databases.
+    pub(crate) fn count_keys(&self) -> Result<u64> {
+        Ok(self.on_each(|_, node| Ok(node.info(&["keyspace"])?.keys()?))?.into_iter().sum())
+    }
+
+    /// Returns the address of one of them, for questions that each can answer.
+    pub(super) fn any_address(&self) -> &str {
+        self.all.first().map_or("", |target| &target.shard.primary)
     }
 
     pub(super) fn on_each<T: Send>(
@@ -126,9 +131,7 @@ impl<'a> Targets<'a> {
             if libraries {
                 node.call(&["FUNCTION", "FLUSH"])?;
             }
-            while node.info(&["memory"])?.count("lazyfree_pending_objects") > 0 {
-                sleep(Duration::from_millis(10));
-            }
+            wait_for_free_memory(node)?;
             wait_for_replicas(node)
         });
         emptied.map(drop)
@@ -201,6 +204,14 @@ pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Optio
     }
 }
 
+/// Waits until the node has freed the memory of the keys that it has deleted.
+pub(super) fn wait_for_free_memory(node: &mut Connection) -> Result<()> {
+    while node.info(&["memory"])?.count("lazyfree_pending_objects") > 0 {
+        sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
+
 /// Waits until the replicas that are online have all writes of this connection.
 pub(super) fn wait_for_replicas(node: &mut Connection) -> Result<()> {
     let began = Instant::now();
@@ -232,12 +243,19 @@ fn check_databases(node: &mut Connection, databases: u64) -> Result<()> {
     let highest = databases.saturating_sub(1);
     node.send(&["SELECT", &highest.to_string()])?;
     match node.receive()? {
-        Value::Error(_) => Err(Error::Refused(format!(
-            "the data has keys in database {highest}; use Valkey 9.0 or newer, and set cluster-databases in spec.config \
-             to {databases} or more"
-        ))),
+        Value::Error(_) => Err(missing_database(highest)),
         _ => Ok(()),
     }
+}
+
+/// Returns the error for a database that the nodes do not have.
+pub(super) fn missing_database(number: u64) -> Error {
+    Error::Refused(format!(
+        "the data has keys in database {number}; use Valkey 9.0 or newer, and set cluster-databases in spec.config to \
+         {} or more, or for a server or RDB files, list the databases to load into database 0 in \
+         spec.restore.sourceDatabases",
+        number.saturating_add(1)
+    ))
 }
 
 fn check_value_size(node: &mut Connection, largest: u64) -> Result<()> {

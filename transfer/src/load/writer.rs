@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::protocol::rdb::quoted_key;
 
-use super::targets::{Target, Targets, wait_for_replicas};
+use super::targets::{Target, Targets, missing_database, wait_for_replicas};
 use crate::error::{Error, Result};
 use crate::node::{Connection, Value, read_command, write_command};
 
@@ -58,6 +58,17 @@ impl<'a> Writer<'a> {
         self.keep_alive()?;
         let at = self.targets.owner_of(slot).unwrap_or(usize::MAX);
         self.with_pipe(at, |pipe| pipe.select(database).and_then(|()| pipe.send(words)))
+    }
+
+    /// Sends a command to the primary of a slot after all that are queued for it, and returns its reply.
+    pub(crate) fn call(&mut self, slot: u16, database: u64, words: &[impl AsRef<[u8]>]) -> Result<Value> {
+        let (at, mut reply) = (self.targets.owner_of(slot).unwrap_or(usize::MAX), None);
+        self.with_pipe(at, |pipe| {
+            pipe.select(database)?;
+            reply = Some(pipe.call(words)?);
+            Ok(())
+        })?;
+        reply.ok_or_else(|| Error::Interrupted("a primary of the new cluster has failed".to_owned()))
     }
 
     /// Sends a command without keys to all primaries, or queues it.
@@ -166,7 +177,14 @@ impl Pipe {
             return Ok(());
         }
         // Alone, so that no key is written into the former database if the node refuses.
-        self.send_alone(&["SELECT", &database.to_string()])
+        self.send_batch()?;
+        self.read_replies()?;
+        self.node.send(&["SELECT", &database.to_string()])?;
+        match self.node.receive()? {
+            Value::Error(words) if words.starts_with("ERR ") => Err(missing_database(database)),
+            Value::Error(words) => Err(self.node.refusal(&words)),
+            _ => Ok(()),
+        }
     }
 
     fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
@@ -175,8 +193,7 @@ impl Pipe {
             self.large = Some(describe_command(words));
         }
         if size > self.sizes.batch {
-            self.send_alone(words)?;
-            self.unconfirmed += size as u64;
+            self.call(words)?;
         } else {
             write_command(&mut self.queued.bytes, words)?;
             self.queued.commands += 1;
@@ -184,14 +201,21 @@ impl Pipe {
                 self.send_batch()?;
             }
         }
+        self.confirm_if_due()
+    }
+
+    fn confirm_if_due(&mut self) -> Result<()> {
         if self.unconfirmed >= self.sizes.unconfirmed { self.confirm() } else { Ok(()) }
     }
 
     /// Sends a command without copying it, and waits for its reply.
-    fn send_alone(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
+    fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value> {
         self.send_batch()?;
         self.read_replies()?;
-        self.node.call(words).map(drop).map_err(|error| self.explain(error, words))
+        let reply = self.node.call(words).map_err(|error| self.explain(error, words))?;
+        self.unconfirmed += words.iter().map(|word| word.as_ref().len() as u64).sum::<u64>();
+        self.confirm_if_due()?;
+        Ok(reply)
     }
 
     /// Sends the queued commands, and then reads the replies to those before.
@@ -234,9 +258,14 @@ impl Pipe {
                     "{why}; raise spec.resources.limits.memory, and maxmemory if spec.config sets it"
                 ))
             }
-            (Error::Refused(why), _) if why.contains(": CROSSSLOT ") => {
-                Error::Refused(format!("{why}; the application needs hash tags before it can use a cluster"))
-            }
+            (Error::Refused(why), _) if why.ends_with("DB index is out of range") => Error::Refused(format!(
+                "{why}; use Valkey 9.0 or newer, and raise cluster-databases in spec.config"
+            )),
+            (Error::Refused(why), _) if why.contains(": BUSYKEY ") => Error::Refused(format!(
+                "the key {} is in more than one file or database; load only one of them, or list the key in \
+                 spec.restore.excludeKeys",
+                quoted_key(words.get(1).map_or(&[], AsRef::as_ref))
+            )),
             (Error::Interrupted(why), Some(large)) => Error::Interrupted(format!(
                 "{why}; if the large value of {large} outlasts the node timeout every time, raise cluster-node-timeout in \
                  spec.config"

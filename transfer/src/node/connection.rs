@@ -121,9 +121,15 @@ pub struct Connection {
 impl Connection {
     /// Connects to `HOST:PORT` and logs in.
     pub fn open(address: &str, access: &Access) -> Result<Self> {
+        Self::open_with_limit(address, access, SILENCE)
+    }
+
+    /// Like [`Connection::open`], with this time limit for each read.
+    pub(crate) fn open_with_limit(address: &str, access: &Access, limit: Duration) -> Result<Self> {
         let socket =
             open_socket(address, access.tls.as_ref()).map_err(|error| Error::from(error).within(address))?;
         let mut this = Self { address: address.to_owned(), stream: BufReader::with_capacity(BUFFER, socket) };
+        this.set_read_limit(LOGIN.min(limit))?;
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;
             // A server that does not know the command repeats its arguments.
@@ -131,7 +137,7 @@ impl Connection {
                 return Err(this.refusal(&words.replace(password, "…")));
             }
         }
-        this.set_read_limit(SILENCE)?;
+        this.set_read_limit(limit)?;
         Ok(this)
     }
 
@@ -245,7 +251,6 @@ fn open_socket(address: &str, tls: Option<&Tls>) -> io::Result<Socket> {
     }
     let tcp = tcp?;
     tcp.set_nodelay(true)?;
-    tcp.set_read_timeout(Some(LOGIN))?;
     tcp.set_write_timeout(Some(SILENCE))?;
     let Some(Tls { config, name }) = tls else { return Ok(Socket::Plain(tcp)) };
     let session = ClientConnection::new(Arc::clone(config), name.clone()).map_err(io::Error::other)?;

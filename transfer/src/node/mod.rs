@@ -12,7 +12,7 @@ pub use resp::Value;
 pub(crate) use connection::SILENCE;
 pub(crate) use resp::{read_command, write_command};
 pub(crate) use snapshot::{
-    continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
+    PSYNC, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
 };
 pub(crate) use topology::{
     ShardNodes, address_of, find_shard_without_slots, find_shards, own_id, own_line, shards_listed_by,

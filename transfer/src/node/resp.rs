@@ -32,6 +32,13 @@ impl Value {
     pub fn items(&self) -> &[Self] {
         if let Self::List(items) = self { items } else { &[] }
     }
+
+    /// Returns the items that are strings.
+    pub fn texts(&self) -> impl Iterator<Item = &[u8]> {
+        self.items()
+            .iter()
+            .filter_map(|item| if let Self::Text(text) = item { Some(text.as_slice()) } else { None })
+    }
 }
 
 pub(crate) fn write_command(to: &mut impl Write, words: &[impl AsRef<[u8]>]) -> io::Result<()> {

@@ -10,6 +10,9 @@ use super::connection::{Connection, Socket};
 use super::resp::{not_resp, parse_number, read_line};
 use crate::error::{Error, Result};
 
+/// The command with which a replica asks for data, unless a server has renamed it.
+pub(crate) const PSYNC: &str = "PSYNC";
+
 /// Says what this client can read.
 ///
 /// Without `capa eof`, a node would write the snapshot into a file. Without `version`, Valkey 9
@@ -25,8 +28,8 @@ pub(crate) fn introduce_replica(server: &mut Connection, only_snapshot: bool) ->
 }
 
 /// Asks for a snapshot. [`read_full_resync`] has the reply.
-pub(crate) fn request_snapshot(server: &mut Connection) -> Result<()> {
-    server.send(&["PSYNC", "?", "-1"])
+pub(crate) fn request_snapshot(server: &mut Connection, psync: &str) -> Result<()> {
+    server.send(&[psync, "?", "-1"])
 }
 
 /// Waits at most about so long until the server forks, and returns the place of its snapshot.
@@ -41,8 +44,12 @@ pub(crate) fn read_full_resync(server: &mut Connection, limit: Duration) -> Resu
 }
 
 /// Asks for the writes after this place. Returns whether the server still has them.
-pub(crate) fn continue_stream(server: &mut Connection, after: &mut StreamPosition) -> Result<bool> {
-    server.send(&["PSYNC", &after.id, &(after.offset + 1).to_string()])?;
+pub(crate) fn continue_stream(
+    server: &mut Connection,
+    psync: &str,
+    after: &mut StreamPosition,
+) -> Result<bool> {
+    server.send(&[psync, &after.id, &(after.offset + 1).to_string()])?;
     // A server that has to fork delays its reply, and sends empty lines meanwhile.
     let line = read_reply_line(server)?;
     let Some(rest) = line.strip_prefix("+CONTINUE") else { return Ok(false) };

@@ -129,8 +129,7 @@ fn refusal_of(source: &Source<'_>, why: &str) -> Error {
 /// Marks a load as incomplete if there is a reason.
 fn lacking(mut loaded: Loaded, why: Option<String>) -> Loaded {
     if let Some(why) = why {
-        loaded.warn(&why);
-        loaded.is_complete = false;
+        loaded.mark_incomplete(&why);
     }
     loaded
 }
@@ -173,11 +172,10 @@ fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loade
             Ok(mut loaded) => {
                 // With a whole journal, an older backup leads to the same data.
                 if let Some(why) = damage.filter(|_| loaded.replayed_until.is_none() || !loaded.is_complete) {
-                    loaded.warn(&format!(
+                    loaded.mark_incomplete(&format!(
                         "the older backup {} was loaded, because a newer one is damaged ({why})",
                         backup.name
                     ));
-                    loaded.is_complete = false;
                 }
                 return Ok(Some(loaded));
             }

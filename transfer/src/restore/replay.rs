@@ -129,18 +129,20 @@ impl<'a> Player<'a> {
     ) -> Result<()> {
         if name == b"CLUSTER" {
             // The other subcommands only accompany a migration, whose keys come and go as plain commands.
-            let flushed = flushed_slot(words).filter(|slot| self.router.slots().contains(*slot));
+            let flushed = flushed_slot(words).filter(|slot| self.router.selection.slots.contains(*slot));
             let Some(slot) = flushed else { return Ok(()) };
             writer.flush()?;
             return targets.delete_keys(&[slot].into_iter().collect(), None);
         }
-        match self.router.apply(name, words, writer)? {
+        let write = self.router.parse(name, words);
+        let keys = self.router.keys_of(&write)?.ok_or_else(|| self.router.unknown_command(name))?;
+        match self.router.apply(&write, &keys, writer)? {
             Routed::Done => {}
-            Routed::Flush(database) => {
-                writer.flush()?;
-                targets.delete_keys(self.router.slots(), database)?;
-            }
             Routed::Keyless => drop(self.keyless.insert(name.escape_ascii().to_string())),
+            Routed::AcrossSlots => {
+                let why = format!("the journal has a {} with keys in several slots", name.escape_ascii());
+                return Err(Error::Refused(format!("{why}; restore an earlier pointInTime")));
+            }
         }
         Ok(())
     }

@@ -14,16 +14,12 @@ use super::source::Source;
 use crate::archive::{Archive, Manifest, Scan, ShardFile, Window, sum_by_slot};
 use crate::error::{Error, Result, with_attempts};
 use crate::load::{
-    LoadedShard, Needs, Router, Selection, SourceModules, Targets, Writer, load_snapshot, summary_of,
+    LoadedShard, Needs, Router, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot,
+    summary_of,
 };
 use crate::node::Access;
 use crate::parallel::map_parallel;
 use crate::progress::Progress;
-
-/// Snapshots that are read at the same time.
-const STREAMS: usize = 4;
-/// With a larger value, in bytes, one snapshot is read at a time. Each holds a whole value.
-const LARGE_VALUE: u64 = 16 << 20;
 
 /// The closed shards of a task, and the backups that can be loaded into them.
 #[derive(Clone, Copy)]
@@ -52,17 +48,18 @@ impl ClosedShards<'_> {
             loaded.extend(shards);
             failure.map_or(Ok(()), Err)
         })?;
-        let commands = (!keyless.is_empty()).then(|| {
-            let names = Vec::from_iter(keyless).join(", ");
-            format!("commands without a key were not replayed, and have to be sent again: {names}")
-        });
-        let left_out =
-            run.modules.warning().into_iter().chain(commands).reduce(|all, next| format!("{all}; {next}"));
-        Ok(Loaded {
+        let mut summary = Loaded {
             cluster: source.backup.entry(&task.cluster).cluster,
             replayed_until: source.replayed_until(),
-            ..summary_of(name.to_owned(), &loaded, left_out)
-        })
+            ..summary_of(name.to_owned(), &loaded, run.modules.warning())
+        };
+        if !keyless.is_empty() {
+            let names = Vec::from_iter(keyless).join(", ");
+            summary.mark_incomplete(&format!(
+                "commands without a key were not replayed, and have to be sent again: {names}"
+            ));
+        }
+        Ok(summary)
     }
 
     /// Empties the shards, for a folder without a backup.
@@ -120,13 +117,18 @@ impl Run<'_> {
         };
         let targets = Targets::find(self.task, self.access, &self.task.slots)?;
         targets.check(self.task, &needs)?;
-        if let Some(old) = targets.oldest_version().filter(|own| self.scan.is_some() && *own < REPLAY_SINCE) {
+        let old = targets.oldest_version();
+        if self.scan.is_some() && old < REPLAY_SINCE {
             return Err(Error::Refused(format!(
                 "Valkey {old} cannot replay a journal; set spec.image to 8.1 or newer"
             )));
         }
-        let mut types = files.iter().flat_map(|file| &file.module_types);
-        types.try_for_each(|name| self.modules.check_type(&targets, name))
+        for name in files.iter().flat_map(|file| &file.module_types) {
+            if let Some(why) = self.modules.obstacle_to(&targets, name)? {
+                return Err(Error::Refused(format!("the data has keys of {why}")));
+            }
+        }
+        Ok(())
     }
 
     /// Loads these slots. Returns the shards that are complete, and why the others are not. `keyless` gets
@@ -151,16 +153,23 @@ impl Run<'_> {
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.importers), importers)?);
         } else {
             // The keys of the owner of a slot come last, and replace those of its target.
-            let parts_of =
-                [|file: &ShardFile| file.imported_slots.clone(), |file: &ShardFile| file.slots.clone()];
-            for part_of in parts_of {
-                let parts: Vec<Slots> = files.iter().map(|file| part_of(file).and(slots)).collect();
-                let all = files.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
-                let all = all.map(|(file, part)| (*file, self.selection(part, self.takes_libraries())));
-                self.load_files(&targets, &all.collect::<Vec<_>>())?;
-            }
+            self.load_parts(&targets, &files, |file| file.imported_slots.and(slots))?;
+            self.load_parts(&targets, &files, |file| file.slots.and(slots))?;
         }
         targets.loaded_shards()
+    }
+
+    /// Loads the slots of each file that `part_of` returns.
+    fn load_parts(
+        &self,
+        targets: &Targets<'_>,
+        files: &[&ShardFile],
+        part_of: impl Fn(&ShardFile) -> Slots,
+    ) -> Result<()> {
+        let parts: Vec<Slots> = files.iter().map(|file| part_of(file)).collect();
+        let all = files.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
+        let all = all.map(|(file, part)| (*file, self.selection(part, self.takes_libraries())));
+        self.load_files(targets, &all.collect::<Vec<_>>()).map(drop)
     }
 
     /// Loads the snapshots of some legs, and replays them.
@@ -196,20 +205,20 @@ impl Run<'_> {
     }
 
     fn selection<'s>(&'s self, slots: &'s Slots, libraries: bool) -> Selection<'s> {
-        Selection { slots, libraries, modules: &self.modules, except: None }
+        Selection { slots, libraries, modules: &self.modules, except: None, screen: None }
     }
 
     /// Loads a part of each file. Returns the database that the stream of each had selected.
     fn load_files(&self, targets: &Targets<'_>, files: &[(&ShardFile, Selection<'_>)]) -> Result<Vec<u64>> {
         let largest_value = files.iter().map(|(file, _)| file.largest_value).max().unwrap_or(0);
-        let streams = if largest_value > LARGE_VALUE { 1 } else { STREAMS.min(files.len()) };
+        let streams = count_streams(files.len(), largest_value);
         let window = Window::for_loading(self.archive.memory_limit, streams, largest_value);
         map_parallel(files, streams, |(file, selection), stop| {
             let (mut writer, mut database) = (Writer::new(targets, streams, self.scan.is_some()), 0);
             self.archive.open_parts(self.name, self.manifest, file, window)?.load(|stream| {
                 let mut reader = Reader::new(stream, io::sink())?;
                 load_snapshot(&mut reader, selection, &mut writer, (self.progress, stop))?;
-                database = reader.stream_database();
+                database = reader.properties().stream_database;
                 Ok(())
             })?;
             writer.finish().map(|()| database)

@@ -5,6 +5,7 @@ mod buckets;
 mod failure;
 mod retry;
 
+use std::ops::Range;
 use std::path::{Path as LocalPath, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -52,6 +53,15 @@ pub struct StoredFile {
     pub bytes: Vec<u8>,
     /// When it was written, by the clock of the storage.
     pub stored_at: Moment,
+}
+
+/// A file that is read in ranges.
+#[derive(Clone, Debug)]
+pub(crate) struct LargeFile {
+    /// Its path in the folder.
+    pub(crate) path: Path,
+    /// Its size in bytes.
+    pub(crate) size: u64,
 }
 
 /// A [`Storage`] by the library `object_store`.
@@ -124,6 +134,30 @@ impl ObjectStorage {
         let listed = self.run(async || self.store.list_with_delimiter(folder.as_ref()).await);
         let listed = listed.map_err(|failure| self.error(failure, "read", path))?;
         Ok(listed.objects.iter().any(|file| file.location == Path::from(path)))
+    }
+
+    /// Returns the files that are directly in a folder in ascending order, whatever characters their names have.
+    pub(crate) fn large_files_in(&self, folder: &str) -> Result<Vec<LargeFile>> {
+        let path = Path::parse(folder).map_err(|_| {
+            Error::Refused(format!(
+                "{folder:?} is no path of a folder; write it without \"..\" and double slashes"
+            ))
+        })?;
+        let listed = self.run(async || self.store.list_with_delimiter(Some(&path)).await);
+        let listed = listed.map_err(|failure| self.error(failure, "list", "the files"))?;
+        let mut files: Vec<LargeFile> = listed
+            .objects
+            .into_iter()
+            .map(|file| LargeFile { path: file.location, size: file.size })
+            .collect();
+        files.sort_by(|first, second| first.path.cmp(&second.path));
+        Ok(files)
+    }
+
+    /// Reads some bytes of a file.
+    pub(crate) fn read_range(&self, file: &LargeFile, range: Range<u64>) -> Result<Vec<u8>> {
+        let read = self.run(async || self.store.get_range(&file.path, range.clone()).await);
+        read.map(Vec::from).map_err(|failure| self.error(failure, "read", file.path.as_ref()))
     }
 
     fn error(&self, failure: Failure, verb: &str, what: &str) -> Error {

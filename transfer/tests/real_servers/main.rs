@@ -1,7 +1,7 @@
 //! Tests backups, restores and imports on real servers, with a directory or a small server as the storage.
 //!
-//! `VALKEY_SERVERS=… cargo test --workspace --test real_servers -- --ignored --skip by_hand` runs
-//! what continuous integration runs. `just redis`, `just emulators` and `just bench-transfer` run the rest.
+//! `VALKEY_SERVERS=… REDIS_7=… REDIS_8=… cargo test --workspace --test real_servers -- --ignored --skip by_hand` runs
+//! what continuous integration runs. `just emulators` and `just bench-transfer` run the rest.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -21,6 +21,7 @@ mod lineages;
 mod modules;
 mod one_moment;
 mod open_slots;
+mod rdb_files;
 mod restore_failures;
 mod restore_layouts;
 mod round_trips;

@@ -3,13 +3,12 @@
 use tempfile::TempDir;
 use testkit::valkey::compile_note_module;
 use valkey_cluster_core::model::transfer::Consistency::Shard;
-use valkey_cluster_core::model::transfer::{Loaded, Task, TransferPhase};
-use valkey_cluster_core::resources::system_users::RESTORE_USER;
-use valkey_cluster_transfer::{Access, Progress, Result, import};
+use valkey_cluster_core::model::transfer::{Loaded, Task};
+use valkey_cluster_transfer::Result;
 
+use crate::support::import::{follow, import_once, source_at};
 use crate::support::{
-    Cluster, Folder, assert_equal, assert_refused, back_up, beside, call, clusters, contents, fill, restore,
-    valkey, wait_until,
+    Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, fill, restore, valkey,
 };
 
 const LACKS_NOTE: &str = "keys of the type note-text, which needs a module that the cluster lacks (only the \
@@ -45,17 +44,11 @@ fn write_notes(cluster: &Cluster, numbers: std::ops::Range<usize>) {
 }
 
 fn import_from(source: &Cluster, target: &Cluster, meanwhile: Option<&dyn Fn()>) -> Result<Loaded> {
-    let (address, progress) = (source.primaries[0].addr().to_string(), Progress::default());
-    let (task, access) = (target.task(), Cluster::access(RESTORE_USER));
-    let run = |follows: &dyn Fn() -> bool| {
-        import(&task, &access, (&address, &Access::default()), follows, &progress)
-    };
-    let Some(meanwhile) = meanwhile else { return run(&|| false) };
-    let foreground = || {
-        wait_until("the import follows", || progress.current().phase == TransferPhase::Following);
-        meanwhile();
-    };
-    beside(run, foreground).0
+    let (task, source) = (target.task(), source_at(&source.primaries[0]));
+    match meanwhile {
+        Some(meanwhile) => follow(&task, &source, |_| meanwhile()),
+        None => import_once(&task, &source),
+    }
 }
 
 #[test]
@@ -158,7 +151,7 @@ fn an_import_without_the_module_is_refused_at_its_first_write_or_key() {
         import_from(&source, &target, Some(&|| write_notes(&source, 0..1))),
         "has no command NOTE.SET (spec.modules lacks the module note)",
     );
-    assert_refused(import_from(&source, &target, None), LACKS_NOTE);
+    assert_refused(import_from(&source, &target, None), &LACKS_NOTE.replace("keys of ", ""));
 }
 
 #[test]

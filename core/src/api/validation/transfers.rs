@@ -6,8 +6,11 @@ use crate::api::{restore, storage};
 type Path = &'static [&'static str];
 
 /// Storages of backups: id and path.
-const STORAGES: [(&str, Path); 2] =
-    [("backup", &["spec", "backup", "storage"]), ("restore", &["spec", "restore", "backup", "storage"])];
+const STORAGES: [(&str, Path); 3] = [
+    ("backup", &["spec", "backup", "storage"]),
+    ("restore", &["spec", "restore", "backup", "storage"]),
+    ("rdb", &["spec", "restore", "rdb", "storage"]),
+];
 
 /// Resources of the Pods of transfers: id and path.
 const RESOURCES: [(&str, Path); 2] =
@@ -157,13 +160,42 @@ fn backup_rules() -> [Placed; 5] {
     ]
 }
 
-fn restore_rules() -> [Placed; 3] {
+fn restore_rules() -> [Placed; 7] {
     [
         rule_at(
             "restore-source",
             &["spec", "restore"],
-            "has(self.backup) != has(self.server)",
+            "(has(self.backup) ? 1 : 0) + (has(self.rdb) ? 1 : 0) + (has(self.server) ? 1 : 0) == 1",
             restore::ONE_SOURCE,
+        ),
+        rule_at(
+            "restore-filter",
+            &["spec", "restore"],
+            "!has(self.backup) || ((!has(self.excludeKeys) || size(self.excludeKeys) == 0) && \
+             (!has(self.sourceDatabases) || size(self.sourceDatabases) == 0))",
+            "restore.excludeKeys and sourceDatabases apply only to rdb and server, because a backup is always loaded whole; remove them",
+        ),
+        rule_at(
+            "restore-followed-databases",
+            &["spec", "restore"],
+            "!has(self.server) || !has(self.server.follow) || !self.server.follow || !has(self.sourceDatabases) || \
+             size(self.sourceDatabases) <= 1",
+            "restore.sourceDatabases takes only one database while an import follows, because later writes to keys of the same name would overwrite each other; list one, or set server.follow to false",
+        ),
+        rule_at(
+            "rdb-encryption",
+            &["spec", "restore", "rdb"],
+            "!has(self.storage.encryption)",
+            "restore.rdb.storage.encryption applies only to backups; remove it, and store the RDB files plain or compressed with gzip",
+        ),
+        rule_at(
+            "rdb-identity",
+            SPEC,
+            "!has(self.restore) || !has(self.restore.rdb) || has(self.restore.serviceAccountName) || \
+             (has(self.backup) && has(self.backup.serviceAccountName)) || \
+             ((!has(self.restore.rdb.storage.s3) || has(self.restore.rdb.storage.s3.secretName)) && \
+             (!has(self.restore.rdb.storage.azure) || has(self.restore.rdb.storage.azure.secretName)))",
+            "restore.rdb needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or restore.serviceAccountName",
         ),
         rule_at(
             "restore-storage",

@@ -12,7 +12,7 @@ use crate::model::external::{KnownAddress, ServiceKind, ServiceTarget};
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
-use crate::model::transfer::{Task, TransferKind, Work};
+use crate::model::transfer::{Follow, Task, TransferKind, Work};
 
 /// A step that writes to the Kubernetes API server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -142,10 +142,12 @@ pub enum ApiStep {
         /// Whether its worker is given up, so that no kubelet will confirm its end.
         at_once: bool,
     },
-    /// Tells the Pod of an import to stop following its source.
+    /// Tells the Pod of an import to stop following its source, or takes that back.
     CutOver {
         /// Its UID.
         uid: PodUid,
+        /// What it is told.
+        follow: Follow,
     },
 }
 
@@ -292,7 +294,9 @@ impl fmt::Display for ApiStep {
             Self::StopTransfer { kind, at_once, .. } => {
                 write!(f, "stop {kind}{}", if *at_once { " at once" } else { "" })
             }
-            Self::CutOver { .. } => write!(f, "cut over"),
+            Self::CutOver { follow: Follow::Off, .. } => write!(f, "cut over"),
+            Self::CutOver { follow: Follow::ForcedOff, .. } => write!(f, "force the cut-over"),
+            Self::CutOver { follow: Follow::On, .. } => write!(f, "call off the cut-over"),
         }
     }
 }

@@ -63,7 +63,7 @@ step_kinds! {
         DropPreviousPassword = "Settle", "Removes the previous password of the operator";
         StartTransfer = "StartTransfer", "Creates the Pod of a backup, restore or import";
         StopTransfer = "StopTransfer", "Deletes the Pod of a backup, restore or import";
-        CutOver = "CutOver", "Tells an import to stop following its source";
+        CutOver = "CutOver", "Tells an import to stop following its source, or takes that back";
     }
     Node(NodeStep) {
         MigrateSlots = "Migrate", "Migrates whole slots";

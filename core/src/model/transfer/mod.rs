@@ -3,7 +3,9 @@
 
 pub mod catalog;
 mod division;
+mod import;
 pub mod journal;
+mod key_filter;
 mod origin;
 mod pod;
 mod records;
@@ -14,14 +16,16 @@ mod storage;
 mod task;
 
 pub use division::Division;
+pub use import::{Findings, Follow, ImportReport, Readiness};
+pub use key_filter::{KeyFilter, matches_pattern};
 pub use origin::{LineageCause, Origin};
 pub use pod::{JournalContact, TransferPod, TransferState, Transfers};
 pub use records::{BackupRecord, JournalRecord, LastRun, RestoreReason, RestoreRecord, VerificationRecord};
 pub use result::{BackedUp, BackupEntry, HeldBackup, HoldReason, Loaded, TransferResult, Verified};
 pub use schedule::next_scheduled;
 pub use settings::{
-    BackupChoice, BackupSettings, Consistency, LATEST, PodSettings, RestoreSettings, Retention, Server,
-    TransferKind, Turn, Work,
+    BackupChoice, BackupSettings, Consistency, LATEST, PodSettings, RdbFiles, RestoreSettings, Retention,
+    Server, TransferKind, Turn, Work,
 };
 pub use storage::{
     AzureContainer, Bucket, GcsBucket, Place, Proxy, SecretNeed, SecretUse, ServerSideEncryption, Storage,

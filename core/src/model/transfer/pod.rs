@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use super::import::Follow;
 use super::journal::JournalReport;
 use super::result::TransferResult;
 use super::settings::{TransferKind, Turn, Work};
@@ -66,7 +67,7 @@ pub struct TransferPod {
     /// Its task; `None` if that cannot be read.
     pub task: Option<Task>,
     /// Whether it is told to follow the source of an import.
-    pub follows: bool,
+    pub follow: Follow,
     /// The worker that it is assigned to.
     pub worker: Option<WorkerName>,
     /// Its address.
@@ -81,6 +82,12 @@ impl TransferPod {
     /// Whether it only reads a backup, and leaves the nodes alone.
     pub fn is_verification(&self) -> bool {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::Verify { .. }))
+    }
+
+    /// Whether it was started to follow a source and to check the cut-over. The Pods of earlier releases
+    /// follow without checks.
+    pub fn checks_cut_over(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| task.following.is_some())
     }
 
     /// Returns its result if it has ended.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::import::Findings;
 use crate::model::backoff::doubled_delay;
 use crate::model::balance::Layout;
 use crate::model::ids::{Fingerprint, Moment, Shard};
@@ -85,6 +86,8 @@ pub struct RestoreRecord {
     pub error: Option<String>,
     /// The slots that the shards are to have, if that run has asked for a layout. Otherwise empty.
     pub layout: Layout,
+    /// What an import has found so far; `None` unless one has begun to follow its source.
+    pub findings: Option<Findings>,
 }
 
 /// Why shards are loaded.

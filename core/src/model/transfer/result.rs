@@ -10,6 +10,8 @@ use crate::model::ids::{Fingerprint, Moment};
 const LONGEST_MESSAGE: usize = 4096;
 /// The bytes of a sentence in it.
 const LONGEST_SENTENCE: usize = 900;
+/// The bytes of the sentence of a failure, which may list keys. Its quotes take two bytes each in JSON.
+const LONGEST_FAILURE: usize = 2000;
 
 /// How a transfer has ended: the termination message of its container.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -33,9 +35,10 @@ impl TransferResult {
     /// Returns the termination message. Sentences and lists are cut, so that the kubelet keeps all of
     /// it.
     pub fn into_message(mut self) -> String {
+        let longest = if matches!(self, Self::Failed(_)) { LONGEST_FAILURE } else { LONGEST_SENTENCE };
         for sentence in self.sentences() {
             *sentence = sentence.replace(char::is_control, " ");
-            sentence.truncate(sentence.floor_char_boundary(LONGEST_SENTENCE));
+            sentence.truncate(sentence.floor_char_boundary(longest));
         }
         loop {
             let message = serde_json::to_string(&self).unwrap_or_default();
@@ -50,7 +53,7 @@ impl TransferResult {
         match self {
             Self::BackedUp(backup) => backup.warning.iter_mut().chain(&mut backup.findings).collect(),
             Self::Verified(verified) => verified.damage.iter_mut().collect(),
-            Self::Loaded(loaded) => loaded.warning.iter_mut().collect(),
+            Self::Loaded(loaded) => loaded.warning.iter_mut().chain(&mut loaded.comparison).collect(),
             Self::Failed(why) => vec![why],
             Self::NeedsLayout(_) | Self::Stopped => Vec::new(),
         }
@@ -157,6 +160,11 @@ pub struct Loaded {
     /// The time up to which a journal was replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed_until: Option<Moment>,
+    /// The keys of the snapshots that the spec has left out.
+    pub excluded_keys: u64,
+    /// What the cut-over of an import has compared, and with what result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<String>,
 }
 
 impl Loaded {
@@ -164,6 +172,12 @@ impl Loaded {
     pub fn warn(&mut self, sentence: &str) {
         let before = self.warning.take().map(|before| format!("{before}; ")).unwrap_or_default();
         self.warning = Some(before + sentence);
+    }
+
+    /// Adds a sentence that says which data the shards may lack.
+    pub fn mark_incomplete(&mut self, sentence: &str) {
+        self.warn(sentence);
+        self.is_complete = false;
     }
 }
 

@@ -6,6 +6,8 @@ use std::fmt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use serde::{Deserialize, Serialize};
 
+use super::import::Follow;
+use super::key_filter::KeyFilter;
 use super::storage::Storage;
 use crate::model::ids::Moment;
 
@@ -34,10 +36,10 @@ pub struct BackupSettings {
 /// `spec.restore`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RestoreSettings {
-    /// A [`Work::Restore`] or a [`Work::Import`].
+    /// A [`Work::Restore`], a [`Work::LoadFiles`] or a [`Work::Import`].
     pub work: Work,
     /// Whether an import goes on applying the writes of its source.
-    pub follows: bool,
+    pub follow: Follow,
     /// The Pod that loads the data.
     pub pod: PodSettings,
 }
@@ -47,7 +49,7 @@ pub struct RestoreSettings {
 pub enum TransferKind {
     /// It makes a backup, or verifies one.
     Backup,
-    /// It loads data into closed shards, from a backup or from a server.
+    /// It loads data into closed shards, from a backup, from RDB files or from a server.
     Restore,
     /// It records the journal.
     Journal(Turn),
@@ -118,6 +120,8 @@ pub enum Work {
         /// Whether the shards open empty if there is no such backup.
         may_be_missing: bool,
     },
+    /// Loads RDB files.
+    LoadFiles(RdbFiles),
     /// Loads the data of a running server.
     Import(Server),
     /// Records the replication streams until another Pod takes over.
@@ -136,7 +140,7 @@ impl Work {
     pub fn kind(&self) -> TransferKind {
         match self {
             Self::Backup { .. } | Self::Verify { .. } => TransferKind::Backup,
-            Self::Restore { .. } | Self::Import(_) => TransferKind::Restore,
+            Self::Restore { .. } | Self::LoadFiles(_) | Self::Import(_) => TransferKind::Restore,
             Self::Journal { turn, .. } => TransferKind::Journal(*turn),
         }
     }
@@ -147,6 +151,7 @@ impl Work {
             Self::Backup { storage, .. }
             | Self::Verify { storage, .. }
             | Self::Restore { storage, .. }
+            | Self::LoadFiles(RdbFiles { storage, .. })
             | Self::Journal { storage, .. } => Some(storage),
             Self::Import(_) => None,
         }
@@ -209,7 +214,21 @@ pub enum BackupChoice {
     At(Moment, Box<BackupChoice>),
 }
 
-/// A server that is imported: a standalone one, or any node of a cluster.
+/// The RDB files that are loaded.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RdbFiles {
+    /// Their folder. Its path is empty for the top of the bucket or volume.
+    pub storage: Storage,
+    /// Their names in it. The part after the last slash is a pattern.
+    pub patterns: Vec<String>,
+    /// Which keys are loaded.
+    pub filter: KeyFilter,
+}
+
+/// A server that is imported: a standalone one, any node of a cluster, or a Sentinel.
+///
+/// A running import begins again if this changes, so a new field is left out of the JSON while it has its default.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Server {
@@ -221,4 +240,13 @@ pub struct Server {
     pub tls: bool,
     /// The Secret with its CA; `None` means the public CAs.
     pub ca_secret: Option<String>,
+    /// The name under which a Sentinel monitors the primary; `None` if it monitors only one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub master_name: Option<String>,
+    /// Other names of the command `PSYNC`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub psync_commands: Vec<String>,
+    /// Which keys are loaded.
+    #[serde(default, skip_serializing_if = "KeyFilter::takes_all")]
+    pub filter: KeyFilter,
 }

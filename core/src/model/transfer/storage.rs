@@ -206,6 +206,7 @@ impl fmt::Display for Storage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = &self.path;
         match &self.place {
+            Place::Volume(claim) if path.is_empty() => write!(f, "the volume {claim}"),
             Place::Volume(claim) => write!(f, "{path} on the volume {claim}"),
             Place::S3(bucket) => write!(f, "s3://{}/{path}", bucket.name),
             Place::Gcs(bucket) => write!(f, "gs://{}/{path}", bucket.name),

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::import::{Findings, ImportReport};
 use super::origin::Origin;
 use super::records::LastRun;
 use super::settings::Work;
@@ -40,6 +41,10 @@ pub struct Task {
     /// What a backup or a refill has to know of the journal; `None` if the cluster has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalLink>,
+    /// What earlier Pods of an import have found, if this one has to follow the source until a cut-over.
+    /// `None` means one snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub following: Option<Findings>,
     /// What to do.
     pub work: Work,
     /// Why and when the Pod was created.
@@ -92,8 +97,8 @@ impl Order {
     }
 }
 
-/// How far a transfer is. No decision depends on it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+/// How far a transfer is.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TransferProgress {
     /// What it does now.
@@ -102,8 +107,12 @@ pub struct TransferProgress {
     pub done: u64,
     /// The keys of this phase, as estimated at its start.
     pub total: u64,
-    /// The bytes of writes that an import has not applied yet, while it follows.
-    pub lag_bytes: u64,
+    /// The bytes of writes that an import has not applied yet, while it follows. `None` unless that was
+    /// measured in the last seconds.
+    pub lag_bytes: Option<u64>,
+    /// The state of an import that is to follow its source, from its first key on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<ImportReport>,
 }
 
 impl TransferProgress {

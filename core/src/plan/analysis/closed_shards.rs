@@ -12,7 +12,7 @@ use super::purge::wanted_layout;
 use super::shards::has_slots;
 use crate::model::acl::is_on;
 use crate::model::transfer::{
-    BackupChoice, PodSettings, RestoreReason, Work, fingerprint_of, fingerprint_of_owners,
+    BackupChoice, Follow, PodSettings, RestoreReason, Work, fingerprint_of, fingerprint_of_owners,
 };
 use crate::model::{Fingerprint, NodeReport, Shard, Slots};
 use crate::resources::system_users::RESTORE_USER;
@@ -82,7 +82,7 @@ pub struct WantedLoad<'a> {
     /// Where the data comes from.
     pub work: Work,
     /// Whether an import is to follow its source, so that the shards stay closed.
-    pub follows: bool,
+    pub follow: Follow,
     /// The Pod that loads it.
     pub pod: &'a PodSettings,
     /// Identifies all that makes a running load useless when it changes.
@@ -109,8 +109,9 @@ pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
         }
     };
     let settings = fingerprint_of(&(&work, pod, target));
-    let follows = matches!(work, Work::Import(_)) && desired.restore.as_ref().is_some_and(|r| r.follows);
-    Some(WantedLoad { work, follows, pod, settings })
+    let import = desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)));
+    let follow = import.map_or(Follow::Off, |restore| restore.follow);
+    Some(WantedLoad { work, follow, pod, settings })
 }
 
 /// Returns the slots of the closed shards, and the fingerprint of their primaries. `None` while one

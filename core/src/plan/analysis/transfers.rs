@@ -8,9 +8,9 @@ use super::journal::journal_settings;
 use super::{forks, tls};
 use crate::model::setting_values::{parse_bytes, without_quotes};
 use crate::model::transfer::{
-    JournalLink, LastRun, NodeMemory, Order, Task, TransferKind, TransferPod, Work,
+    Findings, Follow, JournalLink, LastRun, NodeMemory, Order, Task, TransferKind, TransferPod, Work,
 };
-use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Slots, Worker};
+use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Slots, Snapshot, Worker};
 use crate::resources::valkey_conf::CLIENT_PORT;
 use crate::view::ClusterView;
 
@@ -52,9 +52,32 @@ pub(crate) fn start_step(
         is_extra: note == FOR_JOURNAL && backup.schedule.is_some(),
         stored_until: s.recorded.journal.stored_until,
     });
-    let task =
-        Task { cluster, seeds, tls, memory, slots, reshard_to, origin, module_limits, journal, work, order };
+    let following = findings_to_continue(s, &work);
+    let task = Task {
+        cluster,
+        seeds,
+        tls,
+        memory,
+        slots,
+        reshard_to,
+        origin,
+        module_limits,
+        journal,
+        following,
+        work,
+        order,
+    };
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
+}
+
+/// Returns the findings with which an import begins if it has to follow its source. Once one has followed, so
+/// do all later Pods: a single snapshot would open the cluster without the checks of the cut-over.
+fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
+    let restore = s.desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)))?;
+    match s.recorded.restore.as_ref().and_then(|record| record.findings.clone()) {
+        None if restore.follow == Follow::On => Some(Findings::default()),
+        earlier => earlier,
+    }
 }
 
 /// Returns the step that deletes the Pod of a transfer, if it has to go: `obsolete` says why its

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::balance::Layout;
-use crate::model::transfer::{RestoreReason, RestoreRecord, TransferKind, TransferState, Work};
+use crate::model::transfer::{Follow, RestoreReason, RestoreRecord, TransferKind, TransferState, Work};
 use crate::model::valkey_config::is_in_effect;
 use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::algorithms::slot_moves::moves_between;
@@ -31,7 +31,7 @@ pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
         }
         return plan;
     };
-    plan.wait(None, Stage::Restoring, waiting_message(record, &load));
+    plan.wait(None, Stage::Restoring, waiting_message(v, record, &load));
     if let Some(failure) = last_failure(v, record) {
         plan.block(BlockReason::RestoreFailed, None, failure);
     }
@@ -40,12 +40,19 @@ pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
             Some("what is to be loaded has changed")
         } else {
             // It may have taken a snapshot without the writes that come after it.
-            (load.follows && !pod.follows).then_some("it is to follow its source")
+            let cannot_follow = pod.follow != Follow::On && !pod.checks_cut_over();
+            (load.follow == Follow::On && cannot_follow).then_some("it is to follow its source")
         };
         plan.steps.extend(stop_step(v, TransferKind::Restore, record.run.as_ref(), obsolete));
         let runs = plan.steps.is_empty() && pod.result().is_none() && !pod.terminating;
-        if runs && pod.follows && !load.follows {
-            let step = ApiStep::CutOver { uid: pod.uid.clone() };
+        // A Pod without checks does not know the value that overrides them.
+        let follow = if load.follow == Follow::ForcedOff && !pod.checks_cut_over() {
+            Follow::Off
+        } else {
+            load.follow
+        };
+        if runs && pod.follow != follow {
+            let step = ApiStep::CutOver { uid: pod.uid.clone(), follow };
             plan.steps.push(Proposal::new(step, Reason::Transfer, "spec.restore.server.follow has changed"));
         }
     } else if let Some(layout) = ClosedLayout::new(v) {
@@ -85,14 +92,25 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
     migrate::propose_moves(v, &moves, "the data that is to be loaded needs this layout", plan);
 }
 
-fn waiting_message(record: &RestoreRecord, load: &WantedLoad<'_>) -> String {
+fn waiting_message(v: &ClusterView<'_>, record: &RestoreRecord, load: &WantedLoad<'_>) -> String {
     match (&load.work, record.reason) {
-        (Work::Import(server), _) if load.follows => {
+        (Work::Import(server), _) if load.follow == Follow::On => {
             format!("Importing {}; the cluster is closed to users until the cut-over", server.address)
         }
-        (Work::Import(server), _) => format!("Importing {}; the cluster is closed to users", server.address),
+        (Work::Import(server), _) => match cut_over_refusal(v) {
+            Some(why) => format!("Importing {}; the cut-over waits, because {why}", server.address),
+            None => format!("Importing {}; the cluster is closed to users", server.address),
+        },
+        (Work::LoadFiles(_), _) => "Loading RDB files; the cluster is closed to users".to_owned(),
         (_, RestoreReason::Create) => "Restoring a backup; the cluster is closed to users".to_owned(),
         (_, RestoreReason::ShardLost) => "Refilling lost shards from the newest backup".to_owned(),
+    }
+}
+
+fn cut_over_refusal<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
+    match &v.snapshot.kubernetes.transfers.restore.as_ref()?.state {
+        TransferState::Running(progress) => progress.import.as_ref()?.refusal.as_deref(),
+        TransferState::Pending(_) | TransferState::Ended(_) => None,
     }
 }
 

@@ -9,7 +9,7 @@ use super::error::{RdbError, Result};
 
 /// The most bytes that one byte of LZF stands for: a reference of 3 bytes repeats at most 264.
 const LZF_EXPANSION: usize = 88;
-/// The longest name of a key or text of a library, in bytes: Valkey's `proto-max-bulk-len`.
+/// The longest string that is decoded, in bytes: Valkey's `proto-max-bulk-len`.
 const LONGEST_STRING: usize = 512 << 20;
 
 /// What the first bytes of a string say.
@@ -87,9 +87,12 @@ impl<R: BufRead, W: Write> Input<R, W> {
         Ok(())
     }
 
-    /// Reads the checksum that ends an RDB. It is 0 with `rdbchecksum no`.
-    pub(super) fn finish(&mut self) -> Result<()> {
+    /// Ends an RDB, and reads its checksum if it has one. That is 0 with `rdbchecksum no`.
+    pub(super) fn finish(&mut self, has_checksum: bool) -> Result<()> {
         self.pass_on()?;
+        if !has_checksum {
+            return Ok(());
+        }
         let (computed, stored) = (self.checksum.finalize(), u64::from_le_bytes(self.array()?));
         self.pass_on()?;
         if stored == 0 || stored == computed {
@@ -116,7 +119,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
 
     fn bytes(&mut self, count: u64) -> Result<Vec<u8>> {
         if count > LONGEST_STRING as u64 {
-            return Err(RdbError::Damaged("a name is longer than 512 MiB"));
+            return Err(RdbError::Damaged("a string is longer than 512 MiB"));
         }
         let mut bytes = Vec::new();
         self.read(count, |piece| bytes.extend_from_slice(piece))?;
@@ -180,6 +183,22 @@ impl<R: BufRead, W: Write> Input<R, W> {
         let length = usize::try_from(length).ok().filter(|length| (1..=most).contains(length));
         let text =
             length.and_then(|length| lzf::decompress(&compressed, length).ok().filter(|t| t.len() == length));
-        text.ok_or(RdbError::Damaged("a compressed name cannot be decoded"))
+        text.ok_or(RdbError::Damaged("a compressed string cannot be decoded"))
     }
+}
+
+/// Appends a length in its shortest encoding.
+pub(super) fn write_length(to: &mut Vec<u8>, length: u64) {
+    match length.to_be_bytes() {
+        [0, 0, 0, 0, 0, 0, 0, low @ 0..0x40] => to.push(low),
+        [0, 0, 0, 0, 0, 0, high @ 0..0x40, low] => to.extend([0x40 | high, low]),
+        [0, 0, 0, 0, rest @ ..] => to.extend([0x80].into_iter().chain(rest)),
+        all => to.extend([0x81].into_iter().chain(all)),
+    }
+}
+
+/// Appends a string without compression.
+pub(super) fn write_string(to: &mut Vec<u8>, text: &[u8]) {
+    write_length(to, text.len() as u64);
+    to.extend_from_slice(text);
 }

@@ -1,36 +1,41 @@
-//! Reads an RDB, the snapshot of a server, as a stream: versions 9 to 11 of Redis and Valkey, 80 and 81
-//! of Valkey 9, and later ones of Redis as far as they have the same types.
+//! Reads an RDB, the snapshot of a server, as a stream: those of Redis up to 8.8 and of Valkey up to 9.2, and
+//! later ones of Redis as far as they have the same types.
 //!
-//! Values are never decoded. The reader only finds where each ends, because `RESTORE` takes the
+//! Most values are not decoded. The reader only finds where each ends, because `RESTORE` takes the
 //! same bytes. It allocates only for bytes that have arrived, whatever a length says.
 
+mod convert;
 mod error;
 mod input;
+mod listpack;
+mod payload;
+mod types;
 mod value;
 
 use std::io::{BufRead, Write};
+use std::str::FromStr;
 
-use crc_fast::CrcAlgorithm::Crc64Redis;
 pub use error::RdbError;
 use error::Result;
-use input::Input;
+use input::{Input, write_length};
+pub use payload::{convert_libraries, convert_payload, first_release_with, is_empty_collection};
+use types::{MODULE, NEWEST_VERSION, Type, VALKEY_VERSION};
 
 use crate::model::Version;
 
-/// The last version that Redis and Valkey have in common.
-const COMMON_VERSION: u16 = 11;
-/// The last type of value of that version.
-const LAST_COMMON_TYPE: u8 = 21;
-/// The version of Valkey 9.0, which adds hashes with expiring fields.
-const VALKEY_VERSION: u16 = 80;
-/// The version of Valkey 9.2, which adds path hashes.
-const NEWEST_VERSION: u16 = 81;
+/// The first version that ends with a checksum.
+const CHECKSUM_VERSION: u16 = 5;
 /// The newest release of Valkey whose format this reader knows, as a replica announces it.
 pub const KNOWN_RELEASE: Version = Version::new(9, 2, 0);
-/// The byte before a length of 8 bytes.
-const LENGTH_OF_64_BITS: u8 = 0x81;
 /// How many characters of a key a message shows.
 const SHOWN: usize = 80;
+
+const INLINE_COMMANDS: &str = "the snapshot has the inline commands of a forkless full sync, which cannot be loaded; \
+                               save it again with BGSAVE";
+const HASH_TEMPLATES: &str = "the snapshot has hash templates of Redis 8.10, which this release of the operator cannot \
+                              read; copy the data with a tool that uses SCAN";
+const EARLY_FUNCTIONS: &str = "the snapshot has functions in the format of the release candidates of Redis 7.0, which \
+                               Valkey cannot load; run FUNCTION FLUSH at the source, and save it again";
 
 /// One item of an RDB.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,6 +63,23 @@ pub struct Key {
     pub frequency: Option<u8>,
     /// The name of its type, such as `ReJSON-RL`, if that is of a module.
     pub module_type: Option<String>,
+    /// Describes its type if Valkey has nothing like it. Its value can then only be skipped.
+    pub foreign_type: Option<&'static str>,
+    /// Whether a module of Redis has attached data to it, which is left out.
+    pub has_metadata: bool,
+}
+
+/// What a server has noted about itself at the start of an RDB.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Properties {
+    /// The database that its replication stream had selected.
+    pub stream_database: u64,
+    /// The memory that it had allocated, in bytes.
+    pub used_memory: Option<u64>,
+    /// Its version, if it is Valkey.
+    pub valkey_version: Option<Version>,
+    /// Whether the RDB is only the start of an append-only file, whose later writes are in other files.
+    pub is_base_of_aof: bool,
 }
 
 /// Returns the start of a key's name for a message, in quotes and with escapes.
@@ -68,11 +90,11 @@ pub fn quoted_key(name: &[u8]) -> String {
 
 /// Refuses a version of the RDB that this reader does not know.
 pub fn check_version(version: u16) -> Result<()> {
-    if (9..=NEWEST_VERSION).contains(&version) {
+    if (1..=NEWEST_VERSION).contains(&version) {
         return Ok(());
     }
     Err(RdbError::Unsupported(format!(
-        "the snapshot has RDB version {version}, and this release of the operator reads 9 to {NEWEST_VERSION}"
+        "the snapshot has RDB version {version}, and this release of the operator reads 1 to {NEWEST_VERSION}"
     )))
 }
 
@@ -88,29 +110,21 @@ pub fn unknown_release_warning(version: Version) -> Option<String> {
     })
 }
 
-/// Returns the oldest version that has a type of Valkey.
-fn first_version_with(kind: u8) -> u16 {
-    match kind {
-        ..=LAST_COMMON_TYPE => COMMON_VERSION,
-        value::EXPIRING_HASH => VALKEY_VERSION,
-        _ => NEWEST_VERSION,
-    }
-}
-
 /// Reads the entries of one RDB, and not a byte beyond its end. Everything that it has read is
 /// also written to `W`.
 pub struct Reader<R, W> {
     input: Input<R, W>,
     version: u16,
     database: u64,
-    stream_database: u64,
+    properties: Properties,
     /// The value that comes next, if the last entry was a key.
     unread: Option<Unread>,
 }
 
 /// What is known of a value before it is read.
 struct Unread {
-    kind: u8,
+    number: u8,
+    kind: Type,
     /// Its place in the RDB.
     start: u64,
     /// The id with which the value of a module begins, which was read with the key.
@@ -126,7 +140,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         let version = version.ok_or(RdbError::Damaged("it does not begin with REDIS or VALKEY"))?;
         check_version(version)?;
-        Ok(Self { input, version, database: 0, stream_database: 0, unread: None })
+        Ok(Self { input, version, database: 0, properties: Properties::default(), unread: None })
     }
 
     /// Returns the version in the header.
@@ -134,34 +148,39 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         self.version
     }
 
-    /// Returns the database that the replication stream had selected at the time of the snapshot. It is known
-    /// from the first entry on.
-    pub fn stream_database(&self) -> u64 {
-        self.stream_database
+    /// Returns what the server has noted about itself. It is known from the first entry on.
+    pub fn properties(&self) -> Properties {
+        self.properties
     }
 
     /// Returns the next entry; `None` once at the end, after the checksum was compared.
     pub fn next_entry(&mut self) -> Result<Option<Entry>> {
         self.skip_value()?;
         let (input, mut key) = (&mut self.input, Key::default());
+        let is_of_valkey = self.version >= VALKEY_VERSION;
         loop {
             match input.byte()? {
+                // Redis does not evict the next key. Valkey has no such mark.
+                241 if !is_of_valkey => {}
                 // A server sends these only to a replica that has declared that it can apply them.
-                242 if self.version >= NEWEST_VERSION => {
-                    return Err(RdbError::Unsupported(
-                        "the snapshot has the inline commands of a forkless full sync, which cannot be loaded; save it \
-                         again with BGSAVE"
-                            .to_owned(),
-                    ));
-                }
+                242 if is_of_valkey => return Err(RdbError::Unsupported(INLINE_COMMANDS.to_owned())),
+                242 => return Err(RdbError::Unsupported(HASH_TEMPLATES.to_owned())),
                 // The slots of a migration into the node.
-                243 if self.version >= VALKEY_VERSION => {
+                243 if is_of_valkey => {
                     input.skip_string()?;
-                    (0..input.length()?).try_for_each(|_| input.skip_lengths(2))?;
+                    value::skip_items(input, |input| input.skip_lengths(2))?;
+                }
+                // What modules have attached to the next key, each after an id of 4 bytes.
+                243 => {
+                    value::skip_items(input, |input| {
+                        input.skip(4).and_then(|()| value::skip_module_values(input).map(drop))
+                    })?;
+                    key.has_metadata = true;
                 }
                 // The size of a slot.
                 244 => input.skip_lengths(3)?,
                 245 => return Ok(Some(Entry::Library(input.string()?))),
+                246 => return Err(RdbError::Unsupported(EARLY_FUNCTIONS.to_owned())),
                 247 => {
                     let name = value::module_type_name(input.length()?);
                     // The first value only says whether this comes before or after the keys.
@@ -171,41 +190,41 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 }
                 248 => key.idle_seconds = Some(input.length()?),
                 249 => key.frequency = Some(input.byte()?),
-                // A property of the server.
-                250 if input.string()? == b"repl-stream-db" => {
-                    let number = String::from_utf8(input.string()?).ok().and_then(|text| text.parse().ok());
-                    self.stream_database = number.unwrap_or(0);
-                }
-                250 => input.skip_string()?,
+                250 => match input.string()?.as_slice() {
+                    b"repl-stream-db" => self.properties.stream_database = parsed(input)?.unwrap_or(0),
+                    b"aof-base" => self.properties.is_base_of_aof = parsed(input)? == Some(1_u8),
+                    b"used-mem" => self.properties.used_memory = parsed(input)?,
+                    b"valkey-ver" => self.properties.valkey_version = parsed(input)?,
+                    _ => input.skip_string()?,
+                },
                 // The size of a database.
                 251 => input.skip_lengths(2)?,
                 252 => key.expires_ms = Some(i64::from_le_bytes(input.array()?)),
                 253 => key.expires_ms = Some(i64::from(i32::from_le_bytes(input.array()?)) * 1000),
                 254 => self.database = input.length()?,
-                255 => return input.finish().map(|()| None),
-                kind => {
-                    (key.name, key.database) = (input.string()?, self.database);
-                    self.check_type(kind, &key)?;
-                    let start = self.input.position();
-                    let module_id = (kind == value::MODULE).then(|| self.input.length()).transpose()?;
-                    key.module_type = module_id.map(value::module_type_name);
-                    self.unread = Some(Unread { kind, start, module_id });
-                    return Ok(Some(Entry::Key(key)));
-                }
+                255 => return input.finish(self.version >= CHECKSUM_VERSION).map(|()| None),
+                number => return self.read_key(number, key).map(|key| Some(Entry::Key(key))),
             }
         }
     }
 
-    fn check_type(&self, kind: u8, key: &Key) -> Result<()> {
-        if value::is_known(kind) && (kind <= LAST_COMMON_TYPE || self.version >= first_version_with(kind)) {
-            return Ok(());
-        }
-        Err(RdbError::Unsupported(format!(
-            "the key {} has type {kind} of RDB version {}, which Valkey cannot load (in Redis 7.4 and newer: a hash \
-             with expiring fields, or a stream); copy it in another way, and delete it from the source",
-            quoted_key(&key.name),
-            self.version
-        )))
+    /// Completes a key whose value has the type of this number.
+    fn read_key(&mut self, number: u8, mut key: Key) -> Result<Key> {
+        (key.name, key.database) = (self.input.string()?, self.database);
+        let kind = Type::of(number, self.version).map_err(|what| {
+            RdbError::Unsupported(format!(
+                "the key {} is {what} (type {number} of RDB version {}), which this release of the operator can \
+                 neither load nor skip; copy the data with a tool that uses SCAN",
+                quoted_key(&key.name),
+                self.version
+            ))
+        })?;
+        let start = self.input.position();
+        let module_id = if number == MODULE { Some(self.input.length()?) } else { None };
+        key.module_type = module_id.map(value::module_type_name);
+        key.foreign_type = (kind == Type::RedisArray).then_some(payload::REDIS_ARRAY);
+        self.unread = Some(Unread { number, kind, start, module_id });
+        Ok(key)
     }
 
     /// Passes over the value of the last key, and returns its size in bytes.
@@ -215,37 +234,28 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         Ok(self.input.position() - start)
     }
 
-    /// Replaces `payload` with the value of the last key, as `RESTORE` takes it.
+    /// Replaces `payload` with the value of the last key, as the `RESTORE` of Valkey takes it.
     pub fn read_value(&mut self, payload: &mut Vec<u8>) -> Result<()> {
-        let Unread { kind, module_id, .. } =
+        let Unread { number, kind, module_id, .. } =
             self.unread.take().ok_or(RdbError::Damaged("there is no value to read"))?;
         payload.clear();
-        payload.push(kind);
+        payload.push(number);
         if let Some(id) = module_id {
-            payload.push(LENGTH_OF_64_BITS);
-            payload.extend(id.to_be_bytes());
+            write_length(payload, id);
         }
         self.input.capture(payload, |input| value::skip_value(input, kind))?;
-        seal_payload(payload, first_version_with(kind));
-        Ok(())
+        payload::finish_payload(payload, kind)
+    }
+
+    /// Returns the number of bytes that were read.
+    pub fn position(&self) -> u64 {
+        self.input.position()
     }
 }
 
-/// Appends the version and the checksum to a type and a value.
-fn seal_payload(payload: &mut Vec<u8>, version: u16) {
-    payload.extend(version.to_le_bytes());
-    payload.extend(crc_fast::checksum(Crc64Redis, payload).to_le_bytes());
-}
-
-/// Gives the payload of a `RESTORE` from another server the oldest version that has its type.
-/// Valkey refuses the versions of Redis 7.4 and newer, although most types are the same.
-pub fn with_common_version(mut payload: Vec<u8>) -> Vec<u8> {
-    const FOOTER: usize = 10;
-    if payload.len() > FOOTER && payload.first().is_some_and(|kind| *kind <= LAST_COMMON_TYPE) {
-        payload.truncate(payload.len() - FOOTER);
-        seal_payload(&mut payload, COMMON_VERSION);
-    }
-    payload
+/// Reads the value of a property; `None` if it is malformed.
+fn parsed<T: FromStr, R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<Option<T>> {
+    Ok(String::from_utf8(input.string()?).ok().and_then(|text| text.parse().ok()))
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 
 use std::io::{self, BufReader, Read as _};
 
+use crc_fast::CrcAlgorithm::Crc64Redis;
+
 use super::*;
 
 fn snapshot(header: &str, body: &[u8]) -> Vec<u8> {
@@ -56,7 +58,11 @@ fn every_cut_and_every_changed_bit_is_an_error() {
         for bit in 0..8 {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << bit;
-            assert!(entries(&changed).is_err(), "bit {bit} of byte {at}");
+            // Version 1 has no checksum. Its caller then finds bytes after the end.
+            assert!(
+                entries(&changed).is_err() || changed.starts_with(b"REDIS0001"),
+                "bit {bit} of byte {at}"
+            );
         }
     }
 }
@@ -64,8 +70,17 @@ fn every_cut_and_every_changed_bit_is_an_error() {
 #[test]
 fn a_length_beyond_the_stream_allocates_nothing() {
     let huge = b"\x81\x7f\xff\xff\xff\xff\xff\xff\xff";
-    for start in [&b"\0\x01k"[..], b"\x01\x01k", b"\x15\x01k", b"\0\x01k\xc3"] {
-        let (bytes, mut payload) = ([b"REDIS0011", start, huge].concat(), Vec::new());
+    for start in [
+        &b"\0\x01k"[..],
+        b"\x01\x01k",
+        b"\x15\x01k",
+        b"\0\x01k\xc3",
+        b"\x16\x01k",
+        b"\x17\x01k",
+        b"\x1b\x01k",
+        b"\x1c\x01k",
+    ] {
+        let (bytes, mut payload) = ([b"REDIS0014", start, huge].concat(), Vec::new());
         let mut reader = Reader::new(&bytes[..], io::sink()).unwrap();
         reader.next_entry().unwrap();
         assert!(matches!(reader.read_value(&mut payload), Err(RdbError::Truncated)));
@@ -77,10 +92,60 @@ fn a_length_beyond_the_stream_allocates_nothing() {
 }
 
 #[test]
-fn a_type_of_redis_is_refused_with_its_key() {
-    let error = entries(&snapshot("REDIS0012", b"\x16\x07session")).unwrap_err().to_string();
-    assert!(error.starts_with("the key \"session\" has type 22 of RDB version 12"), "{error}");
-    assert!(entries(&snapshot("VALKEY082", b"")).unwrap_err().to_string().contains("RDB version 82"));
+fn what_cannot_be_skipped_is_refused_by_its_name() {
+    let refusal = |header, body| entries(&snapshot(header, body)).unwrap_err().to_string();
+    assert!(
+        refusal("REDIS0017", b"\x21\x07session").starts_with("the key \"session\" is a compressed bitmap")
+    );
+    assert!(refusal("REDIS0015", b"\xf2").contains("hash templates"));
+    assert!(refusal("REDIS0010", b"\xf6").contains("functions"));
+    assert!(refusal("VALKEY082", b"").contains("RDB version 82"));
+}
+
+#[test]
+fn the_marks_that_redis_puts_before_a_key_are_no_types() {
+    let body = b"\xfc\xe8\x03\0\0\0\0\0\0\xf1\xf3\x01abcd\x02\x07\0\0\x01k\x01v";
+    let key = Key { name: b"k".to_vec(), expires_ms: Some(1000), has_metadata: true, ..Key::default() };
+    assert_eq!(entries(&snapshot("REDIS0017", body)).unwrap(), [Entry::Key(key)]);
+}
+
+#[test]
+fn a_file_before_version_5_ends_without_a_checksum() {
+    assert_eq!(entries(b"REDIS0003\xfe\0\0\x01k\x01v\xff").unwrap().len(), 1);
+}
+
+/// Converts the number of a type and a value of Redis 8.8, and returns the same without the footer.
+fn converted(value: &[u8]) -> Result<Vec<u8>> {
+    let payload = convert_payload(&[value, b"\x0e\0checksum"].concat())?;
+    Ok(payload[..payload.len() - 10].to_vec())
+}
+
+#[test]
+fn a_hash_of_redis_keeps_the_times_of_its_fields_and_is_plain_without_any() {
+    let expiring = b"\x16\x02\x01a\x01b\xea\x03\0\0\0\0\0\0\x01c\x02-2\xff\xff\xff\xff\xff\xff\xff\xff";
+    let fields = b"\x18\xe8\x03\0\0\0\0\0\0\x02\x03\x01a\x01b\0\x01c\x02-2";
+    let packed =
+        b"\x19\xea\x03\0\0\0\0\0\0\x18......\x81a\x02\x81b\x02\xc3\xea\x02\x81c\x02\xdf\xfe\x02\0\x01\xff";
+    assert_eq!(converted(fields).unwrap(), expiring);
+    assert_eq!(converted(packed).unwrap(), expiring);
+    assert_eq!(converted(b"\x18........\x01\0\x01a\x01b").unwrap(), b"\x04\x01\x01a\x01b");
+}
+
+#[test]
+fn the_length_of_a_stream_is_counted_again() {
+    let stream = |length: u8| [&b"\x0f\x01\x01i\x09......\x02\x01\xff"[..], &[length, 5, 0, 0]].concat();
+    assert_eq!(converted(&stream(4)).unwrap(), stream(2));
+}
+
+#[test]
+fn a_length_beyond_a_value_that_is_converted_is_an_error() {
+    for value in [
+        &b"\x17\x0c......\xf0\xff\xff\xff\x7fa"[..],
+        b"\x16\x81\x7f\xff\xff\xff\xff\xff\xff\xff",
+        b"\x1b\x80\x7f\xff\xff\xff",
+    ] {
+        assert!(converted(value).is_err(), "{}", value.escape_ascii());
+    }
 }
 
 /// No Valkey 9.2 has written these bytes. They follow the description of its format.
@@ -97,20 +162,17 @@ fn each_value_of_valkey_9_2_gets_the_oldest_version_that_has_its_type() {
         assert_eq!(payload[..payload.len() - 8], [&[kind], value, &[version, 0]].concat());
     }
     assert_eq!(reader.next_entry().unwrap(), None);
-    for header in ["VALKEY080", "REDIS0012"] {
-        assert!(entries(&snapshot(header, b"\x17\x01p\0")).unwrap_err().to_string().contains("has type 23"));
+    for header in ["VALKEY080", "REDIS0011"] {
+        assert!(entries(&snapshot(header, b"\x17\x01p\0")).unwrap_err().to_string().contains("(type 23 of"));
     }
     assert!(entries(&snapshot("VALKEY081", b"\xf2")).unwrap_err().to_string().contains("forkless"));
 }
 
 #[test]
 fn a_payload_of_redis_gets_the_common_version() {
-    let sealed = |version| {
-        let mut payload = b"\0\x01v".to_vec();
-        seal_payload(&mut payload, version);
-        payload
-    };
-    assert_eq!(with_common_version(sealed(12)), sealed(11));
+    let mut expected = b"\0\x01v\x0b\0".to_vec();
+    expected.extend(crc_fast::checksum(Crc64Redis, &expected).to_le_bytes());
+    assert_eq!(convert_payload(b"\0\x01v\x0c\0checksum").unwrap(), expected);
 }
 
 #[test]

@@ -1,25 +1,34 @@
-//! Where each type of value ends (`rdbSaveObject` of Valkey 9.2).
+//! Where each type of value ends (`rdbSaveObject` of Valkey 9.2 and of Redis 8.8).
 
 use std::io::{BufRead, Write};
 
 use super::error::{RdbError, Result};
 use super::input::Input;
+use super::types::{EXPIRING_HASH, HASH, MODULE, PATH_HASH, Type};
 
-/// The type of all values of modules. The id of the module's own type follows the key.
-pub(super) const MODULE: u8 = 7;
-/// The type of a hash with expiring fields. Redis uses this number and the next for other types.
-pub(super) const EXPIRING_HASH: u8 = 22;
-/// The type of a path hash: paths, each with its own fields and values.
-const PATH_HASH: u8 = 23;
-
-/// Whether [`skip_value`] knows this type. 6 was that of modules before Redis 4.0, and 8 is unused.
-pub(super) fn is_known(kind: u8) -> bool {
-    matches!(kind, 0..=5 | 7 | 9..=PATH_HASH)
-}
+/// The bytes of the id of an entry in a stream.
+pub(super) const ID: u64 = 16;
+/// The bytes of a time.
+const TIME: u64 = 8;
 
 /// Passes over a value; for that of a module, over what follows its id.
-pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: u8) -> Result<()> {
+pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Type) -> Result<()> {
     match kind {
+        Type::Native(number) => skip_native(input, number),
+        Type::Stream(number) => skip_stream(input, number),
+        Type::RedisHash { is_packed, has_minimum } => {
+            input.skip(if has_minimum { TIME } else { 0 })?;
+            if is_packed {
+                return input.skip_string();
+            }
+            skip_items(input, |input| input.skip_lengths(1).and_then(|()| input.skip_strings(2)))
+        }
+        Type::RedisArray => skip_array(input),
+    }
+}
+
+fn skip_native<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
+    match number {
         // A string, or a small collection that is packed into one.
         0 | 9..=13 | 16 | 17 | 20 => input.skip_string(),
         // A list or a set.
@@ -30,15 +39,13 @@ pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: u8
             let length = input.byte()?;
             input.skip(if length < 253 { length.into() } else { 0 })
         }),
-        // A hash.
-        4 => skip_items(input, |input| input.skip_strings(2)),
+        HASH => skip_items(input, |input| input.skip_strings(2)),
         // A sorted set.
         5 => skip_items(input, |input| input.skip_string().and_then(|()| input.skip(8))),
         MODULE => skip_module_values(input).map(drop),
-        15 | 19 | 21 => skip_stream(input, kind),
         // A list of plain and packed nodes.
         18 => skip_items(input, |input| input.length().and_then(|_| input.skip_string())),
-        EXPIRING_HASH => skip_items(input, |input| input.skip_strings(2).and_then(|()| input.skip(8))),
+        EXPIRING_HASH => skip_items(input, |input| input.skip_strings(2).and_then(|()| input.skip(TIME))),
         PATH_HASH => skip_items(input, |input| {
             input.skip_string()?;
             skip_items(input, |input| input.skip_strings(2))
@@ -49,7 +56,7 @@ pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: u8
 
 /// Passes over a count and that many items. Each item has at least one byte, so that a count beyond
 /// the stream ends with the stream.
-fn skip_items<R: BufRead, W: Write>(
+pub(super) fn skip_items<R: BufRead, W: Write>(
     input: &mut Input<R, W>,
     skip_item: impl Fn(&mut Input<R, W>) -> Result<()>,
 ) -> Result<()> {
@@ -81,21 +88,61 @@ pub(super) fn skip_module_values<R: BufRead, W: Write>(input: &mut Input<R, W>) 
     }
 }
 
-/// Passes over the entries of a stream, its counters, and its groups with their pending entries and
-/// consumers. Type 19 has more counters than 15, and 21 one more time for each consumer.
-fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: u8) -> Result<()> {
-    const ID: u64 = 16;
-    const TIME: u64 = 8;
+/// Passes over the entries of a stream, its counters, and its groups.
+fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
     skip_items(input, |input| input.skip_strings(2))?;
-    input.skip_lengths(if kind >= 19 { 8 } else { 3 })?;
+    input.skip_lengths(1 + counters_after_length(number))?;
     skip_items(input, |input| {
-        input.skip_string()?;
-        input.skip_lengths(if kind >= 19 { 3 } else { 2 })?;
-        skip_items(input, |input| input.skip(ID + TIME).and_then(|()| input.skip_lengths(1)))?;
+        skip_start_of_group(input, number)?;
+        skip_items(input, |input| skip_consumer(input, number))?;
+        if number >= 27 {
+            // The pending entries that `XNACK` has released.
+            skip_items(input, |input| input.skip(ID))?;
+        }
+        Ok(())
+    })?;
+    if number >= 26 {
+        // What `XADD` with `IDMP` remembers: two limits, the last ids of each producer, and two counters.
+        input.skip_lengths(2)?;
         skip_items(input, |input| {
             input.skip_string()?;
-            input.skip(if kind >= 21 { 2 * TIME } else { TIME })?;
-            skip_items(input, |input| input.skip(ID))
-        })
-    })
+            skip_items(input, |input| input.skip_string().and_then(|()| input.skip_lengths(2)))
+        })?;
+        input.skip_lengths(2)?;
+    }
+    Ok(())
+}
+
+/// Returns how many numbers follow the length of a stream of this type.
+pub(super) fn counters_after_length(number: u8) -> u64 {
+    if number >= 19 { 7 } else { 2 }
+}
+
+/// Passes over the name of a consumer group, its place in the stream, and its pending entries.
+pub(super) fn skip_start_of_group<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
+    input.skip_string()?;
+    input.skip_lengths(if number >= 19 { 3 } else { 2 })?;
+    skip_items(input, |input| input.skip(ID + TIME).and_then(|()| input.skip_lengths(1)))
+}
+
+/// Passes over the name of a consumer, its times, and the ids of its pending entries.
+pub(super) fn skip_consumer<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
+    input.skip_string()?;
+    input.skip(if number >= 21 { 2 * TIME } else { TIME })?;
+    skip_items(input, |input| input.skip(ID))
+}
+
+/// Passes over the size of an array, its optional cursor, and each index with its tagged element.
+fn skip_array<R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<()> {
+    let (count, has_cursor) = (input.length()?, input.length()? == 1);
+    input.skip_lengths(has_cursor.into())?;
+    for _ in 0..count {
+        input.skip_lengths(1)?;
+        match input.length()? {
+            0 | 3 => input.skip_string()?,
+            1 | 2 => input.skip(8)?,
+            _ => return Err(RdbError::Damaged("an array has an unknown kind of element")),
+        }
+    }
+    Ok(())
 }

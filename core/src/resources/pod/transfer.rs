@@ -18,7 +18,7 @@ use super::ids::PodIds;
 use super::scheduling::{LINUX, OS};
 use super::{container_security, pod_security, unless_empty};
 use crate::model::Desired;
-use crate::model::transfer::{Place, PodSettings, SecretUse, Task, Work};
+use crate::model::transfer::{Follow, Place, PodSettings, SecretUse, Task, Work};
 use crate::resources::labels::{self, FOLLOW, TASK, TRANSFER_OF};
 use crate::resources::metadata::add_metadata;
 use crate::resources::system_users::{EXPORTER_USER, REPLICATION_USER};
@@ -40,7 +40,7 @@ pub mod folders {
     pub const TASK: &str = "task";
     /// The task as JSON.
     pub const TASK_FILE: &str = "task.json";
-    /// `true` while an import is to follow its source.
+    /// The value of the annotation that tells an import to follow its source.
     pub const FOLLOW_FILE: &str = "follow";
     /// The memory limit of the container in bytes, or the memory of the worker if it has none.
     pub const MEMORY_FILE: &str = "memory";
@@ -71,6 +71,12 @@ const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 const GRACE_SECONDS: i64 = 5;
 /// Seconds for which the Pod of the journal goes on until the next one has taken over.
 pub const JOURNAL_GRACE_SECONDS: i64 = 60;
+
+/// Returns the path of the progress together with the report of an import. That names keys, and the port is open
+/// to all, so the path has something that only readers of the cluster's objects know.
+pub fn import_status_path(task: &Task) -> String {
+    format!("{STATUS_PATH}/{}", task.cluster.uid)
+}
 
 /// Returns the Pod that does this task with this image of the operator.
 pub fn build_transfer_pod(
@@ -166,10 +172,11 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
     if matches!(place, Some(Place::Azure(container)) if container.secret.is_none()) {
         all.insert(AZURE_IDENTITY.to_owned(), "true".to_owned());
     }
-    let follows = matches!(task.work, Work::Import(_)) && desired.restore.as_ref().is_some_and(|r| r.follows);
+    let import = desired.restore.as_ref().filter(|_| task.following.is_some());
+    let follow = import.map_or(Follow::Off, |restore| restore.follow);
     let annotations = BTreeMap::from([
         (TASK.to_owned(), serde_json::to_string(task).unwrap_or_default()),
-        (FOLLOW.to_owned(), follows.to_string()),
+        (FOLLOW.to_owned(), follow.annotation().to_owned()),
     ]);
     let mut metadata = ObjectMeta {
         name: Some(labels::transfer_pod_name(&key.name, kind)),

@@ -1,4 +1,4 @@
-# refused with: exactly one of backup and server
+# refused with: exactly one of backup, rdb and server
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,7 +1,8 @@
 //! A new cluster imports a running Redis or Valkey under writes, follows it over a link that is cut
-//! twice, and is equal to it at the cut-over.
+//! twice, refuses the cut-over until the writes stop, and is then equal to it. Another one loads its RDB files.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,7 +13,7 @@ use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
 use super::steps::{LIMIT, contents_when_ready, ensure_closed};
-use crate::harness::backup_storage::write_secret;
+use crate::harness::backup_storage::{BackupStorage, write_secret};
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::environment::sandbox_connector;
 use crate::harness::host_server::HostServer;
@@ -26,7 +27,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a running Redis or Valkey is imported under writes, and is equal at the cut-over",
+    about: "a running Redis or Valkey is imported under writes or from its RDB files, and is equal afterwards",
     run: |context| run(context).boxed_local(),
 };
 
@@ -41,7 +42,8 @@ struct Source {
     nodes: Vec<SocketAddr>,
     primaries: Vec<SocketAddr>,
     writer: Pipelines,
-    _servers: Vec<HostServer>,
+    /// Its processes, unless it runs in Pods.
+    servers: Vec<HostServer>,
 }
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -80,7 +82,7 @@ async fn redis(context: &TestContext, count: u16) -> Result<Source> {
         form_cluster(&access, &nodes, &writer).await?;
     }
     let name = if count > 1 { "a cluster of Redis" } else { "standalone Redis" };
-    Ok(Source { name, access, primaries: nodes.clone(), nodes, writer, _servers: servers })
+    Ok(Source { name, access, primaries: nodes.clone(), nodes, writer, servers })
 }
 
 async fn form_cluster(access: &Access, nodes: &[SocketAddr], owners: &Pipelines) -> Result<()> {
@@ -111,13 +113,13 @@ async fn valkey(context: &TestContext) -> Result<Source> {
         nodes: cluster.addresses().await?.into_values().collect(),
         primaries: cluster.check().await?.shards().iter().filter_map(|shard| shard.primary_addr).collect(),
         writer: Pipelines::new(&cluster, LIMIT).await?,
-        _servers: Vec::new(),
+        servers: Vec::new(),
     })
 }
 
 async fn import(context: &TestContext, mut source: Source) -> Result<()> {
     let namespace = context.namespace().await?;
-    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?;
+    let plugin = Arc::new(Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?);
     write_every_type(&mut source.writer).await?;
     write_secret(context, &namespace, "source", json!({ "password": PASSWORD })).await?;
     let secret = source.access.credentials.password.as_ref().map(|_| "source");
@@ -136,20 +138,65 @@ async fn import(context: &TestContext, mut source: Source) -> Result<()> {
     let disturb = async {
         cut_link_twice(&cluster, &source.access, &source.nodes).await?;
         ensure_closed(&cluster).await?;
+        let plugin = Arc::clone(&plugin);
+        let refusal = tokio::task::spawn_blocking(move || ensure_cut_is_refused(&plugin)).await?;
+        ensure_closed(&cluster).await?;
         is_done.set(true);
+        refusal?;
         Ok::<(), anyhow::Error>(())
     };
     tokio::try_join!(write, disturb)?;
     let stopped = Instant::now();
-    plugin.run(&["import", "cut", &cluster.name])?;
+    let printed = plugin.run(&["import", "cut", &cluster.name])?;
+    ensure!(printed.contains("sampled keys are equal"), "the cut-over has printed no comparison: {printed}");
     let without_writes = stopped.elapsed().as_secs_f64();
-    let expected = Contents::at(&source.access, source.primaries).await?;
+    let expected = Contents::at(&source.access, source.primaries.clone()).await?;
     expected.equal(&contents_when_ready(&cluster).await?).context(source.name)?;
     context.say(format_args!(
         "{}: {} keys are equal after {writes} later writes; {without_writes:.1} s without writes",
         source.name,
         expected.count()
     ));
+    if source.servers.is_empty() {
+        return Ok(());
+    }
+    load_files(context, &namespace, &source, &expected).await
+}
+
+/// Creates a cluster of another shape from the RDB files of the source: one on a volume, or several in a bucket.
+async fn load_files(
+    context: &TestContext,
+    namespace: &str,
+    source: &Source,
+    expected: &Contents,
+) -> Result<()> {
+    let storage = if source.servers.len() > 1 {
+        BackupStorage::bucket(context, namespace).await?
+    } else {
+        BackupStorage::volume(context, namespace, "export", None).await?
+    };
+    for (at, server) in source.servers.iter().enumerate() {
+        call(&source.access, server.address, &["SAVE"]).await?;
+        storage.put(&format!("export-{at}.rdb"), &std::fs::read(server.folder.join("dump.rdb"))?)?;
+    }
+    let mut place = storage.spec.clone();
+    place.as_object_mut().context("a storage is an object")?.remove("encryption");
+    let restore = json!({ "rdb": { "files": ["export-*.rdb"], "storage": place } });
+    let cluster =
+        context.apply(namespace, "files", json!({ "shards": 1, "replicas": 0, "restore": restore })).await?;
+    expected.equal(&contents_when_ready(&cluster).await?).context("after loading the RDB files")
+}
+
+/// Runs `check` and `import cut` while the source is being written to.
+fn ensure_cut_is_refused(plugin: &Plugin) -> Result<()> {
+    let checked = plugin.run(&["check", "demo"])?;
+    ensure!(checked.contains("closed to clients while the import follows"), "{checked}");
+    let cut = plugin.output(&["import", "cut", "demo"])?;
+    let said = String::from_utf8_lossy(&cut.stderr);
+    ensure!(
+        cut.status.code() == Some(1) && said.contains("still being written to"),
+        "import cut has said: {said}"
+    );
     Ok(())
 }
 

@@ -3,10 +3,10 @@
 use valkey_cluster_core::model::balance::Layout;
 use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{
-    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, Division, JournalContact, LastRun,
-    Loaded, PodSettings, RestoreReason, RestoreRecord, RestoreSettings, Retention, Server, Storage,
-    TransferKind, TransferPhase, TransferPod, TransferProgress, TransferResult, TransferState, Turn,
-    Verified, Work, fingerprint_of_owners,
+    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, Division, Follow, ImportReport,
+    JournalContact, KeyFilter, LastRun, Loaded, PodSettings, RdbFiles, RestoreReason, RestoreRecord,
+    RestoreSettings, Retention, Server, Storage, TransferKind, TransferPhase, TransferPod, TransferProgress,
+    TransferResult, TransferState, Turn, Verified, Work, fingerprint_of_owners,
 };
 use valkey_cluster_core::model::{
     ApiStep, FailureBackoff, NodeReport, NodeStep, Observed, PodUid, Role, Shard, Snapshot, Step, Target,
@@ -24,11 +24,24 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
         ["restore", "off"] => s.desired.restore = None,
         ["restore", "backup"] => {
             let (storage, choice) = (storage("backups"), BackupChoice::Latest);
-            restore(s, Work::Restore { storage, choice, may_be_missing: false }, false);
+            restore(s, Work::Restore { storage, choice, may_be_missing: false }, Follow::Off);
         }
-        ["restore", how @ ("import" | "follow")] => {
+        ["restore", how @ ("import" | "follow" | "force")] => {
             let server = Server { address: "old:6379".to_owned(), ..Server::default() };
-            restore(s, Work::Import(server), *how == "follow");
+            let follow = match *how {
+                "follow" => Follow::On,
+                "force" => Follow::ForcedOff,
+                _ => Follow::Off,
+            };
+            restore(s, Work::Import(server), follow);
+        }
+        ["restore", "files"] => {
+            let (patterns, filter) = (vec!["dump.rdb".to_owned()], KeyFilter::default());
+            restore(
+                s,
+                Work::LoadFiles(RdbFiles { storage: storage("export"), patterns, filter }),
+                Follow::Off,
+            );
         }
         ["closed", which] => {
             let (reason, shards) = if *which == "new" {
@@ -37,8 +50,14 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
                 let shards = which.split(',').map(|shard| parse(shard).map(Shard));
                 (RestoreReason::ShardLost, shards.collect::<Result<_, _>>()?)
             };
-            s.recorded.restore =
-                Some(RestoreRecord { reason, shards, run: None, error: None, layout: Layout::new() });
+            s.recorded.restore = Some(RestoreRecord {
+                reason,
+                shards,
+                run: None,
+                error: None,
+                layout: Layout::new(),
+                findings: None,
+            });
         }
         ["closed", "layout", entries @ ..] => record_of(s)?.layout = layout_of(entries)?,
         ["closed", "failed", ms] => {
@@ -129,8 +148,8 @@ fn backup(s: &mut Snapshot, words: &[&str]) -> Done {
     Ok(())
 }
 
-fn restore(s: &mut Snapshot, work: Work, follows: bool) {
-    s.desired.restore = Some(RestoreSettings { work, follows, pod: PodSettings::default() });
+fn restore(s: &mut Snapshot, work: Work, follow: Follow) {
+    s.desired.restore = Some(RestoreSettings { work, follow, pod: PodSettings::default() });
 }
 
 fn pod_of(s: &mut Snapshot, kind: TransferKind) -> &mut Option<TransferPod> {
@@ -143,15 +162,28 @@ fn pod_of(s: &mut Snapshot, kind: TransferKind) -> &mut Option<TransferPod> {
 
 fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
     let mut pod = pod_of(s, kind).take().ok_or("no such Pod")?;
-    let running =
-        |phase| TransferState::Running(TransferProgress { phase, done: 5, total: 30, lag_bytes: 7 });
+    let import = pod.task.as_ref().and_then(|task| task.following.clone()).map(|mut findings| {
+        findings.readiness.cross_slot_commands += 1;
+        *findings.replicas.entry("old:6379".to_owned()).or_default() += 1;
+        ImportReport { findings, ..ImportReport::default() }
+    });
+    let progress = |phase| TransferProgress { phase, done: 5, total: 30, lag_bytes: Some(7), import };
     match pair(word) {
         ("absent", "") => return Ok(()),
         ("terminating", "") => pod.terminating = true,
         ("worker", name) => pod.worker = Some(WorkerName::new(name)),
         ("stuck", "") => pod.state = TransferState::Pending(Some("no such volume".to_owned())),
-        ("copying", "") => pod.state = running(TransferPhase::Copying),
-        ("following", "") => pod.state = running(TransferPhase::Following),
+        ("copying", "") => pod.state = TransferState::Running(progress(TransferPhase::Copying)),
+        ("following", "") => pod.state = TransferState::Running(progress(TransferPhase::Following)),
+        ("silent", "") => {
+            let mut progress = TransferProgress { lag_bytes: None, ..progress(TransferPhase::Following) };
+            let report = progress.import.as_mut().ok_or("it does not follow")?;
+            report.source_problem = Some("the source does not reply".to_owned());
+            report.refusal = report.source_problem.clone().filter(|_| pod.follow == Follow::Off);
+            pod.state = TransferState::Running(progress);
+        }
+        // It was started by a release that does not check the cut-over.
+        ("unchecked", "") => pod.task.as_mut().ok_or("it has no task")?.following = None,
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
         ("succeeded", "") => pod.state = TransferState::Ended(success(s, &pod)?),
         ("needs", parts) => {
@@ -214,7 +246,7 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
             *pod_of(s, task.work.kind()) = Some(TransferPod {
                 uid: PodUid::new(format!("t{}", s.now.0)),
                 task: Some((**task).clone()),
-                follows: s.desired.restore.as_ref().is_some_and(|restore| restore.follows),
+                follow: s.desired.restore.as_ref().map_or(Follow::Off, |restore| restore.follow),
                 worker: None,
                 ip: Some([10, 9, 9, 9].into()),
                 terminating: false,
@@ -222,8 +254,8 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
             });
         }
         Step::Api(ApiStep::StopTransfer { kind, .. }) => *pod_of(s, *kind) = None,
-        Step::Api(ApiStep::CutOver { .. }) => {
-            s.kubernetes.transfers.restore.as_mut().unwrap().follows = false;
+        Step::Api(ApiStep::CutOver { follow, .. }) => {
+            s.kubernetes.transfers.restore.as_mut().unwrap().follow = *follow;
         }
         Step::Api(ApiStep::MarkFormed) => s.recorded.formation_started = true,
         Step::Api(ApiStep::SetGate { pod, ready }) => {

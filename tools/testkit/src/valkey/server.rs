@@ -103,9 +103,14 @@ impl Server {
 
     /// Kills it and starts it again with its files, so that it keeps its id and loses its keys.
     pub fn restart_keeping_id(&mut self) {
+        self.start_again();
+        self.wait_for_reply();
+    }
+
+    /// The same, without waiting until it has loaded its files.
+    pub fn start_again(&mut self) {
         self.kill();
         (self.child, self.exit_status) = (self.command.spawn().unwrap(), None);
-        self.wait_for_reply();
     }
 
     /// Returns the last lines of its log.

@@ -3,58 +3,23 @@
 use std::io::Read as _;
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Instant;
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
-use testkit::valkey::Server;
-use valkey_cluster_core::model::transfer::{Loaded, Task, TransferPhase};
-use valkey_cluster_core::resources::system_users::RESTORE_USER;
-use valkey_cluster_transfer::{Access, Login, Progress, Result, Tls, Value, import};
+use valkey_cluster_transfer::{Access, ImportedServer, Login, Tls, Value};
 
+use crate::support::import::{Import, follow, import_once, source_at, start_target};
 use crate::support::{
-    Client, Cluster, assert_equal, assert_refused, beside, call, clusters, contents, count, fill, valkey,
-    wait_until,
+    Client, Cluster, assert_equal, assert_refused, beside, call, clusters, contents, count, fill, redis,
+    valkey, wait_until,
 };
 
 /// The key has expired before its later commands reach the target.
 const SCRIPT: &str = "redis.call('SET', KEYS[1], 1, 'PX', 1) redis.call('INCR', KEYS[1]) \
                       redis.call('PERSIST', KEYS[1]) redis.call('RPUSH', KEYS[2], redis.call('TIME')[2])";
-
-fn start_target(line: &str, shape: (u16, u16)) -> Cluster {
-    let databases = if line == "9." { "cluster-databases 4" } else { "" };
-    Cluster::start(&valkey(line), shape, &format!("import-mode yes\n{databases}"))
-}
-
-fn run_import(
-    task: &Task,
-    source: &Server,
-    follows: &dyn Fn() -> bool,
-    progress: &Progress,
-) -> Result<Loaded> {
-    let address = source.addr().to_string();
-    import(task, &Cluster::access(RESTORE_USER), (&address, &Access::default()), follows, progress)
-}
-
-/// Runs `meanwhile` once the import follows, and then cuts over.
-fn follow(task: &Task, source: &Server, meanwhile: impl FnOnce(&Progress)) -> Result<Loaded> {
-    let progress = Progress::default();
-    let foreground = || {
-        wait_until_following(&progress);
-        meanwhile(&progress);
-    };
-    beside(
-        |follows| run_import(task, source, follows, &progress).inspect_err(|e| println!("{e}")),
-        foreground,
-    )
-    .0
-}
-
-fn wait_until_following(progress: &Progress) {
-    wait_until("the import follows", || progress.current().phase == TransferPhase::Following);
-}
 
 /// Writes with commands of which most must be applied exactly once.
 fn write_round(client: &mut Client, round: u64) {
@@ -88,7 +53,7 @@ fn write_round(client: &mut Client, round: u64) {
 fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
     let [source, target] = clusters([source, target]);
     fill(&source);
-    let (rounds, progress, task) = (AtomicU64::new(0), Progress::default(), target.task());
+    let (rounds, task) = (AtomicU64::new(0), target.task());
     let write = |goes_on: &dyn Fn() -> bool| {
         let mut client = source.client();
         while goes_on() {
@@ -101,7 +66,6 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
         wait_until("more is written", || rounds.load(SeqCst) > before + 20);
     };
     let cut_twice = || {
-        wait_until_following(&progress);
         for cuts in 1..=2 {
             wait_for_writes();
             source.call_all("CLIENT KILL TYPE replica");
@@ -110,12 +74,18 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
         }
         wait_for_writes();
     };
-    let (loaded, (last_write, ())) = beside(
-        |follows| run_import(&task, &source.primaries[0], follows, &progress).unwrap(),
-        || beside(write, cut_twice),
-    );
+    let is_writing = AtomicBool::new(true);
+    let run = || {
+        follow(&task, &source_at(&source.primaries[0]), |_| {
+            cut_twice();
+            is_writing.store(false, SeqCst);
+        })
+    };
+    let (last_write, loaded) = beside(|goes_on| write(&|| goes_on() && is_writing.load(SeqCst)), run);
     println!("| import from {name} | {:.2} s without writes |", last_write.elapsed().as_secs_f64());
+    let loaded = loaded.unwrap();
     assert!(loaded.warning.is_none() && source.primaries.iter().all(|p| count(p, "sync_full") == 1));
+    assert!(loaded.comparison.unwrap().ends_with("sampled keys are equal"));
     target.call_all("CONFIG SET import-mode no");
     wait_until("the brief keys have expired", || {
         source.call_all("KEYS brief:*").iter().all(|k| k.items().is_empty())
@@ -137,19 +107,23 @@ fn a_cluster_of_valkey_is_equal_at_the_cut_over() {
 }
 
 #[test]
-#[ignore = "needs VALKEY_SERVERS and REDIS_SERVER"]
-fn by_hand_redis_is_equal_at_the_cut_over() {
-    let redis = std::env::var("REDIS_SERVER").expect("REDIS_SERVER must name a redis-server");
-    imports_under_writes("Redis", Cluster::standalone(&redis, 0), start_target("9.", (3, 1)));
-    let source = Cluster::start(&redis, (3, 0), "repl-diskless-sync no");
-    imports_under_writes("a cluster of Redis", source, start_target("9.", (2, 0)));
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_cluster_of_redis_7_is_equal_at_the_cut_over() {
+    let source = Cluster::start(&redis(7), (3, 0), "repl-diskless-sync no");
+    imports_under_writes("a cluster of Redis 7.0", source, start_target("9.", (2, 0)));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_8"]
+fn a_standalone_redis_8_is_equal_at_the_cut_over() {
+    imports_under_writes("Redis 8", Cluster::standalone(&redis(8), 0), start_target("8.1", (3, 0)));
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn a_replica_is_refused_as_the_source_because_it_may_lack_the_last_writes() {
     let [source, target] = clusters([Cluster::standalone(&valkey("9."), 1), start_target("9.", (2, 0))]);
-    let imported = run_import(&target.task(), &source.replicas[0], &|| true, &Progress::default());
+    let imported = follow(&target.task(), &source_at(&source.replicas[0]), |_| {});
     assert_refused(imported, "set spec.restore.server.address to its primary");
 }
 
@@ -158,35 +132,36 @@ fn a_replica_is_refused_as_the_source_because_it_may_lack_the_last_writes() {
 fn an_import_outlasts_a_target_that_closes_idle_connections() {
     let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     target.call_all("CONFIG SET timeout 2");
-    let rest = |_: &Progress| {
+    let rest = |_: &Import| {
         source.client().run("INCR count");
         wait_until("it has the write", || target.client().run("EXISTS count") == Value::Number(1));
         let mut idle = TcpStream::connect(target.primaries[0].addr()).unwrap();
         assert_eq!(idle.read(&mut [0]).unwrap(), 0);
         source.client().run("APPEND count 0");
     };
-    follow(&target.task(), &source.primaries[0], rest).unwrap();
+    follow(&target.task(), &source_at(&source.primaries[0]), rest).unwrap();
     assert_equal(&target, &contents(&source));
     assert_eq!(count(&source.primaries[0], "sync_full"), 1);
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
-fn an_import_begins_again_after_a_flush_and_after_a_gap_in_the_backlog() {
+fn an_import_begins_again_after_a_swap_and_after_a_gap_in_the_backlog() {
     let [source, target] = clusters([Cluster::standalone(&valkey("8.0"), 0), start_target("9.", (2, 0))]);
     let (server, mut client) = (&source.primaries[0], source.client());
-    client.run("SET flushed 1; CONFIG SET repl-backlog-size 16384");
-    let faults = |progress: &Progress| {
-        client.run("FLUSHALL; SET deleted 1");
+    client.run("SET swapped 1; CONFIG SET repl-backlog-size 16384");
+    let faults = |import: &Import| {
+        client.run("SWAPDB 0 1; SET deleted 1");
         wait_until("it begins again", || target.client().run("EXISTS deleted") == Value::Number(1));
-        wait_until_following(progress);
+        import.wait_until_following();
         assert_eq!(count(server, "sync_full"), 2);
+        assert!(import.report().last_restart.unwrap().contains("has run SWAPDB"));
         client.run("MULTI; CLIENT KILL TYPE replica; DEL deleted");
         (0..8).for_each(|at| drop(client.call(&["SET", &at.to_string(), &"x".repeat(100_000)])));
         client.run("EXEC");
         wait_until("it begins again", || count(server, "sync_full") > 2);
     };
-    follow(&target.task(), server, faults).unwrap();
+    follow(&target.task(), &source_at(server), faults).unwrap();
     assert_equal(&target, &contents(&source));
 }
 
@@ -198,12 +173,12 @@ fn an_import_begins_again_if_the_target_fails_over_or_the_source_moves_a_slot() 
     let (first, second, mut client) = (&source.primaries[0], &source.primaries[1], source.client());
     client.run("SET b moves; SET a stays");
     let task = target.task();
-    let faults = |progress: &Progress| {
+    let faults = |import: &Import| {
         target.fail_over(0);
         client.run("INCR count; SET {b}later 1");
         wait_until("it begins again", || count(first, "sync_full") > 1);
         wait_until("it has the write", || target.client().run("EXISTS {b}later") == Value::Number(1));
-        wait_until_following(progress);
+        import.wait_until_following();
         let [from, to] = [first, second].map(|server| call(server, "CLUSTER MYID").text());
         call(second, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}"));
         call(first, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"));
@@ -214,7 +189,7 @@ fn an_import_begins_again_if_the_target_fails_over_or_the_source_moves_a_slot() 
             call(server, &format!("CLUSTER SETSLOT 3300 NODE {to}"));
         }
     };
-    follow(&task, first, faults).unwrap();
+    follow(&task, &source_at(first), faults).unwrap();
     assert_equal(&target, &contents(&source));
 }
 
@@ -225,18 +200,16 @@ fn what_a_cluster_cannot_take_ends_an_import_with_the_remedy() {
     let [source, target, old] =
         clusters([Cluster::standalone(&valkey("8.0"), 0), start_target("8.1", (2, 0)), old]);
     let (server, mut client) = (&source.primaries[0], source.client());
-    let once =
-        |target: &Cluster, follows| run_import(&target.task(), server, &|| follows, &Progress::default());
+    let once = |target: &Cluster| import_once(&target.task(), &source_at(server));
     fill(&source);
-    assert_refused(once(&old, true), "Valkey 8.0.1 cannot follow");
-    once(&old, false).unwrap();
+    assert_refused(follow(&old.task(), &source_at(server), |_| {}), "Valkey 8.0.1 cannot follow");
+    once(&old).unwrap();
     assert_equal(&old, &contents(&source));
-    let crosses = |_: &Progress| drop(client.run("SET a 1; RENAME a b"));
-    assert_refused(follow(&target.task(), server, crosses), "needs hash tags");
-    client.run("SELECT 1; SET other 1");
-    assert_refused(once(&target, false), "keys in database 1");
+    let selects = |_: &Import| drop(client.run("SELECT 1; SET other 1"));
+    assert_refused(follow(&target.task(), &source_at(server), selects), "spec.restore.sourceDatabases");
+    assert_refused(once(&target), "keys in database 1");
     client.run("CONFIG SET requirepass secret");
-    assert_refused(once(&target, false), "NOAUTH");
+    assert_refused(once(&target), "NOAUTH");
 }
 
 #[test]
@@ -255,20 +228,19 @@ fn a_source_is_followed_over_tls_with_a_login() {
     roots.add(CertificateDer::from_pem_slice(authority.pem.as_bytes()).unwrap()).unwrap();
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
-    let (config, progress) = (Arc::new(config.with_no_client_auth()), Progress::default());
-    let (task, address) = (target.task(), format!("{}:7001", server.ip));
-    let run = |name: &'static str, password: &str, follows: &dyn Fn() -> bool| {
+    let (config, task) = (Arc::new(config.with_no_client_auth()), target.task());
+    let with = |name: &'static str, password: &str| {
         let login = Some(Login { user: "reader".to_owned(), password: password.to_owned() });
         let tls = Some(Tls { config: Arc::clone(&config), name: name.try_into().unwrap() });
-        import(&task, &Cluster::access(RESTORE_USER), (&address, &Access { login, tls }), follows, &progress)
+        let mut imported = ImportedServer { access: Access { login, tls }, ..ImportedServer::default() };
+        imported.settings.address = format!("{}:7001", server.ip);
+        imported
     };
-    assert_refused(run("other", "secret", &|| false), "certificate not valid for name");
-    assert_refused(run("source", "wrong", &|| false), "WRONGPASS");
+    assert_refused(import_once(&task, &with("other", "secret")), "certificate not valid for name");
+    assert_refused(import_once(&task, &with("source", "wrong")), "WRONGPASS");
     fill(&source);
-    let write = || {
-        wait_until_following(&progress);
-        client.call(&["APPEND", "text", &"x".repeat(1 << 20)]);
-    };
-    beside(|follows| run("source", "secret", follows), write).0.unwrap();
+    let write = |_: &Import| drop(client.call(&["APPEND", "text", &"x".repeat(1 << 20)]));
+    let comparison = follow(&task, &with("source", "secret"), write).unwrap().comparison.unwrap();
+    assert!(comparison.contains("in the cluster; values were not compared"), "{comparison}");
     assert_equal(&target, &contents(&source));
 }

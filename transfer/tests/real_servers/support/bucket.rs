@@ -137,16 +137,28 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result
             }
             _ => answer(&request, body, &mut objects.lock().unwrap()),
         };
+        let (status, content_range, body) = match wanted_range(&request).filter(|_| status == 200) {
+            Some((first, last)) => {
+                (206, format!("Content-Range: bytes {first}-{last}/{}\r\n", body.len()), &body[first..=last])
+            }
+            None => (status, String::new(), &body[..]),
+        };
         let (length, modified) = (body.len(), modified.strftime("%a, %d %b %Y %H:%M:%S GMT"));
         let head = format!(
-            "HTTP/1.1 {status} -\r\nContent-Length: {length}\r\nETag: \"0\"\r\nLast-Modified: {modified}\r\n\r\n"
+            "HTTP/1.1 {status} -\r\n{content_range}Content-Length: {length}\r\nETag: \"0\"\r\nLast-Modified: {modified}\r\n\r\n"
         );
         stream.get_mut().write_all(head.as_bytes())?;
         if let Some(Fault::BrokenBody) = fault {
             return stream.get_mut().write_all(&body[..length / 2]);
         }
-        stream.get_mut().write_all(&body)?;
+        stream.get_mut().write_all(body)?;
     }
+}
+
+/// Returns the first and the last byte that a request asks for, if it does not want all.
+fn wanted_range(request: &Request) -> Option<(usize, usize)> {
+    let (first, last) = request.headers.get("range")?.strip_prefix("bytes=")?.split_once('-')?;
+    first.parse().ok().zip(last.parse().ok())
 }
 
 pub(crate) fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(Request, Vec<u8>)> {

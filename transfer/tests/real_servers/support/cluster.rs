@@ -26,6 +26,11 @@ pub(crate) fn valkey(line: &str) -> String {
     all.find(|(version, _)| version.to_string().starts_with(line)).expect("a server of each line").1
 }
 
+/// Returns the server of a major release of Redis.
+pub(crate) fn redis(major: u8) -> String {
+    std::env::var(format!("REDIS_{major}")).expect("REDIS_7 and REDIS_8 must each name a redis-server")
+}
+
 pub(crate) fn connect(address: SocketAddr) -> Connection {
     Connection::open(&address.to_string(), &Access::default()).unwrap()
 }
@@ -34,6 +39,12 @@ pub(crate) fn connect(address: SocketAddr) -> Connection {
 #[track_caller]
 pub(crate) fn call(server: &Server, command: &str) -> Value {
     connect(server.addr()).call(&command.split(' ').collect::<Vec<_>>()).unwrap()
+}
+
+/// Returns the RDB file that a server writes.
+pub(crate) fn saved(server: &Server) -> Vec<u8> {
+    call(server, "SAVE");
+    std::fs::read(server.dir().join("dump.rdb")).unwrap()
 }
 
 /// Returns a number of `INFO`.
@@ -106,7 +117,7 @@ impl Cluster {
             let rights = transfer_rights(user, has_modules).join(" ");
             config = config.with_lines(&format!("user {user} on >{PASSWORD} {rights}"));
         }
-        if replicas > 0 {
+        if replicas > 0 && !is_standalone {
             config = config.with_lines("cluster-ping-interval 200");
         }
         let mut subnet = Subnet::claim(PORT);
@@ -190,6 +201,7 @@ impl Cluster {
             origin: Origin::default(),
             module_limits: BTreeMap::new(),
             journal: None,
+            following: None,
             work: Work::Import(transfer::Server::default()),
             order: Order::default(),
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ring::digest::{Context, SHA256};
 use valkey_cluster_transfer::{Connection, Value};
 
-use super::Cluster;
+use super::{Client, Cluster};
 
 /// The first day of 2100, in milliseconds since 1970.
 const LATE: u64 = 4_102_444_800_000;
@@ -64,8 +64,13 @@ pub(crate) fn fill_parts(cluster: &Cluster) {
 
 /// Describes each key and the libraries of the primaries.
 pub(crate) fn contents(cluster: &Cluster) -> BTreeMap<String, String> {
+    contents_at(cluster.client())
+}
+
+/// Like [`contents`], for the servers of a client.
+pub(crate) fn contents_at(client: Client) -> BTreeMap<String, String> {
     let (mut all, mut libraries) = (BTreeMap::new(), BTreeSet::new());
-    for mut node in cluster.client().0 {
+    for mut node in client.0 {
         for database in node.info(&["keyspace"]).unwrap().used_databases() {
             node.call(&["SELECT", &database.to_string()]).unwrap();
             for key in words(&node.call(&["KEYS", "*"]).unwrap()) {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use valkey_cluster_core::model::transfer::{
-    self, BackedUp, BackupChoice, Consistency, Loaded, Retention, Task,
+    self, BackedUp, BackupChoice, Consistency, KeyFilter, Loaded, RdbFiles, Retention, Task,
 };
 use valkey_cluster_core::resources::pod::transfer::folders;
 use valkey_cluster_core::resources::system_users::{BACKUP_USER, RESTORE_USER};
 use valkey_cluster_transfer::archive::{Archive, Keys};
-use valkey_cluster_transfer::{Listing, Mounts, Progress, Result, Storage, StoredFile};
+use valkey_cluster_transfer::{Listing, Mounts, Progress, Result, Storage, StoredFile, load_rdb_files};
 
 use super::Cluster;
 
@@ -94,6 +94,18 @@ impl Secrets {
 
     pub(crate) fn path(&self, folder: &str) -> PathBuf {
         self.mounts.directory.join(folder)
+    }
+
+    pub(crate) fn load_files(
+        &self,
+        target: &Cluster,
+        storage: transfer::Storage,
+        patterns: &[&str],
+        filter: KeyFilter,
+    ) -> Result<Loaded> {
+        let patterns = patterns.iter().map(|pattern| (*pattern).to_owned()).collect();
+        let files = (&self.mounts, &RdbFiles { storage, patterns, filter });
+        load_rdb_files(&target.task(), &Cluster::access(RESTORE_USER), files, &Progress::default())
     }
 
     pub(crate) fn open(&self, storage: &transfer::Storage) -> Result<Archive> {

@@ -4,6 +4,7 @@ pub(crate) mod bucket;
 mod cluster;
 mod data;
 mod folder;
+pub(crate) mod import;
 pub(crate) mod journal;
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -11,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_transfer::Result;
 
-pub(crate) use cluster::{Client, Cluster, call, clusters, connect, count, valkey};
-pub(crate) use data::{assert_equal, contents, fill, fill_newer, fill_parts};
+pub(crate) use cluster::{Client, Cluster, call, clusters, connect, count, redis, saved, valkey};
+pub(crate) use data::{assert_equal, contents, contents_at, fill, fill_newer, fill_parts};
 pub(crate) use folder::{
     Folder, KEY, Secrets, back_up, back_up_keeping, back_up_pausing, on_volume, restore, restore_choosing,
 };

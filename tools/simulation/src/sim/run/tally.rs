@@ -62,6 +62,10 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Transfer(TransferAction::BackUp | TransferAction::BackUpContinuously) => "backup requested",
         Action::Transfer(TransferAction::Verify) => "verification requested",
         Action::Transfer(TransferAction::Restore(_)) => "cluster created from a backup",
+        Action::Transfer(TransferAction::LoadFiles(_) | TransferAction::Import(_)) => {
+            "cluster created from other data"
+        }
+        Action::Transfer(TransferAction::StopWriters | TransferAction::CutOver) => "step of a cut-over",
         Action::Transfer(TransferAction::Kill) => "Pods of transfers killed",
         Action::Memory(_) => "spec: memory limit",
         Action::AddWorker => "worker added",

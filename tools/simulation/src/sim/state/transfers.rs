@@ -82,6 +82,8 @@ pub(crate) struct TransferWorld {
     pub loaded: BTreeMap<u16, u64>,
     /// Whether the cluster was created from a backup that is not loaded yet.
     pub is_restore_owed: bool,
+    /// Whether an application writes to the server that is imported.
+    pub is_source_written: bool,
 }
 
 impl TransferWorld {

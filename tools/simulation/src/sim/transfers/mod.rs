@@ -1,8 +1,9 @@
-//! Simulates backups, restores, refills and the journal. Each is a Pod that gets a task from the operator, runs
+//! Simulates backups, restores, imports, refills and the journal. Each is a Pod that gets a task from the operator, runs
 //! for a while, and ends with a result.
 
 mod data;
 mod folder;
+mod import;
 mod journal;
 mod requests;
 
@@ -41,7 +42,7 @@ impl World {
         *self.transfers.pod_mut(kind) = Some(TransferPod {
             uid: PodUid::new(format!("t{}", self.transfers.created)),
             task: Some(task.clone()),
-            follows: false,
+            follow: self.follow_of_new_pod(task),
             worker: None,
             ip: None,
             terminating: false,
@@ -71,6 +72,10 @@ impl World {
             if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
                 continue;
             }
+            if kind == TransferKind::Restore && self.import_goes_on() {
+                continue;
+            }
+            let Some(pod) = self.transfers.pods.of(kind) else { continue };
             if let (TransferState::Running(_), Some(task)) = (&pod.state, pod.task.clone()) {
                 let result = match &task.work {
                     Work::Backup { keep, .. } => self.back_up(&task, keep),
@@ -78,7 +83,7 @@ impl World {
                     Work::Restore { choice, may_be_missing, .. } => {
                         self.restore(&task, choice, *may_be_missing)
                     }
-                    Work::Import(_) => Err("this world has no other server".to_owned()),
+                    Work::LoadFiles(_) | Work::Import(_) => self.load_other_data(&task),
                     Work::Journal { .. } => unreachable!("the journal has no end of its own"),
                 };
                 self.end_transfer(kind, result.unwrap_or_else(TransferResult::Failed));

@@ -1,8 +1,8 @@
 //! What a user or the environment does about backups and restores.
 
 use valkey_cluster_operator::model::transfer::{
-    BackupSettings, Consistency, LATEST, PodSettings, RestoreSettings, Retention, Storage, TransferResult,
-    Work,
+    BackupSettings, Consistency, Follow, KeyFilter, LATEST, PodSettings, RdbFiles, RestoreSettings,
+    Retention, Server, Storage, TransferResult, Work,
 };
 
 use crate::sim::run::script::TransferAction;
@@ -34,7 +34,32 @@ impl World {
                 self.transfers.request = Some(self.now.to_string());
             }
             TransferAction::Verify => self.transfers.verification = Some(format!("{LATEST} {}", self.now)),
-            TransferAction::Restore(shards) => self.create_from_backup(shards),
+            TransferAction::Restore(shards) => {
+                let work = Work::Restore {
+                    storage: storage(),
+                    choice: self.choice_of_user(),
+                    may_be_missing: false,
+                };
+                self.create_again(shards, work, Follow::Off);
+            }
+            TransferAction::LoadFiles(shards) => {
+                let (patterns, filter) = (vec!["*.rdb".to_owned()], KeyFilter::default());
+                self.create_again(
+                    shards,
+                    Work::LoadFiles(RdbFiles { storage: storage(), patterns, filter }),
+                    Follow::Off,
+                );
+            }
+            TransferAction::Import(shards) => {
+                self.create_again(shards, Work::Import(Server::default()), Follow::On);
+                self.transfers.is_source_written = true;
+            }
+            TransferAction::StopWriters => self.transfers.is_source_written = false,
+            TransferAction::CutOver => {
+                let desired = &mut self.resource.desired;
+                desired.generation += 1;
+                desired.restore.iter_mut().for_each(|restore| restore.follow = Follow::Off);
+            }
             TransferAction::Kill => {
                 for kind in super::KINDS {
                     self.end_transfer(kind, TransferResult::Failed("its Pod was killed".to_owned()));
@@ -45,8 +70,7 @@ impl World {
 
     /// Deletes the cluster, and creates it again with `spec.restore` and this number of shards. The
     /// new one gets healthy workers.
-    fn create_from_backup(&mut self, shards: u16) {
-        let choice = self.choice_of_user();
+    fn create_again(&mut self, shards: u16, work: Work, follow: Follow) {
         let fresh = World::new(&self.start, std::mem::take(&mut self.trace));
         let old = std::mem::replace(self, fresh);
         (self.now, self.rng, self.tally, self.mutant) = (old.now, old.rng, old.tally, old.mutant);
@@ -55,9 +79,7 @@ impl World {
         self.valkey.clock_ms = old.valkey.clock_ms;
         self.resource.desired = old.resource.desired;
         self.resource.desired.shards = shards;
-        let work = Work::Restore { storage: storage(), choice, may_be_missing: false };
-        self.resource.desired.restore =
-            Some(RestoreSettings { work, follows: false, pod: PodSettings::default() });
+        self.resource.desired.restore = Some(RestoreSettings { work, follow, pod: PodSettings::default() });
         let mut folder = old.transfers.folder;
         folder.deleted_clusters += 1;
         folder.made.clear();

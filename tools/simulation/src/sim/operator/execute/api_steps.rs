@@ -83,7 +83,7 @@ impl World {
             ApiStep::PurgeKeys { on, shape } => self.purge(on, shape)?,
             ApiStep::StartTransfer(task) => self.start_transfer(task).map_err(stale)?,
             ApiStep::StopTransfer { kind, uid, .. } => self.stop_transfer(*kind, uid),
-            ApiStep::CutOver { .. } => return Err(stale("no simulated spec imports a server".to_owned())),
+            ApiStep::CutOver { uid, follow } => self.tell_import(uid, *follow).map_err(stale)?,
             ApiStep::RotatePasswords => self.system_secret.renew(),
             ApiStep::DropPreviousPassword => {
                 self.all_seen(facts)?;

@@ -14,6 +14,7 @@
 //! quiet balance cpu                     # or traffic, memory, off; report: starts no round
 //! quiet back up                         # sets spec.backup with refills, and requests a backup
 //! quiet restore into 2                  # creates the cluster again from it, with 2 shards
+//! quiet import into 2                   # or from a server, until `stop writers` and `end import`
 //! quiet failover safe give-up 20        # or fast; give-up: seconds, optional
 //! quiet leader on w1 standby on w2      # otherwise the operator runs beside the API server
 //! quiet cut w1 with w2                  # both are cut off, and reach each other
@@ -87,6 +88,14 @@ pub enum TransferAction {
     Verify,
     /// Deletes the cluster, and creates it with this many shards from the newest backup.
     Restore(u16),
+    /// The same, from RDB files with the data of that backup.
+    LoadFiles(u16),
+    /// The same, by following a server that has the data of that backup and is being written to.
+    Import(u16),
+    /// Stops the writers of that server.
+    StopWriters,
+    /// Ends `spec.restore.server.follow`.
+    CutOver,
     /// Kills the Pods of transfers.
     Kill,
 }
@@ -403,6 +412,10 @@ impl fmt::Display for Action {
             Action::Transfer(TransferAction::BackUpContinuously) => write!(f, "back up continuously"),
             Action::Transfer(TransferAction::Verify) => write!(f, "verify backup"),
             Action::Transfer(TransferAction::Restore(shards)) => write!(f, "restore into {shards}"),
+            Action::Transfer(TransferAction::LoadFiles(shards)) => write!(f, "load files into {shards}"),
+            Action::Transfer(TransferAction::Import(shards)) => write!(f, "import into {shards}"),
+            Action::Transfer(TransferAction::StopWriters) => write!(f, "stop writers"),
+            Action::Transfer(TransferAction::CutOver) => write!(f, "end import"),
             Action::Transfer(TransferAction::Kill) => write!(f, "kill transfers"),
             Action::Memory(mib) => write!(f, "memory {mib}"),
             Action::AddWorker => write!(f, "add a worker"),

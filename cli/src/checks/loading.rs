@@ -1,0 +1,63 @@
+//! Judges a cluster whose shards are closed until their data is loaded. Pure.
+
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::import_status::ImportStatus;
+use valkey_cluster_core::api::transfer_status::{RestoreCause, RestoreStatus};
+use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterStatus};
+
+use super::{Finding, Level};
+use crate::render::import::{READINESS_REMEDY, describe_readiness};
+
+/// Whether a shard refuses clients on purpose.
+pub(super) fn is_closed(status: &ValkeyClusterStatus, shard: i32) -> bool {
+    status
+        .restore
+        .as_ref()
+        .is_some_and(|restore| restore.reason == RestoreCause::Create || restore.shards.contains(&shard))
+}
+
+/// Whether all shards do, so that the Service has no endpoint.
+pub(super) fn are_all_closed(status: &ValkeyClusterStatus) -> bool {
+    status.restore.is_some() && status.topology.iter().all(|shard| is_closed(status, shard.shard))
+}
+
+/// Returns one finding that says why shards are closed, and those about an import.
+pub(super) fn check_loading(cluster: &ValkeyCluster, restore: &RestoreStatus) -> Vec<Finding> {
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let server = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref());
+    let text = match restore.reason {
+        RestoreCause::ShardLost => {
+            let shards: Vec<String> = restore.shards.iter().map(ToString::to_string).collect();
+            format!("shard {} is closed to clients until it is refilled from a backup", shards.join(", "))
+        }
+        RestoreCause::Create if server.is_some_and(|server| server.follow) => format!(
+            "the shards are closed to clients while the import follows, until: kubectl valkey import cut {name} -n \
+             {namespace}"
+        ),
+        RestoreCause::Create => {
+            "the shards are closed to clients until the data of spec.restore is loaded".to_owned()
+        }
+    };
+    let mut all = vec![Finding::new(&name, Level::Ok, text)];
+    all.extend(restore.import.iter().flat_map(|import| check_import(&name, import)));
+    all
+}
+
+fn check_import(name: &str, import: &ImportStatus) -> Vec<Finding> {
+    let mut all = Vec::new();
+    let next = "correct that at the source; the import then goes on by itself";
+    if let Some(why) = &import.cut_over_refused {
+        all.push(
+            Finding::new(name, Level::Failure, format!("the cut-over is refused: {why}"))
+                .with_next_step(next),
+        );
+    } else if let Some(problem) = &import.source_problem {
+        all.push(Finding::new(name, Level::Failure, format!("import: {problem}")).with_next_step(next));
+    }
+    if let Some(found) = describe_readiness(&import.readiness) {
+        let example = import.readiness.examples.first().map(|example| format!(", such as {example}"));
+        let text = format!("{found}{}", example.unwrap_or_default());
+        all.push(Finding::new(name, Level::Warning, text).with_next_step(READINESS_REMEDY));
+    }
+    all
+}

@@ -1,0 +1,55 @@
+//! The state of an import that follows its source.
+
+use valkey_cluster_core::api::import_status::ReadinessReport;
+use valkey_cluster_core::api::transfer_status::RestoreStatus;
+
+use super::Tone;
+use super::text::{Entry, format_bytes, format_count};
+
+/// What to do about the writes in a [`ReadinessReport`].
+pub const READINESS_REMEDY: &str = "give the keys of one command or transaction a common hash tag, and replace the commands that Valkey lacks";
+
+/// Returns how many writes would fail on a cluster; `None` if there were none.
+pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
+    let kinds = [
+        (report.cross_slot_commands, "cross-slot command"),
+        (report.cross_slot_transactions, "cross-slot transaction"),
+        (report.unsupported_commands, "unsupported command"),
+    ];
+    let mut found = Vec::new();
+    for (count, kind) in kinds.into_iter().filter(|(count, _)| *count > 0) {
+        found.push(format_count(usize::try_from(count).unwrap_or(usize::MAX), kind));
+    }
+    (!found.is_empty())
+        .then(|| format!("the application has sent writes that will fail on a cluster: {}", found.join(", ")))
+}
+
+/// Returns the bytes that an import has not applied yet, if one follows a source that replies.
+pub fn import_lag(restore: &RestoreStatus) -> Option<u64> {
+    u64::try_from(restore.lag_bytes?).ok()
+}
+
+/// Returns the lines of `status` about an import.
+pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
+    let mut all = Vec::new();
+    if let Some(lag) = import_lag(restore) {
+        all.push(Entry::new(Tone::Busy, "Import", format!("{} behind the source", format_bytes(lag))));
+    }
+    let Some(import) = &restore.import else { return all };
+    if let Some(problem) = &import.source_problem {
+        all.push(Entry::new(Tone::Bad, "Import", problem.as_str()));
+    }
+    // While the import is failing, a condition has that error.
+    let last_error = restore.last_error.as_ref().filter(|_| restore.lag_bytes.is_some());
+    if let Some(why) = import.last_restart.as_ref().or(last_error) {
+        all.push(Entry::new(Tone::Busy, "Import", format!("it had to begin again: {why}")));
+    }
+    match describe_readiness(&import.readiness) {
+        Some(found) => all.push(Entry::new(Tone::Bad, "Writes", found)),
+        None => all.push(Entry::new(Tone::Good, "Writes", "none so far would fail on a cluster")),
+    }
+    all.extend(
+        import.readiness.examples.iter().map(|example| Entry::new(Tone::Bad, "Example", example.as_str())),
+    );
+    all
+}

@@ -1,0 +1,119 @@
+//! Which keys of an imported server or of RDB files are loaded, and into which database.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// `spec.restore.excludeKeys` and `spec.restore.sourceDatabases`. The default takes every key as it is.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct KeyFilter {
+    /// The patterns of the keys that are left out.
+    pub excluded: Vec<String>,
+    /// The only databases that are loaded, all into database 0. If there are none, each keeps its number.
+    pub databases: BTreeSet<u64>,
+}
+
+impl KeyFilter {
+    /// Whether it takes every key as it is.
+    pub fn takes_all(&self) -> bool {
+        self.excluded.is_empty() && self.databases.is_empty()
+    }
+
+    /// Returns the database into which this one is loaded; `None` if it is left out.
+    pub fn target_of(&self, database: u64) -> Option<u64> {
+        if self.databases.is_empty() {
+            return Some(database);
+        }
+        self.databases.contains(&database).then_some(0)
+    }
+
+    /// Returns the database into which a key is loaded; `None` if it is left out.
+    pub fn target_of_key(&self, database: u64, key: &[u8]) -> Option<u64> {
+        if self.excluded.iter().any(|pattern| matches_pattern(pattern.as_bytes(), key)) {
+            return None;
+        }
+        self.target_of(database)
+    }
+}
+
+/// Whether a name matches a pattern of `KEYS`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a plain character.
+/// It takes at most the product of both lengths in steps.
+pub fn matches_pattern(mut pattern: &[u8], mut name: &[u8]) -> bool {
+    // The pattern after the last star, and the name after what that star has taken.
+    let mut last_star: Option<(&[u8], &[u8])> = None;
+    while let [byte, rest_of_name @ ..] = name {
+        if let [b'*', rest @ ..] = pattern {
+            (pattern, last_star) = (rest, Some((rest, name)));
+        } else if let Some(rest) = after_match(pattern, *byte) {
+            (pattern, name) = (rest, rest_of_name);
+        } else if let Some((after_star, [_, later @ ..])) = last_star {
+            (pattern, name, last_star) = (after_star, later, Some((after_star, later)));
+        } else {
+            return false;
+        }
+    }
+    pattern.iter().all(|byte| *byte == b'*')
+}
+
+/// Returns the rest of a pattern whose first item matches this byte.
+fn after_match(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+    match pattern {
+        [] => None,
+        [b'?', rest @ ..] => Some(rest),
+        [b'[', b'^', class @ ..] => match read_class(class, byte) {
+            (false, rest) => Some(rest),
+            (true, _) => None,
+        },
+        [b'[', class @ ..] => match read_class(class, byte) {
+            (true, rest) => Some(rest),
+            (false, _) => None,
+        },
+        [b'\\', plain, rest @ ..] | [plain, rest @ ..] => (*plain == byte).then_some(rest),
+    }
+}
+
+/// Returns whether a class has this byte, and the pattern after its closing bracket.
+fn read_class(mut class: &[u8], byte: u8) -> (bool, &[u8]) {
+    let mut has_byte = false;
+    loop {
+        let (first, last, rest) = match class {
+            [] => return (has_byte, class),
+            [b']', rest @ ..] => return (has_byte, rest),
+            [b'\\', plain, rest @ ..] => (*plain, *plain, rest),
+            [first, b'-', last, rest @ ..] => (*first.min(last), *first.max(last), rest),
+            [plain, rest @ ..] => (*plain, *plain, rest),
+        };
+        has_byte |= (first..=last).contains(&byte);
+        class = rest;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_are_those_of_keys() {
+        for (pattern, matching, other) in [
+            ("cache:*", "cache:", "cache"),
+            ("*:tmp", "a:tmp:tmp", "a:tmp:"),
+            ("h?llo", "hallo", "hllo"),
+            ("h[^e-g]llo", "hallo", "hfllo"),
+            (r"a\*[\]]", "a*]", "ab]"),
+            (&"a*".repeat(100), &"a".repeat(100), &"a".repeat(99)),
+        ] {
+            assert!(matches_pattern(pattern.as_bytes(), matching.as_bytes()), "{pattern}");
+            assert!(!matches_pattern(pattern.as_bytes(), other.as_bytes()), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn chosen_databases_become_database_0_and_others_are_left_out() {
+        let filter = KeyFilter { excluded: vec!["tmp:*".to_owned()], databases: [2, 3].into() };
+        let targets = [(0, "a"), (2, "a"), (3, "a"), (3, "tmp:a")]
+            .map(|(database, key)| filter.target_of_key(database, key.as_bytes()));
+        assert_eq!(targets, [None, Some(0), Some(0), None]);
+        assert_eq!(KeyFilter::default().target_of_key(3, b"tmp:a"), Some(3));
+    }
+}

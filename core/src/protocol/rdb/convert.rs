@@ -1,0 +1,139 @@
+//! Rewrites the values that Valkey cannot load as they are. Each function gets the bytes of one value, and
+//! returns the number of its new type followed by the new value.
+
+use std::io::{self, Sink};
+
+use super::error::{RdbError, Result};
+use super::input::{Input, write_length, write_string};
+use super::listpack::Listpack;
+use super::types::{EXPIRING_HASH, HASH, LAST_COMMON};
+use super::value::{ID, counters_after_length, skip_consumer, skip_start_of_group};
+
+/// The consumer that gets the entries that `XNACK` has released. In Valkey, each pending entry has one.
+const RELEASED: &[u8] = b"released-by-xnack";
+/// What Valkey stores as the time of a field that does not expire, or of a consumer that was never active.
+const NEVER: i64 = -1;
+
+/// A value in memory, of which parts can be copied without being decoded.
+struct Original<'a> {
+    bytes: &'a [u8],
+    input: Input<&'a [u8], Sink>,
+}
+
+impl<'a> Original<'a> {
+    fn new(bytes: &'a [u8]) -> Self {
+        Self { bytes, input: Input::new(bytes, io::sink()) }
+    }
+
+    /// Returns the bytes that `skip` passes over.
+    fn part(&mut self, skip: impl FnOnce(&mut Input<&'a [u8], Sink>) -> Result<()>) -> Result<&'a [u8]> {
+        let position = |input: &Input<_, _>| usize::try_from(input.position()).unwrap_or(usize::MAX);
+        let start = position(&self.input);
+        skip(&mut self.input)?;
+        self.bytes.get(start..position(&self.input)).ok_or(RdbError::Truncated)
+    }
+}
+
+/// The fields of a hash, in the format of Valkey.
+#[derive(Default)]
+struct Fields {
+    /// Each name with its value.
+    encoded: Vec<u8>,
+    /// The end of each in `encoded`, and when it expires in milliseconds since 1970.
+    ends: Vec<(usize, i64)>,
+}
+
+impl Fields {
+    /// Ends the field that was added to `encoded`. Redis stores 0 if it does not expire.
+    fn end_field(&mut self, expires_ms: i64) {
+        self.ends.push((self.encoded.len(), if expires_ms == 0 { NEVER } else { expires_ms }));
+    }
+
+    /// Returns a plain hash unless a field expires, so that Valkey 8 can load it too.
+    fn into_hash(self) -> Vec<u8> {
+        let has_times = self.ends.iter().any(|(_, expires_ms)| *expires_ms != NEVER);
+        let mut hash = vec![if has_times { EXPIRING_HASH } else { HASH }];
+        write_length(&mut hash, self.ends.len() as u64);
+        let mut start = 0;
+        for (end, expires_ms) in self.ends {
+            hash.extend_from_slice(self.encoded.get(start..end).unwrap_or_default());
+            if has_times {
+                hash.extend(expires_ms.to_le_bytes());
+            }
+            start = end;
+        }
+        hash
+    }
+}
+
+/// Converts a hash of Redis with expiring fields.
+pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> Result<Vec<u8>> {
+    let (mut original, mut fields) = (Original::new(value), Fields::default());
+    let minimum = if has_minimum { i64::from_le_bytes(original.input.array()?) } else { 1 };
+    if is_packed {
+        let packed = original.input.string()?;
+        let mut elements = Listpack::new(&packed)?;
+        while let Some(name) = elements.next()? {
+            let value = elements.next()?.ok_or(RdbError::Damaged("a field of a hash has no value"))?;
+            write_string(&mut fields.encoded, &name.text());
+            write_string(&mut fields.encoded, &value.text());
+            fields.end_field(elements.number()?);
+        }
+    } else {
+        for _ in 0..original.input.length()? {
+            // The earliest time is stored as 1.
+            let expires_ms = match original.input.length()? {
+                0 => Some(0),
+                later => minimum.checked_add_unsigned(later - 1),
+            };
+            fields.encoded.extend_from_slice(original.part(|input| input.skip_strings(2))?);
+            fields.end_field(expires_ms.ok_or(RdbError::Damaged("a field expires at an impossible time"))?);
+        }
+    }
+    Ok(fields.into_hash())
+}
+
+/// Converts a stream of this type; `None` if it can stay as it is.
+///
+/// What `XADD` with `IDMP` remembers is dropped. The length is counted again, because Redis has written
+/// streams with a wrong one, and Valkey 9.1 refuses them.
+pub(super) fn convert_stream(value: &[u8], number: u8) -> Result<Option<Vec<u8>>> {
+    let (mut original, mut length) = (Original::new(value), 0_u64);
+    let entries = original.part(|input| {
+        for _ in 0..input.length()? {
+            input.skip_string()?;
+            // A node begins with the number of its entries that are not deleted.
+            length = length.saturating_add_signed(Listpack::new(&input.string()?)?.number()?);
+        }
+        Ok(())
+    })?;
+    if original.input.length()? == length && number <= LAST_COMMON {
+        return Ok(None);
+    }
+    let mut stream = [&[number.min(LAST_COMMON)], entries].concat();
+    write_length(&mut stream, length);
+    stream.extend_from_slice(original.part(|input| input.skip_lengths(counters_after_length(number)))?);
+    let groups = original.input.length()?;
+    write_length(&mut stream, groups);
+    for _ in 0..groups {
+        convert_group(&mut original, number, &mut stream)?;
+    }
+    Ok(Some(stream))
+}
+
+fn convert_group(original: &mut Original<'_>, number: u8, stream: &mut Vec<u8>) -> Result<()> {
+    stream.extend_from_slice(original.part(|input| skip_start_of_group(input, number))?);
+    let count = original.input.length()?;
+    let consumers = original.part(|input| (0..count).try_for_each(|_| skip_consumer(input, number)))?;
+    let released = if number >= 27 { original.input.length()? } else { 0 };
+    write_length(stream, count + u64::from(released > 0));
+    stream.extend_from_slice(consumers);
+    if released > 0 {
+        write_string(stream, RELEASED);
+        stream.extend(0_i64.to_le_bytes());
+        stream.extend(NEVER.to_le_bytes());
+        write_length(stream, released);
+        stream.extend_from_slice(original.part(|input| input.skip(released.saturating_mul(ID)))?);
+    }
+    Ok(())
+}

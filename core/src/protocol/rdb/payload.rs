@@ -1,0 +1,84 @@
+//! A value as `DUMP` returns it and `RESTORE` takes it: its type, its bytes, an RDB version and a checksum.
+
+use crc_fast::CrcAlgorithm::Crc64Redis;
+
+use super::convert::{convert_hash, convert_stream};
+use super::error::{RdbError, Result};
+use super::types::{COMMON_VERSION, EXPIRING_HASH, NEWEST_VERSION, PATH_HASH, Type, VALKEY_VERSION};
+use crate::model::Version;
+
+/// The bytes of the version and the checksum.
+const FOOTER: usize = 10;
+/// Describes the one type that can be skipped but not converted.
+pub(super) const REDIS_ARRAY: &str = "an array of Redis 8.8";
+
+/// Turns the number of a type and a value into a payload that Valkey takes. It gets the oldest version that
+/// has its type, because Valkey refuses the versions of Redis 7.4 and newer.
+pub(super) fn finish_payload(payload: &mut Vec<u8>, kind: Type) -> Result<()> {
+    let value = payload.get(1..).unwrap_or_default();
+    let converted = match kind {
+        Type::Native(_) => None,
+        Type::Stream(number) => convert_stream(value, number)?,
+        Type::RedisHash { is_packed, has_minimum } => Some(convert_hash(value, is_packed, has_minimum)?),
+        Type::RedisArray => return Err(cannot_convert(REDIS_ARRAY)),
+    };
+    if let Some(converted) = converted {
+        *payload = converted;
+    }
+    let version = match payload.first() {
+        Some(&EXPIRING_HASH) => VALKEY_VERSION,
+        Some(&PATH_HASH) => NEWEST_VERSION,
+        _ => COMMON_VERSION,
+    };
+    seal(payload, version);
+    Ok(())
+}
+
+fn seal(payload: &mut Vec<u8>, version: u16) {
+    payload.extend(version.to_le_bytes());
+    payload.extend(crc_fast::checksum(Crc64Redis, payload).to_le_bytes());
+}
+
+/// Converts the payload of a `FUNCTION RESTORE` that another server has accepted. Only its version differs.
+pub fn convert_libraries(foreign: &[u8]) -> Vec<u8> {
+    let mut payload = foreign.get(..foreign.len().saturating_sub(FOOTER)).unwrap_or_default().to_vec();
+    seal(&mut payload, COMMON_VERSION);
+    payload
+}
+
+fn cannot_convert(what: &str) -> RdbError {
+    RdbError::Unsupported(format!("the value is {what}, which Valkey cannot load"))
+}
+
+/// Converts the payload of a `RESTORE` that another server has accepted.
+///
+/// # Errors
+/// If Valkey has no such type, or the value is damaged.
+pub fn convert_payload(foreign: &[u8]) -> Result<Vec<u8>> {
+    let (value, [low, high, ..]) = foreign.split_last_chunk::<FOOTER>().ok_or(RdbError::Truncated)?;
+    let number = *value.first().ok_or(RdbError::Truncated)?;
+    let kind = Type::of(number, u16::from_le_bytes([*low, *high])).map_err(cannot_convert)?;
+    let mut payload = value.to_vec();
+    finish_payload(&mut payload, kind)?;
+    Ok(payload)
+}
+
+/// Describes a converted payload that not every supported release of Valkey loads, and returns the first
+/// one that does.
+pub fn first_release_with(payload: &[u8]) -> Option<(&'static str, Version)> {
+    match *payload.first()? {
+        EXPIRING_HASH => Some(("a hash with expiring fields", Version::EXPIRING_FIELDS)),
+        PATH_HASH => Some(("a path hash", Version::new(9, 2, 0))),
+        _ => None,
+    }
+}
+
+/// Whether a converted payload is a collection without elements. Redis before 7.0 could save such keys. A
+/// server skips them in a file, but `RESTORE` refuses them.
+pub fn is_empty_collection(payload: &[u8]) -> bool {
+    matches!(
+        payload,
+        // The number of the elements, or the size of an empty zipmap, intset, ziplist or listpack.
+        [1..=5 | 14 | 18, 0, ..] | [9, 2, ..] | [11, 8, ..] | [10 | 12 | 13, 11, ..] | [16 | 17 | 20, 7, ..]
+    )
+}

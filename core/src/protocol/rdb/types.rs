@@ -1,0 +1,58 @@
+//! The types of values. Redis and Valkey share those up to 21, and give the later numbers different meanings.
+
+/// The type of all values of modules. The id of the module's own type follows the key.
+pub(super) const MODULE: u8 = 7;
+/// The type of a hash whose fields do not expire.
+pub(super) const HASH: u8 = 4;
+/// The last type that Redis and Valkey have in common, which is that of a stream.
+pub(super) const LAST_COMMON: u8 = 21;
+/// The type of a hash with expiring fields in Valkey 9.0.
+pub(super) const EXPIRING_HASH: u8 = 22;
+/// The type of a path hash in Valkey 9.2: paths, each with its own fields and values.
+pub(super) const PATH_HASH: u8 = 23;
+
+/// The last RDB version that Redis and Valkey have in common.
+pub(super) const COMMON_VERSION: u16 = 11;
+/// The RDB version of Valkey 9.0. Valkey leaves the numbers from 12 to 79 to Redis.
+pub(super) const VALKEY_VERSION: u16 = 80;
+/// The RDB version of Valkey 9.2.
+pub(super) const NEWEST_VERSION: u16 = 81;
+
+/// The layout of a value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Type {
+    /// Valkey loads it as it is, under this number.
+    Native(u8),
+    /// A stream with this number. Those of Redis 8.6 (26) and 8.8 (27) have more parts than Valkey knows.
+    Stream(u8),
+    /// A hash with expiring fields, as Redis 7.4 stores it. Its release candidates wrote no `has_minimum`,
+    /// the earliest of the times.
+    RedisHash { is_packed: bool, has_minimum: bool },
+    /// A sparse array of Redis 8.8. It can only be skipped.
+    RedisArray,
+}
+
+impl Type {
+    /// Returns the type with this number in an RDB of this version. The error describes a type whose end
+    /// cannot be found.
+    pub(super) fn of(number: u8, version: u16) -> Result<Self, &'static str> {
+        let is_of_redis = version > COMMON_VERSION && version < VALKEY_VERSION;
+        match number {
+            15 | 19 | LAST_COMMON => Ok(Self::Stream(number)),
+            0..=5 | MODULE | 9..=20 => Ok(Self::Native(number)),
+            6 => Err("a value of a module in the format of the release candidates of Redis 4.0"),
+            EXPIRING_HASH if version >= VALKEY_VERSION => Ok(Self::Native(number)),
+            PATH_HASH if version >= NEWEST_VERSION => Ok(Self::Native(number)),
+            22..=25 if is_of_redis => {
+                Ok(Self::RedisHash { is_packed: matches!(number, 23 | 25), has_minimum: number >= 24 })
+            }
+            26 | 27 if is_of_redis => Ok(Self::Stream(number)),
+            28 if is_of_redis => Ok(Self::RedisArray),
+            29..=32 if is_of_redis => Err("a hash with a template of Redis 8.10"),
+            33..=36 if is_of_redis => {
+                Err("a compressed bitmap, a rate limiter or a set with expiring members of a newer Redis")
+            }
+            _ => Err("of an unknown type"),
+        }
+    }
+}

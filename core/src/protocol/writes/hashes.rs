@@ -1,0 +1,33 @@
+//! The commands for expiring fields of hashes.
+
+use super::effect::{Effect, Write};
+use super::words::{is_one_of, split_counted};
+use crate::model::Version;
+
+/// Reads an `HSETEX` or `HPEXPIREAT`. Redis also takes options after the fields, and Valkey does not.
+pub(super) fn parse_expiry<'a>(name: &[u8], words: &'a [&'a [u8]], target: Version) -> Write<'a> {
+    let sets_values = name == b"HSETEX";
+    let at = words.iter().enumerate().skip(2).find(|(_, word)| is_one_of(word, &["FIELDS"]));
+    let Some(([command, key, before @ ..], [keyword, count, rest @ ..])) =
+        at.map(|(at, _)| words.split_at(at))
+    else {
+        return Write::unchanged(words);
+    };
+    let Some((fields, after)) = split_counted(count, if sets_values { 2 } else { 1 }, rest) else {
+        return Write::unchanged(words);
+    };
+    let has_time = before.iter().chain(after).any(|word| is_one_of(word, &["EX", "PX", "EXAT", "PXAT"]));
+    // Redis 8 sends each `HINCRBYFLOAT` like this, whether or not a field expires.
+    if target < Version::EXPIRING_FIELDS && sets_values && !has_time {
+        let set = [&[&b"HSET"[..], key], fields].concat();
+        return Write { effect: Effect::Command(set.into()), lacking: None };
+    }
+    if target < Version::EXPIRING_FIELDS {
+        return Write::lacking("a command for expiring hash fields (Valkey 9.0)", Effect::Impossible(key));
+    }
+    if after.is_empty() {
+        return Write::unchanged(words);
+    }
+    let ordered = [&[*command, key], before, after, &[keyword, count], fields].concat();
+    Write::lacking("options after FIELDS", Effect::Command(ordered.into()))
+}

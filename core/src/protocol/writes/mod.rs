@@ -1,0 +1,81 @@
+//! Says how a command of a replication stream is repeated by a client of a Valkey cluster.
+//!
+//! A stream has only commands that have changed something, without scripts, and since Redis 7.0 with absolute times. Their
+//! conditions have held, so they can be dropped. Which words are keys is not known here: a server is asked.
+
+mod effect;
+mod hashes;
+mod streams;
+mod words;
+
+pub use effect::{Effect, EntryDeletion, References, Words, Write};
+use words::split_counted;
+pub use words::{is_one_of, parse_number};
+
+use crate::model::Version;
+
+impl<'a> Write<'a> {
+    /// Reads a command for targets of this version. `name` is its first word in upper case.
+    pub fn parse(name: &[u8], words: &'a [&'a [u8]], target: Version) -> Self {
+        let effect = match (name, words.get(1..).unwrap_or_default()) {
+            (b"" | b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" | b"SCRIPT" | b"XIDMPRECORD", _) => {
+                Effect::Nothing
+            }
+            (b"MULTI", _) => Effect::Begin,
+            (b"EXEC", _) => Effect::Commit,
+            (b"SELECT", [number]) => match parse_number(number) {
+                Some(database) => Effect::Select(database),
+                None => Effect::Command(words.into()),
+            },
+            (b"FUNCTION", _) => Effect::Libraries(words),
+            (b"FLUSHDB", _) => Effect::FlushDatabase,
+            (b"FLUSHALL", _) => Effect::FlushAll,
+            (b"DEL", keys) => Effect::PerKey(keys.iter().map(|key| vec![&b"DEL"[..], key]).collect()),
+            (b"UNLINK", keys) => Effect::PerKey(keys.iter().map(|key| vec![&b"UNLINK"[..], key]).collect()),
+            (b"MSET" | b"MSETNX", pairs) => set_each(pairs, &[]),
+            (b"MSETEX", [count, rest @ ..]) => match split_counted(count, 2, rest) {
+                Some((pairs, options)) => set_each(pairs, options),
+                None => Effect::Command(words.into()),
+            },
+            (b"RESTORE" | b"RESTORE-ASKING", [key, expiry, payload, options @ ..]) => {
+                Effect::Restore { key, expiry, payload, options }
+            }
+            (b"SET", [_, _, _, ..]) => return set_without_comparison(words),
+            (b"HSETEX" | b"HPEXPIREAT", _) => return hashes::parse_expiry(name, words, target),
+            (b"XADD" | b"XTRIM", [_, _, ..]) => return streams::parse_trimming(words),
+            (b"XACKDEL" | b"XDELEX", _) => return streams::parse_deletion(name, words),
+            (b"DELEX", [key, ..]) => return Self::lacking("DELEX", Effect::PerKey(vec![vec![b"DEL", key]])),
+            (b"XNACK", [key, ..]) => return Self::lacking("XNACK", Effect::Impossible(key)),
+            // Valkey does not remember the ids of producers.
+            (b"XCFGSET", _) => return Self::lacking("XCFGSET", Effect::Nothing),
+            (b"BITOP", [operation, key, ..]) if !is_one_of(operation, &["AND", "OR", "XOR", "NOT"]) => {
+                return Self::lacking("BITOP with DIFF, DIFF1, ANDOR or ONE", Effect::Impossible(key));
+            }
+            _ => Effect::Command(words.into()),
+        };
+        Self { effect, lacking: None }
+    }
+}
+
+/// Returns one `SET` for each key and value.
+fn set_each<'a>(pairs: &[&'a [u8]], options: &[&'a [u8]]) -> Effect<'a> {
+    // What is left is `KEEPTTL`, or a unit and a time.
+    let expiry: Words<'a> =
+        options.iter().copied().filter(|word| !is_one_of(word, &["NX", "XX"])).take(2).collect();
+    let set = |pair: &[&'a [u8]; 2]| [&[&b"SET"[..]], &pair[..], &expiry].concat();
+    Effect::PerKey(pairs.as_chunks::<2>().0.iter().map(set).collect())
+}
+
+/// Drops the comparison of a `SET` with the former value. Valkey has only `IFEQ`.
+fn set_without_comparison<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
+    let is_comparison = |word: &[u8]| is_one_of(word, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]);
+    let Some((at, option)) = words.iter().enumerate().skip(3).find(|(_, word)| is_comparison(word)) else {
+        return Write::unchanged(words);
+    };
+    let kept = words.iter().take(at).chain(words.iter().skip(at + 2)).copied().collect();
+    let lacking = if is_one_of(option, &["IFEQ"]) { None } else { Some("SET with IFNE, IFDEQ or IFDNE") };
+    Write { effect: Effect::Command(kept), lacking }
+}
+
+#[cfg(test)]
+mod tests;

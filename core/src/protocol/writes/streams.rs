@@ -1,0 +1,70 @@
+//! The commands for streams that Valkey does not take from a client as they are.
+
+use super::effect::{Effect, EntryDeletion, References, Write};
+use super::words::{is_one_of, split_counted};
+
+fn parse_references(word: &[u8]) -> Option<References> {
+    let all = [("KEEPREF", References::Keep), ("DELREF", References::Delete), ("ACKED", References::Respect)];
+    all.into_iter().find(|(name, _)| is_one_of(word, &[name])).map(|(_, references)| references)
+}
+
+/// Reads an `XADD` or `XTRIM`, and drops the options that Valkey does not take.
+pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
+    let [command, key, options @ ..] = words else { return Write::unchanged(words) };
+    let (mut kept, mut rest) = (vec![*command, key], options);
+    let (mut lacking, mut references, mut trims) = (None, References::Keep, false);
+    loop {
+        let length = match rest {
+            [word, ..] if is_one_of(word, &["NOMKSTREAM"]) => {
+                kept.push(word);
+                1
+            }
+            [word, next, ..] if is_one_of(word, &["MAXLEN", "MINID"]) => {
+                let length = if is_one_of(next, &["=", "~"]) { 3 } else { 2 };
+                kept.extend(rest.iter().take(length));
+                trims = true;
+                length
+            }
+            // The source has made the trimming exact, and only a primary may combine that with a limit.
+            [word, ..] if is_one_of(word, &["LIMIT"]) => 2,
+            [word, ..] if is_one_of(word, &["IDMP", "IDMPAUTO"]) => {
+                lacking = Some("XADD with IDMP or IDMPAUTO");
+                if is_one_of(word, &["IDMP"]) { 3 } else { 2 }
+            }
+            [word, ..] => {
+                let Some(chosen) = parse_references(word) else { break };
+                (references, lacking) = (chosen, Some("trimming with KEEPREF, DELREF or ACKED"));
+                1
+            }
+            [] => break,
+        };
+        rest = rest.get(length..).unwrap_or_default();
+    }
+    if trims && references != References::Keep {
+        return Write::lacking("trimming with DELREF or ACKED", Effect::Impossible(key));
+    }
+    kept.extend(rest);
+    Write { effect: Effect::Command(kept.into()), lacking }
+}
+
+/// Reads an `XACKDEL` or `XDELEX`.
+pub(super) fn parse_deletion<'a>(name: &[u8], words: &'a [&'a [u8]]) -> Write<'a> {
+    let (lacking, key, group, mut rest) = match (name, words) {
+        (b"XACKDEL", [_, key, group, rest @ ..]) => ("XACKDEL", *key, Some(*group), rest),
+        (b"XDELEX", [_, key, rest @ ..]) => ("XDELEX", *key, None, rest),
+        _ => return Write::unchanged(words),
+    };
+    let mut deletion = EntryDeletion { key, group, references: References::Keep, ids: &[] };
+    while let [word, after @ ..] = rest {
+        if let Some(references) = parse_references(word) {
+            (deletion.references, rest) = (references, after);
+            continue;
+        }
+        let list = after.split_first().filter(|_| is_one_of(word, &["IDS"]));
+        let Some(split) = list.and_then(|(count, after)| split_counted(count, 1, after)) else {
+            return Write::lacking(lacking, Effect::Impossible(key));
+        };
+        (deletion.ids, rest) = split;
+    }
+    Write::lacking(lacking, Effect::DeleteEntries(deletion))
+}

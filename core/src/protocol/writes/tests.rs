@@ -1,0 +1,58 @@
+//! Tests commands as Redis 8.8 and Valkey 9.1 send them to a replica.
+
+use super::*;
+
+/// Returns the commands that repeat a write, and what Valkey lacks of it.
+fn repeated(command: &str, major: u16) -> (String, bool) {
+    let words: Words<'_> = command.split(' ').map(str::as_bytes).collect();
+    let write = Write::parse(&words[0].to_ascii_uppercase(), &words, Version::new(major, 1, 0));
+    let text = |words: &[&[u8]]| String::from_utf8(words.join(&b' ')).unwrap();
+    let commands = match write.effect {
+        Effect::Command(words) => text(&words),
+        Effect::PerKey(all) => all.iter().map(|words| text(words)).collect::<Vec<_>>().join("; "),
+        Effect::DeleteEntries(deletion) => format!("{:?} {}", deletion.references, text(deletion.ids)),
+        Effect::Impossible(key) => format!("impossible for {}", text(&[key])),
+        other => format!("{other:?}"),
+    };
+    (commands, write.lacking.is_some())
+}
+
+#[test]
+fn commands_that_valkey_has_lose_only_their_conditions() {
+    for (command, expected) in [
+        ("MSETEX 2 a 1 b 2 NX PXAT 5", "SET a 1 PXAT 5; SET b 2 PXAT 5"),
+        ("msetex 1 NX XX KEEPTTL", "SET NX XX KEEPTTL"),
+        ("MSETNX a 1 b 2", "SET a 1; SET b 2"),
+        ("unlink a b", "UNLINK a; UNLINK b"),
+        ("SET IFNE IFEQ ifeq IFNE KEEPTTL", "SET IFNE IFEQ KEEPTTL"),
+        (
+            "XADD s NOMKSTREAM MAXLEN = 5 LIMIT 9 1-1 LIMIT ACKED",
+            "XADD s NOMKSTREAM MAXLEN = 5 1-1 LIMIT ACKED",
+        ),
+        ("HSETEX FIELDS KEEPTTL FIELDS 1 a 2.5", "HSETEX FIELDS KEEPTTL FIELDS 1 a 2.5"),
+    ] {
+        assert_eq!(repeated(command, 9), (expected.to_owned(), false));
+    }
+    assert_eq!(repeated("HSETEX h KEEPTTL FIELDS 1 PX 2.5", 8), ("HSET h PX 2.5".to_owned(), false));
+}
+
+#[test]
+fn what_only_redis_has_is_named_and_converted_if_possible() {
+    for (command, expected) in [
+        ("DELEX a", "DEL a"),
+        ("SET a 4 IFDNE 00", "SET a 4"),
+        ("XADD s IDMPAUTO p 1-1 a 2", "XADD s 1-1 a 2"),
+        ("XADD s ACKED IDMP p i 1-1 a 2", "XADD s 1-1 a 2"),
+        ("XTRIM s MAXLEN 5 KEEPREF", "XTRIM s MAXLEN 5"),
+        ("XTRIM s MINID 5 DELREF", "impossible for s"),
+        ("HSETEX h FIELDS 1 q 1 PXAT 5", "HSETEX h PXAT 5 FIELDS 1 q 1"),
+        ("HPEXPIREAT h 5 FIELDS 1 c GT", "HPEXPIREAT h 5 GT FIELDS 1 c"),
+        ("XACKDEL s g IDS 2 1-1 2-1 ACKED", "Respect 1-1 2-1"),
+        ("XDELEX s DELREF IDS 1 1-1", "Delete 1-1"),
+        ("XDELEX s IDS 99999999999999999 1-1", "impossible for s"),
+        ("BITOP DIFF x a b", "impossible for x"),
+    ] {
+        assert_eq!(repeated(command, 9), (expected.to_owned(), true));
+    }
+    assert_eq!(repeated("HPEXPIREAT h 5 FIELDS 1 c", 8), ("impossible for h".to_owned(), true));
+}

@@ -1,0 +1,26 @@
+# refused with: the name of the storage account
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: accepted
+  namespace: default
+spec:
+  shards: 3
+  restore:
+    serviceAccountName: loader
+    rdb:
+      files: [dump.rdb]
+      storage: {azure: {secretName: s, account: shop, container: backups}}
+---
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: refused
+  namespace: default
+spec:
+  shards: 3
+  restore:
+    serviceAccountName: loader
+    rdb:
+      files: [dump.rdb]
+      storage: {azure: {secretName: s, account: shop.blob.example, container: backups}}

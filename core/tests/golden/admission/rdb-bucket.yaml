@@ -1,0 +1,26 @@
+# refused with: put a folder into storage.path
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: accepted
+  namespace: default
+spec:
+  shards: 3
+  restore:
+    serviceAccountName: loader
+    rdb:
+      files: [dump.rdb]
+      storage: {s3: {secretName: s, bucket: Old_backups.1}}
+---
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: refused
+  namespace: default
+spec:
+  shards: 3
+  restore:
+    serviceAccountName: loader
+    rdb:
+      files: [dump.rdb]
+      storage: {s3: {secretName: s, bucket: backups/prod}}

@@ -1,0 +1,26 @@
+# refused with: needs the algorithm aws:kms
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: accepted
+  namespace: default
+spec:
+  shards: 3
+  restore:
+    serviceAccountName: loader
+    rdb:
+      files: [dump.rdb]
+      storage: {s3: {secretName: s, bucket: b, serverSideEncryption: {kmsKeyId: alias/backups}}}
+---
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata:
+  name: refused
+  namespace: default
+spec:
+  shards: 3
+  restore:
+    serviceAccountName: loader
+    rdb:
+      files: [dump.rdb]
+      storage: {s3: {secretName: s, bucket: b, serverSideEncryption: {kmsKeyId: alias/backups, algorithm: AES256}}}

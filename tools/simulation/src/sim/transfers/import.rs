@@ -1,0 +1,60 @@
+//! Simulates an import and a load of RDB files. Their source has the data of the newest backup.
+
+use valkey_cluster_operator::model::PodUid;
+use valkey_cluster_operator::model::transfer::{
+    Follow, ImportReport, Task, TransferPhase, TransferProgress, TransferResult, TransferState,
+};
+
+use crate::sim::world::World;
+
+impl World {
+    /// Returns what the annotation of a new Pod says.
+    pub(super) fn follow_of_new_pod(&self, task: &Task) -> Follow {
+        let restore = self.resource.desired.restore.as_ref().filter(|_| task.following.is_some());
+        restore.map_or(Follow::Off, |restore| restore.follow)
+    }
+
+    /// Changes that annotation, or returns why the step is stale.
+    pub(crate) fn tell_import(&mut self, uid: &PodUid, follow: Follow) -> Result<(), String> {
+        let pod = self.transfers.pods.restore.as_mut().filter(|pod| pod.uid == *uid);
+        pod.ok_or("the Pod of the import is another one")?.follow = follow;
+        Ok(())
+    }
+
+    /// Lets a running import report that it follows. Returns `false` if there is none, or if it cuts over.
+    pub(super) fn import_goes_on(&mut self) -> bool {
+        let is_written = self.transfers.is_source_written;
+        let Some(pod) = &mut self.transfers.pods.restore else { return false };
+        let (TransferState::Running(progress), Some(findings)) =
+            (&mut pod.state, pod.task.as_ref().and_then(|task| task.following.clone()))
+        else {
+            return false;
+        };
+        let refusal = match pod.follow {
+            Follow::On => None,
+            Follow::Off if is_written => Some("the source is still being written to".to_owned()),
+            Follow::Off | Follow::ForcedOff => return false,
+        };
+        let import = Some(ImportReport { findings, refusal, ..ImportReport::default() });
+        let reported = TransferProgress {
+            phase: TransferPhase::Following,
+            lag_bytes: Some(0),
+            import,
+            done: 0,
+            total: 0,
+        };
+        if std::mem::replace(progress, reported.clone()) != reported {
+            self.wake();
+        }
+        true
+    }
+
+    /// Loads the data. It is a violation if the source has writers, whose next writes would be left behind.
+    pub(super) fn load_other_data(&mut self, task: &Task) -> Result<TransferResult, String> {
+        let result = self.restore(task, &self.choice_of_user(), false)?;
+        if self.transfers.is_source_written && matches!(result, TransferResult::Loaded(_)) {
+            self.watch.broken(self.now, "an import ends while its source is being written to".to_owned());
+        }
+        Ok(result)
+    }
+}

@@ -1,0 +1,75 @@
+//! Repeats a command whose keys are in several slots, which no node of a cluster runs.
+//!
+//! Its keys are copied into one slot, where it runs, and then they are copied back. That takes as long as
+//! the keys are large.
+
+use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::protocol::writes::{Words, is_one_of};
+
+use crate::error::Result;
+use crate::load::Writer;
+use crate::node::Value;
+
+/// The start of the names of the copies. They exist only while the cluster is closed.
+const COPY: &str = "{valkey-operator:import}:";
+
+/// Runs a command that has its keys in these places among its words.
+pub(super) fn repeat_across_slots(
+    words: &[&[u8]],
+    places: &[usize],
+    database: u64,
+    writer: &mut Writer<'_>,
+) -> Result<()> {
+    let mut call = |key: &[u8], words: &[&[u8]]| writer.call(slot_of(key), database, words);
+    if let Some((from, pop, to, push)) = as_list_move(words) {
+        let Value::Text(element) = call(from, &[pop, from])? else { return Ok(()) };
+        return call(to, &[push, to, &element]).map(drop);
+    }
+    let mut keys: Words<'_> = places.iter().filter_map(|at| words.get(*at).copied()).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    let copies: Vec<Vec<u8>> = keys.iter().map(|key| [COPY.as_bytes(), key].concat()).collect();
+    let mut renamed = words.to_vec();
+    for (key, copy) in keys.iter().zip(&copies) {
+        copy_key(key, copy, &mut call)?;
+        for (at, word) in renamed.iter_mut().enumerate() {
+            if places.contains(&at) && word == key {
+                *word = copy;
+            }
+        }
+    }
+    call(COPY.as_bytes(), &renamed).map_err(|error| error.reworded(|why| why.replace(COPY, "")))?;
+    for (key, copy) in keys.iter().zip(&copies) {
+        copy_key(copy, key, &mut call)?;
+        call(copy, &[b"UNLINK", copy])?;
+    }
+    Ok(())
+}
+
+/// The list to take an element from and the command for that, and the same for the list that gets it.
+type ListMove<'a> = (&'a [u8], &'static [u8], &'a [u8], &'static [u8]);
+
+/// Recognises the commands of reliable queues, which are frequent and have long lists.
+fn as_list_move<'a>(words: &[&'a [u8]]) -> Option<ListMove<'a>> {
+    match words {
+        [name, from, to] if is_one_of(name, &["RPOPLPUSH"]) => Some((from, b"RPOP", to, b"LPUSH")),
+        [name, from, to, taken_at, added_at] if is_one_of(name, &["LMOVE"]) => {
+            let pop = if is_one_of(taken_at, &["LEFT"]) { b"LPOP" } else { b"RPOP" };
+            let push = if is_one_of(added_at, &["LEFT"]) { b"LPUSH" } else { b"RPUSH" };
+            Some((from, pop, to, push))
+        }
+        _ => None,
+    }
+}
+
+/// Gives `to` the value and the expiry of `from`, or deletes it if there is no such key.
+fn copy_key(from: &[u8], to: &[u8], call: &mut impl FnMut(&[u8], &[&[u8]]) -> Result<Value>) -> Result<()> {
+    let Value::Text(payload) = call(from, &[b"DUMP", from])? else {
+        return call(to, &[b"UNLINK", to]).map(drop);
+    };
+    let expiry = match call(from, &[b"PEXPIRETIME", from])? {
+        Value::Number(ms) if ms > 0 => ms.to_string(),
+        _ => "0".to_owned(),
+    };
+    call(to, &[b"RESTORE", to, expiry.as_bytes(), &payload, b"ABSTTL", b"REPLACE"]).map(drop)
+}

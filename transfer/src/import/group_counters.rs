@@ -1,0 +1,67 @@
+//! Corrects how many entries the consumer groups of streams have read.
+//!
+//! Redis 7.0 tells a replica about an `XREADGROUP` only by `XCLAIM`, which leaves that counter behind. After
+//! the cut-over, `XINFO GROUPS` would show a wrong `lag` to whatever scales the consumers.
+
+use std::collections::BTreeSet;
+
+use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::protocol::writes::is_one_of;
+
+use crate::error::Result;
+use crate::load::{Writer, count_entries_after, field_of};
+use crate::node::Value;
+
+/// The database, stream and name of each group whose counter is behind.
+#[derive(Default)]
+pub(super) struct GroupCounters(BTreeSet<(u64, Vec<u8>, Vec<u8>)>);
+
+impl GroupCounters {
+    /// Notes a command that was sent to this database. `name` is its first word in upper case.
+    pub(super) fn note(&mut self, name: &[u8], words: &[&[u8]], database: u64) {
+        match (name, words) {
+            (b"XCLAIM", [_, key, group, _, _, id, .., option, last])
+                if is_one_of(option, &["LASTID"]) && id == last =>
+            {
+                self.0.insert((database, key.to_vec(), group.to_vec()));
+            }
+            (b"XGROUP", [_, action, key, group, ..]) if is_one_of(action, &["SETID", "DESTROY"]) => {
+                self.0.remove(&(database, key.to_vec(), group.to_vec()));
+            }
+            (b"DEL" | b"UNLINK", [_, keys @ ..]) if !self.0.is_empty() => {
+                for key in keys {
+                    let groups = (database, key.to_vec(), Vec::new())
+                        ..(database, [key, &b"\0"[..]].concat(), Vec::new());
+                    self.0.extract_if(groups, |_| true).for_each(drop);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Sets each counter to the entries that were ever added, less those that the group has not read.
+    pub(super) fn correct(self, writer: &mut Writer<'_>) -> Result<()> {
+        for (database, key, group) in self.0 {
+            let slot = slot_of(&key);
+            if writer.call(slot, database, &[&b"TYPE"[..], &key])?.text() != "stream" {
+                continue;
+            }
+            let stream = writer.call(slot, database, &[&b"XINFO"[..], b"STREAM", &key])?;
+            let groups = writer.call(slot, database, &[&b"XINFO"[..], b"GROUPS", &key])?;
+            let is_meant =
+                |other: &&Value| matches!(field_of(other, "name"), Value::Text(name) if *name == group);
+            let (Value::Number(added), Some(found)) =
+                (field_of(&stream, "entries-added"), groups.items().iter().find(is_meant))
+            else {
+                continue;
+            };
+            let last = field_of(found, "last-delivered-id").text();
+            let read =
+                (added - count_entries_after((slot, database), &key, last.clone(), writer)?).to_string();
+            let words =
+                [&b"XGROUP"[..], b"SETID", &key, &group, last.as_bytes(), b"ENTRIESREAD", read.as_bytes()];
+            writer.send(slot, database, &words)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,119 @@
+//! What the stream of one source and its supervisor tell each other.
+
+use std::net::{Shutdown, TcpStream};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::Instant;
+
+use crate::error::Result;
+use crate::node::Connection;
+use crate::parallel::locked;
+
+/// The shared state of one stream. Offsets are those of the replication stream of its source.
+pub(super) struct Lane {
+    /// The offset up to which the targets have all writes; `None` until they have the snapshot.
+    applied: Mutex<Option<u64>>,
+    /// The offset after the last write of an application, and when it was seen.
+    last_write: Mutex<(u64, Instant)>,
+    /// No command at or after this offset is applied.
+    limit: AtomicU64,
+    /// Whether a cut-over is waiting for the writers to stop.
+    pub(super) is_cutting: AtomicBool,
+    /// Whether the source is shutting down, and would wait for the import if that were connected.
+    is_unwelcome: AtomicBool,
+    is_connected: AtomicBool,
+    has_ended: AtomicBool,
+    socket: Mutex<Option<TcpStream>>,
+}
+
+impl Lane {
+    /// Nothing is known about the writes before this moment, so there may just have been one.
+    pub(super) fn new() -> Self {
+        Self {
+            applied: Mutex::new(None),
+            last_write: Mutex::new((0, Instant::now())),
+            limit: AtomicU64::new(u64::MAX),
+            is_cutting: AtomicBool::new(false),
+            is_unwelcome: AtomicBool::new(false),
+            is_connected: AtomicBool::new(true),
+            has_ended: AtomicBool::new(false),
+            socket: Mutex::new(None),
+        }
+    }
+
+    pub(super) fn applied(&self) -> Option<u64> {
+        *locked(&self.applied)
+    }
+
+    pub(super) fn note_applied(&self, offset: u64) {
+        *locked(&self.applied) = Some(offset);
+    }
+
+    pub(super) fn last_write(&self) -> (u64, Instant) {
+        *locked(&self.last_write)
+    }
+
+    pub(super) fn note_write(&self, offset: u64) {
+        *locked(&self.last_write) = (offset, Instant::now());
+    }
+
+    /// Makes the stream wait once it has reached this offset.
+    pub(super) fn hold_at(&self, offset: u64) {
+        self.limit.store(offset, SeqCst);
+    }
+
+    pub(super) fn release(&self) {
+        self.hold_at(u64::MAX);
+    }
+
+    pub(super) fn is_held_at(&self, offset: u64) -> bool {
+        offset >= self.limit.load(SeqCst)
+    }
+
+    /// Remembers the connection to the source, so that the supervisor can close it.
+    pub(super) fn remember_link(&self, link: &Connection) -> Result<()> {
+        *locked(&self.socket) = Some(link.handle()?);
+        if self.has_ended() {
+            self.disconnect();
+        }
+        Ok(())
+    }
+
+    /// Notes whether the source sends its writes to the stream.
+    pub(super) fn set_connected(&self, is_connected: bool) {
+        self.is_connected.store(is_connected, SeqCst);
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.is_connected.load(SeqCst)
+    }
+
+    /// Keeps the stream away from a source that shuts down, or lets it return.
+    pub(super) fn set_unwelcome(&self, is_unwelcome: bool) {
+        self.is_unwelcome.store(is_unwelcome, SeqCst);
+        if is_unwelcome {
+            self.disconnect();
+        }
+    }
+
+    pub(super) fn is_unwelcome(&self) -> bool {
+        self.is_unwelcome.load(SeqCst)
+    }
+
+    /// Ends the stream where it is, also while it waits for a silent source.
+    pub(super) fn end(&self) {
+        self.has_ended.store(true, SeqCst);
+        self.disconnect();
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(SeqCst)
+    }
+
+    fn disconnect(&self) {
+        if let Some(socket) = locked(&self.socket).take() {
+            // It fails only if the source has closed the connection already.
+            drop(socket.shutdown(Shutdown::Both));
+        }
+    }
+}

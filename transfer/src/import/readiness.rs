@@ -1,0 +1,71 @@
+//! Counts the writes of a source that would fail on a cluster. Only names of commands and keys are kept.
+
+use std::sync::Mutex;
+
+use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::model::transfer::Findings;
+use valkey_cluster_core::protocol::rdb::quoted_key;
+
+use crate::parallel::locked;
+
+/// Watches the writes of one stream.
+pub(super) struct ReadinessCounter<'a> {
+    findings: &'a Mutex<Findings>,
+    transaction: Option<Transaction>,
+}
+
+/// The writes since a `MULTI`.
+#[derive(Default)]
+struct Transaction {
+    /// The slot of its first write, and a description of that write.
+    first: Option<(u16, String)>,
+    /// A description of the first write to another slot.
+    other: Option<String>,
+    /// Whether it does more than delete. A server also puts the expiry of unrelated keys into a transaction.
+    has_update: bool,
+}
+
+impl<'a> ReadinessCounter<'a> {
+    pub(super) fn new(findings: &'a Mutex<Findings>) -> Self {
+        Self { findings, transaction: None }
+    }
+
+    pub(super) fn begin(&mut self) {
+        self.transaction = Some(Transaction::default());
+    }
+
+    pub(super) fn commit(&mut self) {
+        if let Some(Transaction { first: Some((_, first)), other: Some(other), has_update: true }) =
+            self.transaction.take()
+        {
+            let report = &mut locked(self.findings).readiness;
+            report.cross_slot_transactions += 1;
+            report.add_example(format!("a transaction or script with {first} and {other} (CROSSSLOT)"));
+        }
+    }
+
+    /// Notes a command with these keys. `lacking` is what Valkey does not have of it.
+    pub(super) fn note(&mut self, name: &[u8], keys: &[&[u8]], lacking: Option<&str>) {
+        let [key, others @ ..] = keys else { return };
+        let (slot, describe) = (slot_of(key), || format!("{} {}", name.escape_ascii(), quoted_key(key)));
+        if let Some(lacking) = lacking {
+            let report = &mut locked(self.findings).readiness;
+            report.unsupported_commands += 1;
+            report.add_example(format!("{lacking} on {} (not in Valkey)", quoted_key(key)));
+        }
+        if let Some(other) = others.iter().find(|other| slot_of(other) != slot) {
+            let report = &mut locked(self.findings).readiness;
+            report.cross_slot_commands += 1;
+            report.add_example(format!("{} {} (CROSSSLOT)", describe(), quoted_key(other)));
+        }
+        let Some(transaction) = &mut self.transaction else { return };
+        transaction.has_update |= !matches!(name, b"DEL" | b"UNLINK");
+        match &transaction.first {
+            None => transaction.first = Some((slot, describe())),
+            Some((first, _)) if *first != slot && transaction.other.is_none() => {
+                transaction.other = Some(describe());
+            }
+            Some(_) => {}
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Repeats the writes of one imported source, which need not have been made for a cluster or for Valkey.
+
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::protocol::rdb::quoted_key;
+use valkey_cluster_core::protocol::writes::{Effect, Write, is_one_of, parse_number};
+
+use super::across_slots::repeat_across_slots;
+use super::group_counters::GroupCounters;
+use super::readiness::ReadinessCounter;
+use crate::error::{Error, Result};
+use crate::load::{CommandKeys, Routed, Router, Writer};
+use crate::node::Value;
+
+/// How far the clock of a source may be ahead of this one, in milliseconds.
+const CLOCK_SKEW_MS: i64 = 2000;
+/// The time of expiry of a key or a field that does not exist.
+const MISSING: i64 = -2;
+const LEAVE_OUT: &str = "change the application, or list the key in spec.restore.excludeKeys";
+
+pub(super) struct Repeater<'a> {
+    pub(super) router: Router<'a>,
+    /// What the source knows about commands. It is asked only about those that the targets lack.
+    pub(super) source_commands: CommandKeys<'a>,
+    pub(super) readiness: ReadinessCounter<'a>,
+    pub(super) groups: GroupCounters,
+    /// Whether a cut-over is waiting for the writers to stop.
+    pub(super) is_cutting: &'a AtomicBool,
+}
+
+impl Repeater<'_> {
+    /// Repeats a command, and returns whether it may be the write of an application to the imported keys.
+    pub(super) fn repeat(&mut self, words: &[&[u8]], writer: &mut Writer<'_>) -> Result<bool> {
+        let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
+        self.check_databases(&name, words)?;
+        let write = self.router.parse(&name, words);
+        match write.effect {
+            Effect::Begin => self.readiness.begin(),
+            Effect::Commit => self.readiness.commit(),
+            _ => {}
+        }
+        let is_for_all_databases =
+            matches!(write.effect, Effect::Select(_) | Effect::Libraries(_) | Effect::FlushAll);
+        match self.router.selection.target_of(self.router.database) {
+            _ if is_for_all_databases => {
+                self.router.apply(&write, &[], writer)?;
+                Ok(!matches!(write.effect, Effect::Select(_)))
+            }
+            Some(database) if name != b"SWAPDB" => self.repeat_in(database, (&name, words), &write, writer),
+            _ => Ok(false),
+        }
+    }
+
+    /// Repeats a write to a database that is loaded into this one.
+    fn repeat_in(
+        &mut self,
+        database: u64,
+        (name, words): (&[u8], &[&[u8]]),
+        write: &Write<'_>,
+        writer: &mut Writer<'_>,
+    ) -> Result<bool> {
+        let Some(keys) = self.router.keys_of(write)? else {
+            return self.skip_unknown(name, words).map(|()| false);
+        };
+        let (taken, left_out): (Vec<&[u8]>, Vec<&[u8]>) = keys.iter().partition(|key| self.is_taken(key));
+        match (taken.first(), left_out.first()) {
+            (None, Some(_)) => return Ok(false),
+            (Some(taken), Some(left_out)) if !matches!(write.effect, Effect::PerKey(_)) => {
+                return Err(Error::Refused(format!(
+                    "{} has used both {} and {}, which is left out; change spec.restore.excludeKeys so that it has both \
+                     or neither",
+                    name.escape_ascii(),
+                    quoted_key(taken),
+                    quoted_key(left_out)
+                )));
+            }
+            _ => {}
+        }
+        self.readiness.note(name, &taken, write.lacking);
+        self.groups.note(name, words, database);
+        let is_of_application = match write.effect {
+            Effect::Nothing | Effect::Begin | Effect::Commit => false,
+            // A reader has updated the cached count of a HyperLogLog.
+            _ if name == b"PFCOUNT" => false,
+            _ => !self.is_expiry(name, words, database, writer)?,
+        };
+        let routed = self.router.apply(write, &keys, writer).map_err(|error| match write.effect {
+            Effect::Impossible(_) => error.reworded(|why| format!("{why}; {LEAVE_OUT}")),
+            _ => error,
+        })?;
+        match (routed, &write.effect) {
+            (Routed::AcrossSlots, Effect::Command(words)) => {
+                let places = self.router.commands.places_of(words, &keys)?;
+                repeat_across_slots(words, &places, database, writer)?;
+            }
+            (Routed::Keyless, _) => {
+                return Err(Error::Refused(format!(
+                    "{} has no key, so no shard can repeat it; do not send it while the import follows",
+                    name.escape_ascii()
+                )));
+            }
+            _ => {}
+        }
+        Ok(is_of_application)
+    }
+
+    fn is_taken(&self, key: &[u8]) -> bool {
+        self.router.selection.place_of(self.router.database, key).is_some()
+    }
+
+    /// Passes over a command that the targets lack, if all of its keys are left out.
+    fn skip_unknown(&mut self, name: &[u8], words: &[&[u8]]) -> Result<()> {
+        let remedy = match self.source_commands.keys_of(words) {
+            Ok(Some(keys)) if !keys.is_empty() => match keys.iter().find(|key| self.is_taken(key)) {
+                Some(key) => format!("it has changed {}, so {LEAVE_OUT}", quoted_key(key)),
+                None => return Ok(()),
+            },
+            Ok(_) => "do not send it while the import follows".to_owned(),
+            Err(Error::Refused(_)) => {
+                format!("{LEAVE_OUT} and give the user at the source the permission +command")
+            }
+            Err(error) => return Err(error),
+        };
+        Err(self.router.unknown_command(name).reworded(|why| format!("{why}; {remedy}")))
+    }
+
+    /// Interrupts the import after a command that moves keys in a way that only a new snapshot shows.
+    fn check_databases(&self, name: &[u8], words: &[&[u8]]) -> Result<()> {
+        let (selection, selected) = (&self.router.selection, Some(self.router.database));
+        let keeps_numbers = selection.screen.is_none_or(|screen| screen.filter.databases.is_empty());
+        let (first, second, can_be_repeated) = match (name, words) {
+            (b"RESTORE-ASKING", _) => (selected, selected, false),
+            (b"SWAPDB", [_, first, second]) => (parse_number(first), parse_number(second), false),
+            (b"MOVE", [_, _, to, ..]) => (selected, parse_number(to), keeps_numbers),
+            (b"COPY", [_, from, to, options @ ..]) => {
+                let Some(at) = options.iter().rposition(|word| is_one_of(word, &["DB"])) else {
+                    return Ok(());
+                };
+                let other = options.get(at + 1).and_then(|number| parse_number(number));
+                (selected, other, keeps_numbers && slot_of(from) == slot_of(to))
+            }
+            _ => return Ok(()),
+        };
+        let is_loaded =
+            |database: Option<u64>| database.is_none_or(|number| selection.target_of(number).is_some());
+        if can_be_repeated || !(is_loaded(first) || is_loaded(second)) {
+            return Ok(());
+        }
+        Err(Error::Interrupted(format!(
+            "the source has run {}, which cannot be repeated",
+            name.escape_ascii()
+        )))
+    }
+
+    /// Whether the source deletes a key or a field because its time has passed, which goes on without writers.
+    /// That takes a question to a target, so it is asked only while a cut-over waits.
+    fn is_expiry(
+        &self,
+        name: &[u8],
+        words: &[&[u8]],
+        database: u64,
+        writer: &mut Writer<'_>,
+    ) -> Result<bool> {
+        if !self.is_cutting.load(SeqCst) {
+            return Ok(false);
+        }
+        let times = match (name, words) {
+            (b"DEL" | b"UNLINK", [_, key]) => {
+                Value::List(vec![writer.call(slot_of(key), database, &[b"PEXPIRETIME", *key])?])
+            }
+            (b"HDEL", [_, key, field, ..]) if self.router.has_expiring_fields() => {
+                writer.call(slot_of(key), database, &[b"HPEXPIRETIME", *key, b"FIELDS", b"1", field])?
+            }
+            _ => return Ok(false),
+        };
+        let now = jiff::Timestamp::now().as_millisecond();
+        // Valkey also deletes a hash that the expiry of its last field has removed already.
+        Ok(
+            matches!(times.items(), [Value::Number(ms)] if *ms == MISSING || (0..now + CLOCK_SKEW_MS).contains(ms)),
+        )
+    }
+}

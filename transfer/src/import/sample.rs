@@ -1,0 +1,214 @@
+//! Compares random keys of the sources with their copies.
+//!
+//! A key is compared by its type, its expiry, its size and a part of its contents, so that a large one does
+//! not hold up the source.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::slots::slot_of;
+
+use super::sources::{Source, Sources};
+use crate::error::{Error, Result};
+use crate::load::{Targets, Writer};
+use crate::node::{Connection, Value};
+
+/// How many keys are drawn from all sources together.
+const DRAWS: usize = 1000;
+/// At how many places of each database keys are drawn. A server orders its keys by a hash with a random seed.
+/// `RANDOMKEY` would hang Redis 7.0 for good if writes are paused and all keys have expired.
+const SCANS: u8 = 10;
+/// The multiples of this number, 2^64 divided by the golden ratio, are cursors that are far apart.
+const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+/// How long the first comparison may take for all sources together. The application is stopped meanwhile.
+const DURATION: Duration = Duration::from_secs(1);
+/// How many keys of each source are compared, however long that takes.
+const LEAST: usize = 10;
+
+/// A key of a source.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct SampledKey {
+    /// The place of its source among all.
+    source: usize,
+    database: u64,
+    pub(super) name: Vec<u8>,
+}
+
+/// The result of comparing some keys.
+#[derive(Default)]
+pub(super) struct Sample {
+    pub(super) compared: usize,
+    pub(super) different: BTreeSet<SampledKey>,
+    /// Whether the user at a source may not read keys.
+    pub(super) is_forbidden: bool,
+}
+
+/// Reads keys on both sides.
+pub(super) struct Sampler<'a> {
+    sources: &'a Sources<'a>,
+    writer: Writer<'a>,
+}
+
+impl<'a> Sampler<'a> {
+    pub(super) fn new(sources: &'a Sources<'a>, targets: &'a Targets<'a>) -> Self {
+        Self { sources, writer: Writer::new(targets, 1, true) }
+    }
+
+    /// Compares random keys. One that has just been written may differ only because it is on its way.
+    pub(super) fn draw(&mut self) -> Result<Sample> {
+        let mut sample = Sample::default();
+        let count = self.sources.all.len();
+        for (at, source) in self.sources.all.iter().enumerate() {
+            let deadline = Instant::now() + DURATION / u32::try_from(count).unwrap_or(u32::MAX);
+            let mut server = Connection::open(&source.address, self.sources.access)?;
+            let drawn = self.draw_keys(&mut server, (at, source), (DRAWS / count).max(LEAST));
+            let compared = drawn.and_then(|keys| {
+                let in_time = keys
+                    .into_iter()
+                    .enumerate()
+                    .take_while(|(done, _)| *done < LEAST || Instant::now() < deadline);
+                self.compare_all(&mut server, in_time.map(|(_, key)| key), &mut sample)
+            });
+            match compared {
+                Err(Error::Refused(why)) if why.starts_with(&format!("{}: NOPERM", source.address)) => {
+                    sample.is_forbidden = true;
+                }
+                other => other?,
+            }
+        }
+        Ok(sample)
+    }
+
+    /// Returns those of these keys that still differ.
+    pub(super) fn compare_again(&mut self, keys: &BTreeSet<SampledKey>) -> Result<BTreeSet<SampledKey>> {
+        let mut sample = Sample::default();
+        for (at, source) in self.sources.all.iter().enumerate() {
+            let own: Vec<SampledKey> = keys.iter().filter(|key| key.source == at).cloned().collect();
+            if !own.is_empty() {
+                let mut server = Connection::open(&source.address, self.sources.access)?;
+                self.compare_all(&mut server, own.into_iter(), &mut sample)?;
+            }
+        }
+        Ok(sample.different)
+    }
+
+    /// Returns different keys, from all places and all loaded databases in turn.
+    fn draw_keys(
+        &self,
+        server: &mut Connection,
+        (at, source): (usize, &Source),
+        draws: usize,
+    ) -> Result<Vec<SampledKey>> {
+        let filter = self.sources.filter;
+        let used = server.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
+        let databases: Vec<u64> = used.filter(|number| filter.target_of(*number).is_some()).collect();
+        let mut turns = Vec::new();
+        for database in &databases {
+            select(server, *database)?;
+            let count = draws.div_ceil(databases.len() * usize::from(SCANS)).to_string();
+            for scan in 0..SCANS {
+                let cursor = (u64::from(scan).wrapping_mul(SPREAD) >> 16).to_string();
+                let page = server.call(&["SCAN", &cursor, "COUNT", &count])?;
+                for (turn, name) in page.items().last().into_iter().flat_map(Value::texts).enumerate() {
+                    turns.push((turn, SampledKey { source: at, database: *database, name: name.to_vec() }));
+                }
+            }
+        }
+        turns.sort_by_key(|(turn, _)| *turn);
+        let mut seen = BTreeSet::new();
+        let keys =
+            turns.into_iter().map(|(_, key)| key).filter(|key| source.slots.contains(slot_of(&key.name)));
+        Ok(keys.filter(|key| seen.insert(key.clone())).collect())
+    }
+
+    fn compare_all(
+        &mut self,
+        server: &mut Connection,
+        keys: impl Iterator<Item = SampledKey>,
+        sample: &mut Sample,
+    ) -> Result<()> {
+        for key in keys {
+            let Some(database) = self.sources.filter.target_of_key(key.database, &key.name) else { continue };
+            select(server, key.database)?;
+            let Some(is_equal) = self.is_equal(server, &key.name, database)? else { continue };
+            sample.compared += 1;
+            if !is_equal {
+                sample.different.insert(key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a key with its copy in this database; `None` if the source no longer has it.
+    fn is_equal(&mut self, server: &mut Connection, key: &[u8], database: u64) -> Result<Option<bool>> {
+        let kind = server.call(&[b"TYPE", key])?.text();
+        if kind == "none" {
+            return Ok(None);
+        }
+        for question in questions_about(server, key, &kind)? {
+            server.send(&question)?;
+            let original = match server.receive()? {
+                // Redis 6.2 cannot say when a key expires.
+                Value::Error(words) if words.starts_with("ERR unknown command") => continue,
+                Value::Error(words) => return Err(server.refusal(&words)),
+                reply => reply,
+            };
+            if !are_alike(&kind, &original, &self.writer.call(slot_of(key), database, &question)?) {
+                return Ok(Some(false));
+            }
+        }
+        Ok(Some(true))
+    }
+}
+
+/// A user that may only read need not be allowed to `SELECT`, which a source with one database does not need.
+fn select(server: &mut Connection, database: u64) -> Result<()> {
+    match server.call(&["SELECT", &database.to_string()]) {
+        Err(Error::Refused(_)) if database == 0 => Ok(()),
+        selected => selected.map(drop),
+    }
+}
+
+/// Returns commands whose replies are the same on both sides. The first asks for the type.
+fn questions_about(server: &mut Connection, key: &[u8], kind: &str) -> Result<Vec<Vec<Vec<u8>>>> {
+    let question = |name: &str, arguments: &str| -> Vec<Vec<u8>> {
+        let arguments = arguments.split_whitespace().map(str::as_bytes);
+        [name.as_bytes(), key].into_iter().chain(arguments).map(<[u8]>::to_vec).collect()
+    };
+    // Sets and hashes have no order, so the source picks the elements.
+    let mut about_some = |pick: &str, ask: &str| -> Result<Option<Vec<Vec<u8>>>> {
+        let picked: Vec<Vec<u8>> = server.call(&question(pick, "100"))?.texts().map(<[u8]>::to_vec).collect();
+        Ok((!picked.is_empty()).then(|| [question(ask, ""), picked].concat()))
+    };
+    let (size, contents) = match kind {
+        "string" => ("STRLEN", Some(question("GETRANGE", "0 65535"))),
+        "list" => ("LLEN", Some(question("LRANGE", "-100 -1"))),
+        "zset" => ("ZCARD", Some(question("ZRANGE", "-100 -1 WITHSCORES"))),
+        "stream" => ("XLEN", Some(question("XREVRANGE", "+ - COUNT 100"))),
+        "set" => ("SCARD", about_some("SRANDMEMBER", "SMISMEMBER")?),
+        "hash" => ("HLEN", about_some("HRANDFIELD", "HMGET")?),
+        _ => ("EXISTS", None),
+    };
+    Ok([question("TYPE", ""), question("PEXPIRETIME", ""), question(size, "")]
+        .into_iter()
+        .chain(contents)
+        .collect())
+}
+
+/// Compares two replies about a key of this type.
+fn are_alike(kind: &str, original: &Value, copy: &Value) -> bool {
+    let score = |value: &Value| value.text().parse::<f64>().ok();
+    match (kind, original, copy) {
+        _ if original == copy => true,
+        // Releases print the same score with different digits.
+        ("zset", Value::List(originals), Value::List(copies)) if originals.len() == copies.len() => {
+            let mut pairs = originals.as_chunks::<2>().0.iter().zip(copies.as_chunks::<2>().0);
+            pairs.all(|([member, first], [other, second])| member == other && score(first) == score(second))
+        }
+        // Releases pack the registers of a HyperLogLog differently, and reading one changes its bytes.
+        ("string", Value::Text(original), Value::Text(copy)) => {
+            original.starts_with(b"HYLL") && copy.starts_with(b"HYLL")
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,90 @@
+//! The server that the spec names, and the way from a Sentinel to its primary.
+
+use std::time::Duration;
+
+use valkey_cluster_core::model::transfer::Server;
+
+use crate::error::{Error, Result};
+use crate::load::field_of;
+use crate::node::{Access, Connection, Login, Value};
+
+/// The time limit for a question about the state of a server.
+pub(super) const PROMPT: Duration = Duration::from_secs(2);
+
+/// `spec.restore.server`, with the contents of its Secrets.
+#[derive(Clone, Debug, Default)]
+pub struct ImportedServer {
+    /// What the spec says.
+    pub settings: Server,
+    /// How to connect to the primaries.
+    pub access: Access,
+    /// The login at a Sentinel, if that has one of its own.
+    pub sentinel_login: Option<Login>,
+}
+
+/// A Sentinel, and the primary that it monitors.
+pub(super) struct Sentinel<'a> {
+    address: &'a str,
+    access: Access,
+    name: String,
+}
+
+impl<'a> Sentinel<'a> {
+    /// Returns the Sentinel at the address of a server; `None` if there is none.
+    ///
+    /// # Errors
+    /// If it is not clear which of its primaries is meant.
+    pub(super) fn at(server: &'a ImportedServer) -> Result<Option<Self>> {
+        let address = server.settings.address.as_str();
+        let own = server.sentinel_login.clone().or_else(|| server.access.login.clone());
+        // Many Sentinels have no users, although their primaries have.
+        for login in [own, None] {
+            let access = Access { login, tls: server.access.tls.clone() };
+            let asked = Connection::open(address, &access).and_then(|mut connection| {
+                let info = connection.info(&["server"])?;
+                Ok((connection, info.get("redis_mode").or(info.get("server_mode")) == Some("sentinel")))
+            });
+            match asked {
+                Ok((mut connection, true)) => {
+                    let name = choose_name(&mut connection, server.settings.master_name.as_deref())?;
+                    return Ok(Some(Self { address, access, name }));
+                }
+                Ok((_, false)) => return Ok(None),
+                Err(Error::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // The next connection names the refusal.
+        Ok(None)
+    }
+
+    /// Returns the address of the primary.
+    ///
+    /// # Errors
+    /// If the Sentinel does not reply.
+    pub(super) fn primary(&self) -> Result<String> {
+        let mut connection = Connection::open_with_limit(self.address, &self.access, PROMPT)?;
+        match connection.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name])?.items() {
+            [host, port] if host.text().contains(':') => Ok(format!("[{}]:{}", host.text(), port.text())),
+            [host, port] => Ok(format!("{}:{}", host.text(), port.text())),
+            _ => Err(connection.failure(Error::Refused(format!("it no longer monitors {:?}", self.name)))),
+        }
+    }
+}
+
+fn choose_name(sentinel: &mut Connection, wanted: Option<&str>) -> Result<String> {
+    let masters = sentinel.call(&["SENTINEL", "MASTERS"])?;
+    let names: Vec<String> =
+        masters.items().iter().map(|master| field_of(master, "name")).map(Value::text).collect();
+    match (wanted, names.as_slice()) {
+        (Some(wanted), _) if names.iter().any(|name| name == wanted) => Ok(wanted.to_owned()),
+        (None, [only]) => Ok(only.clone()),
+        (_, []) => Err(sentinel.failure(Error::Refused(
+            "this Sentinel monitors no primary; correct spec.restore.server.address".to_owned(),
+        ))),
+        _ => Err(sentinel.failure(Error::Refused(format!(
+            "set spec.restore.server.masterName to a primary that this Sentinel monitors: {}",
+            names.join(", ")
+        )))),
+    }
+}

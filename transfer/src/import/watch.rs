@@ -1,0 +1,124 @@
+//! Asks the sources how they are, several times a second.
+
+use std::time::{Duration, Instant};
+
+use valkey_cluster_core::model::transfer::Findings;
+use valkey_cluster_core::protocol::Info;
+
+use super::server::PROMPT;
+use super::sources::{PARALLEL, Source, Sources};
+use crate::error::{Error, Result};
+use crate::node::{Access, Connection};
+use crate::parallel::map_parallel;
+
+/// What one source has said, or not.
+pub(super) struct Sighting {
+    /// The end of its replication stream, and the number of its keys at that very offset. `None` if it has not
+    /// replied.
+    pub(super) state: Option<SourceState>,
+    /// Why it may not have, or may not send, the newest writes.
+    pub(super) problem: Option<String>,
+    /// For how long it has waited for its replicas in order to shut down (Redis 7.0 and newer).
+    pub(super) shutting_down_for: Option<Duration>,
+}
+
+/// The data of a source at one moment.
+#[derive(Clone, Copy)]
+pub(super) struct SourceState {
+    pub(super) offset: u64,
+    /// The keys in the databases that are loaded.
+    pub(super) keys: u64,
+}
+
+/// The connections for that.
+pub(super) struct Watch<'a> {
+    sources: &'a Sources<'a>,
+    all: Vec<Watched<'a>>,
+}
+
+struct Watched<'a> {
+    source: &'a Source,
+    connection: Option<Connection>,
+    /// The highest number of replicas that it has had.
+    most_replicas: u16,
+    shutdown_seen: Option<Instant>,
+}
+
+impl<'a> Watch<'a> {
+    pub(super) fn new(sources: &'a Sources<'a>) -> Self {
+        let watched = |source: &'a Source| Watched {
+            source,
+            connection: None,
+            most_replicas: source.info.count_replicas(),
+            shutdown_seen: None,
+        };
+        Self { sources, all: sources.all.iter().map(watched).collect() }
+    }
+
+    /// Gives both this watch and the findings the highest number of replicas that either knows.
+    pub(super) fn share_replicas(&mut self, findings: &mut Findings) {
+        let (Some(source), [watched]) = (self.sources.unmanaged(), &mut self.all[..]) else { return };
+        watched.most_replicas =
+            watched.most_replicas.max(findings.replicas.get(&source.address).copied().unwrap_or(0));
+        findings.replicas = [(source.address.clone(), watched.most_replicas)].into();
+    }
+
+    /// Returns a sighting for each source, in their order.
+    pub(super) fn look(&mut self) -> Result<Vec<Sighting>> {
+        let sources = self.sources;
+        map_parallel(&mut self.all, PARALLEL, |watched, _| Ok(watched.look(sources)))
+    }
+}
+
+impl Watched<'_> {
+    fn look(&mut self, sources: &Sources<'_>) -> Sighting {
+        let address = &self.source.address;
+        let info = match self.ask(sources.access) {
+            Ok(info) if info.is_loading() => {
+                let problem = Some(format!("the source {address} is loading its data"));
+                return Sighting { state: None, problem, shutting_down_for: None };
+            }
+            Ok(info) => info,
+            Err(error) => {
+                let verb =
+                    if matches!(error, Error::Refused(_)) { "refuses the import" } else { "does not reply" };
+                let problem = Some(format!("the source {verb} ({error})"));
+                return Sighting { state: None, problem, shutting_down_for: None };
+            }
+        };
+        let (replicas, is_shutting_down) =
+            (info.count_replicas(), info.get("shutdown_in_milliseconds").is_some());
+        self.shutdown_seen = is_shutting_down.then(|| self.shutdown_seen.unwrap_or_else(Instant::now));
+        self.most_replicas = self.most_replicas.max(replicas);
+        let problem = if info.get("role") != Some("master") {
+            Some(format!(
+                "the source {address} has become a replica; set spec.restore.server.address to its primary"
+            ))
+        } else if is_shutting_down {
+            Some(format!("the source {address} is shutting down"))
+        } else if replicas < self.most_replicas {
+            // After a failover, the former primary still calls itself that for some time, or for good.
+            Some(format!(
+                "the source {address} has lost a replica, which may have taken over as the primary; check where the \
+                 application writes"
+            ))
+        } else {
+            None
+        };
+        let state = SourceState { offset: info.count("master_repl_offset"), keys: sources.keys_in(&info) };
+        Sighting { state: Some(state), problem, shutting_down_for: self.shutdown_seen.map(|at| at.elapsed()) }
+    }
+
+    /// Asks for all usual sections at once, so that they are of one moment.
+    fn ask(&mut self, access: &Access) -> Result<Info> {
+        // The source may have closed the connection, which says nothing about the source.
+        if let Some(Ok(info)) = self.connection.as_mut().map(|connection| connection.info(&["default"])) {
+            return Ok(info);
+        }
+        self.connection = None;
+        let mut connection = Connection::open_with_limit(&self.source.address, access, PROMPT)?;
+        let info = connection.info(&["default"])?;
+        self.connection = Some(connection);
+        Ok(info)
+    }
+}

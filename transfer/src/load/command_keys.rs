@@ -1,0 +1,112 @@
+//! Asks a server which words of a command are keys.
+
+use std::collections::BTreeMap;
+
+use valkey_cluster_core::protocol::writes::Words;
+
+use crate::error::{Error, Result};
+use crate::node::{Access, Connection, Value};
+
+/// Where a command has its keys, as `COMMAND INFO` says.
+#[derive(Clone, Copy)]
+enum Layout {
+    /// The server does not have the command.
+    Unknown,
+    /// That depends on its subcommand.
+    BySubcommand,
+    /// That depends on its arguments, so the server is asked each time.
+    ByArguments,
+    /// From the word `first` to the word `last`, which counts from the end if it is negative.
+    Fixed { first: usize, last: isize, step: usize },
+}
+
+/// What one server knows about commands.
+pub(crate) struct CommandKeys<'a> {
+    address: &'a str,
+    access: &'a Access,
+    connection: Option<Connection>,
+    layouts: BTreeMap<Vec<u8>, Layout>,
+}
+
+impl<'a> CommandKeys<'a> {
+    pub(crate) fn new(address: &'a str, access: &'a Access) -> Self {
+        Self { address, access, connection: None, layouts: BTreeMap::new() }
+    }
+
+    /// Returns the keys of a command; `None` if the server does not have it.
+    pub(crate) fn keys_of<'w>(&mut self, words: &[&'w [u8]]) -> Result<Option<Words<'w>>> {
+        let name = words.first().copied().unwrap_or_default();
+        let layout = match (self.layout_of(name)?, words.get(1)) {
+            (Layout::BySubcommand, Some(subcommand)) => self.layout_of(&[name, b"|", subcommand].concat())?,
+            (layout, _) => layout,
+        };
+        match layout {
+            Layout::Unknown => Ok(None),
+            Layout::Fixed { first, last, step } => {
+                let last = usize::try_from(last).unwrap_or(words.len().saturating_add_signed(last));
+                Ok(Some(words.iter().take(last + 1).skip(first).step_by(step).copied().collect()))
+            }
+            Layout::BySubcommand | Layout::ByArguments => match self.ask_for_keys(words) {
+                Ok(keys) => Ok(Some(keys)),
+                Err(Error::Refused(why)) if why.contains("no key arguments") => Ok(Some(Vec::new())),
+                Err(error) => Err(error.within(name.escape_ascii())),
+            },
+        }
+    }
+
+    /// Returns the places of these keys among the words. A value may have the same text as a key, so the
+    /// server is asked whether another word in that place would be a key.
+    pub(crate) fn places_of(&mut self, words: &[&[u8]], keys: &[&[u8]]) -> Result<Vec<usize>> {
+        const MARK: &[u8] = b"\0valkey-operator: is this a key?";
+        let mut places = Vec::new();
+        for (at, _) in words.iter().enumerate().skip(1).filter(|(_, word)| keys.contains(word)) {
+            let marked: Words<'_> =
+                words.iter().enumerate().map(|(place, word)| if place == at { MARK } else { word }).collect();
+            match self.keys_of(&marked) {
+                Ok(Some(found)) if found.contains(&MARK) => places.push(at),
+                // The word was an option or a number.
+                Ok(_) | Err(Error::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(places)
+    }
+
+    fn ask_for_keys<'w>(&mut self, words: &[&'w [u8]]) -> Result<Words<'w>> {
+        let reply = self.ask(&[&[&b"COMMAND"[..], b"GETKEYS"], words].concat())?;
+        Ok(reply.texts().filter_map(|key| words.iter().copied().find(|word| *word == key)).collect())
+    }
+
+    fn layout_of(&mut self, name: &[u8]) -> Result<Layout> {
+        if let Some(layout) = self.layouts.get(name) {
+            return Ok(*layout);
+        }
+        let reply = self.ask(&[b"COMMAND", b"INFO", name])?;
+        let layout = parse_layout(reply.items().first().map(Value::items).unwrap_or_default());
+        self.layouts.insert(name.to_vec(), layout);
+        Ok(layout)
+    }
+
+    fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
+        // The server may have closed the connection while it was idle.
+        match self.connection.as_mut().map(|connection| connection.call(words)) {
+            Some(Ok(reply)) => Ok(reply),
+            _ => self.connection.insert(Connection::open(self.address, self.access)?).call(words),
+        }
+    }
+}
+
+fn parse_layout(info: &[Value]) -> Layout {
+    let [_, _, flags, Value::Number(first), Value::Number(last), Value::Number(step), rest @ ..] = info
+    else {
+        return Layout::Unknown;
+    };
+    if matches!(rest, [_, _, _, subcommands, ..] if !subcommands.items().is_empty()) {
+        return Layout::BySubcommand;
+    }
+    let is_movable = flags.texts().any(|flag| flag == b"movablekeys");
+    match (usize::try_from(*first), isize::try_from(*last), usize::try_from(*step)) {
+        (Ok(first @ 1..), Ok(last), Ok(step @ 1..)) if !is_movable => Layout::Fixed { first, last, step },
+        _ => Layout::ByArguments,
+    }
+}

@@ -1,0 +1,175 @@
+//! Checks the keys of data that is no backup: leaves out those that the spec excludes, and collects all that
+//! the cluster cannot load, so that one error names them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, Write};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use valkey_cluster_core::model::Version;
+use valkey_cluster_core::model::transfer::KeyFilter;
+use valkey_cluster_core::protocol::rdb::{Key, Reader, first_release_with, is_empty_collection, quoted_key};
+
+use super::modules::SourceModules;
+use super::targets::Targets;
+use crate::error::{Error, Result};
+use crate::parallel::locked;
+
+/// The bytes that the lists of keys take together, so that the error fits into the result of a Pod.
+const LISTED: usize = 1000;
+/// How many names and patterns are kept for each reason.
+const KEPT: usize = 200;
+
+/// The checks of one load.
+pub(crate) struct Screen<'a> {
+    pub(crate) filter: &'a KeyFilter,
+    modules: &'a SourceModules,
+    excluded: AtomicU64,
+    /// The keys that cannot be loaded, by the reason.
+    refused: Mutex<BTreeMap<String, RefusedKeys>>,
+}
+
+impl<'a> Screen<'a> {
+    pub(crate) fn new(filter: &'a KeyFilter, modules: &'a SourceModules) -> Self {
+        Self { filter, modules, excluded: AtomicU64::new(0), refused: Mutex::default() }
+    }
+
+    /// Reads the value of a key into `payload`, and returns the database into which it is loaded. `None` means
+    /// that it is not; see [`Screen::check`].
+    pub(crate) fn admit<R: BufRead, W: Write>(
+        &self,
+        key: &Key,
+        reader: &mut Reader<R, W>,
+        payload: &mut Vec<u8>,
+        targets: &Targets<'_>,
+    ) -> Result<Option<u64>> {
+        let Some(database) = self.filter.target_of_key(key.database, &key.name) else {
+            self.excluded.fetch_add(1, Relaxed);
+            return Ok(None);
+        };
+        if let Some(what) = key.foreign_type {
+            self.refuse(key, format!("{what}, which Valkey does not have"));
+            return Ok(None);
+        }
+        if let Some(name) = &key.module_type
+            && let Some(why) = self.modules.obstacle_to(targets, name)?
+        {
+            self.refuse(key, why);
+            return Ok(None);
+        }
+        reader.read_value(payload)?;
+        if let Some((what, first @ Version { major, minor, .. })) = first_release_with(payload)
+            && targets.oldest_version() < first
+        {
+            self.refuse(key, format!("{what}; set spec.image to Valkey {major}.{minor} or newer"));
+            return Ok(None);
+        }
+        if key.has_metadata {
+            self.modules.leave_out("key metadata".to_owned());
+        }
+        Ok(if is_empty_collection(payload) { None } else { Some(database) })
+    }
+
+    fn refuse(&self, key: &Key, why: String) {
+        tracing::warn!(key = quoted_key(&key.name), why, "cannot load a key");
+        locked(&self.refused).entry(why).or_default().add(&key.name);
+    }
+
+    /// Returns the number of keys that the spec has left out.
+    pub(crate) fn excluded_keys(&self) -> u64 {
+        self.excluded.load(Relaxed)
+    }
+
+    /// Returns an error that lists the keys that cannot be loaded, if there are any.
+    pub(crate) fn check(&self) -> Result<()> {
+        let refused = locked(&self.refused);
+        if refused.is_empty() {
+            return Ok(());
+        }
+        let room = LISTED / refused.len();
+        let lists: Vec<String> =
+            refused.iter().map(|(why, keys)| format!("{} ({why})", keys.describe(room))).collect();
+        Err(Error::Refused(format!(
+            "some keys cannot be loaded; to leave them out, list them or their patterns in spec.restore.excludeKeys: {}",
+            lists.join("; ")
+        )))
+    }
+
+    /// Adds the way around a value or a command that a node has refused.
+    pub(crate) fn with_remedy(error: Error) -> Error {
+        match error {
+            Error::Refused(why) if why.ends_with("Bad data format") => Error::Refused(format!(
+                "{why}; Valkey finds the value damaged, or its module has another format, so write it again at the \
+                 source, or list the key in spec.restore.excludeKeys"
+            )),
+            Error::Refused(why)
+                if why.ends_with("ERR syntax error") || why.to_lowercase().contains(" in cluster mode") =>
+            {
+                Error::Refused(format!(
+                    "{}; a cluster of spec.image does not take this form of the command, so change the application, or \
+                     list its keys in spec.restore.excludeKeys",
+                    why.trim_end_matches('.')
+                ))
+            }
+            other => other,
+        }
+    }
+}
+
+/// The keys that cannot be loaded for one reason.
+#[derive(Default)]
+struct RefusedKeys {
+    count: u64,
+    names: Vec<String>,
+    /// Patterns that match them: each name up to its first colon or digit.
+    patterns: BTreeSet<String>,
+}
+
+impl RefusedKeys {
+    fn add(&mut self, name: &[u8]) {
+        self.count += 1;
+        if self.names.len() < KEPT {
+            self.names.push(quoted_key(name));
+        }
+        if self.patterns.len() < KEPT {
+            self.patterns.insert(quoted_key(&pattern_of(name)));
+        }
+    }
+
+    /// Lists all names if they fit into so many bytes, and else their patterns.
+    fn describe(&self, room: usize) -> String {
+        let names = self.names.join(", ");
+        if names.len() <= room && self.names.len() < KEPT {
+            return names;
+        }
+        let mut patterns: Vec<&str> = self.patterns.iter().map(String::as_str).collect();
+        while patterns.len() > 1 && patterns.join(", ").len() > room {
+            patterns.pop();
+        }
+        let others = if patterns.len() < self.patterns.len() { " and others" } else { "" };
+        format!("{} keys like {}{others}", self.count, patterns.join(", "))
+    }
+}
+
+fn pattern_of(name: &[u8]) -> Vec<u8> {
+    let Some(at) = name.iter().position(|byte| *byte == b':' || byte.is_ascii_digit()) else {
+        return name.to_vec();
+    };
+    name.iter().take(at + 1).chain(b"*").copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_keys_are_named_and_many_are_summed_up_by_patterns() {
+        let mut keys = RefusedKeys::default();
+        keys.add(b"seen");
+        keys.add(b"vectors:en");
+        assert_eq!(keys.describe(LISTED), r#""seen", "vectors:en""#);
+        (0..5000).for_each(|at| keys.add(format!("visits:{at}").as_bytes()));
+        assert_eq!(keys.describe(LISTED), r#"5002 keys like "seen", "vectors:*", "visits:*""#);
+        assert_eq!(keys.describe(20), r#"5002 keys like "seen", "vectors:*" and others"#);
+    }
+}

@@ -1,0 +1,74 @@
+//! Work on the entries of a stream that takes several commands.
+
+use valkey_cluster_core::protocol::writes::{EntryDeletion, References};
+
+use super::writer::Writer;
+use crate::error::Result;
+use crate::node::Value;
+
+/// Returns a value of a reply that has names and values in turns.
+pub(crate) fn field_of<'a>(reply: &'a Value, name: &str) -> &'a Value {
+    let found = reply.items().as_chunks().0.iter().find(|[field, _]| field.text() == name);
+    found.map_or(&Value::Nil, |[_, value]| value)
+}
+
+/// Counts the entries of a stream whose ids are higher than this one.
+pub(crate) fn count_entries_after(
+    (slot, database): (u16, u64),
+    key: &[u8],
+    mut id: String,
+    writer: &mut Writer<'_>,
+) -> Result<i64> {
+    let mut count = 0;
+    loop {
+        let after = format!("({id}");
+        let page =
+            writer.call(slot, database, &[b"XRANGE", key, after.as_bytes(), b"+", b"COUNT", b"500"])?;
+        let Some(last) = page.items().last().and_then(|entry| entry.items().first()) else {
+            return Ok(count);
+        };
+        id = last.text();
+        count += i64::try_from(page.items().len()).unwrap_or_default();
+    }
+}
+
+/// Repeats an `XACKDEL` or `XDELEX` with the commands that Valkey has.
+pub(super) fn delete_entries(
+    (slot, database): (u16, u64),
+    deletion: &EntryDeletion<'_>,
+    writer: &mut Writer<'_>,
+) -> Result<()> {
+    let EntryDeletion { key, group, references, ids } = *deletion;
+    let mut call = |words: &[&[u8]]| writer.call(slot, database, words);
+    let groups = if references == References::Keep { Value::Nil } else { call(&[b"XINFO", b"GROUPS", key])? };
+    for id in ids {
+        if let Some(group) = group
+            && call(&[b"XACK", key, group, id])? == Value::Number(0)
+        {
+            continue;
+        }
+        let mut is_needed = false;
+        for other in groups.items() {
+            let Value::Text(name) = field_of(other, "name") else { continue };
+            if references == References::Delete {
+                call(&[b"XACK", key, name, id])?;
+                continue;
+            }
+            let (time, sequence) = parse_id(&String::from_utf8_lossy(id));
+            let is_unread = parse_id(&field_of(other, "last-delivered-id").text()) < (time, sequence);
+            let exactly = format!("{time}-{sequence}");
+            let pending = call(&[b"XPENDING", key, name, exactly.as_bytes(), exactly.as_bytes(), b"1"])?;
+            is_needed |= is_unread || !pending.items().is_empty();
+        }
+        if !is_needed {
+            call(&[b"XDEL", key, id])?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the two numbers of an id, of which the second may be missing.
+fn parse_id(id: &str) -> (u64, u64) {
+    let (time, sequence) = id.split_once('-').unwrap_or((id, "0"));
+    (time.parse().unwrap_or(0), sequence.parse().unwrap_or(0))
+}

@@ -1,0 +1,150 @@
+//! Finds RDB files in a storage, and reads each as a stream.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, BufReader, Cursor, Read, Sink};
+
+use flate2::bufread::MultiGzDecoder;
+use valkey_cluster_core::model::transfer::{RdbFiles, matches_pattern};
+use valkey_cluster_core::protocol::rdb::Reader;
+
+use crate::error::{Error, Result};
+use crate::storage::{LargeFile, ObjectStorage};
+
+/// The bytes of one request.
+const RANGE: u64 = 8 << 20;
+/// The bytes that are decompressed at a time.
+const BUFFER: usize = 64 << 10;
+/// The first bytes of a file that is compressed with gzip (RFC 1952).
+const GZIP: [u8; 2] = [0x1f, 0x8b];
+/// How many names the error about a missing file has.
+const SUGGESTED: usize = 5;
+
+/// Returns the files that the patterns match, each once.
+///
+/// # Errors
+/// If a pattern matches none. A typing mistake must not pass for an export without keys.
+pub(super) fn find_files(storage: &ObjectStorage, wanted: &RdbFiles) -> Result<Vec<LargeFile>> {
+    let (mut listings, mut found) = (BTreeMap::new(), BTreeMap::new());
+    for entry in &wanted.patterns {
+        let (folder, pattern) = entry.rsplit_once('/').unwrap_or(("", entry));
+        if !listings.contains_key(folder) {
+            listings.insert(folder, storage.large_files_in(folder)?);
+        }
+        let files = listings.get(folder).map(Vec::as_slice).unwrap_or_default();
+        let is_wanted = |file: &&LargeFile| {
+            let name = file.path.filename().unwrap_or_default();
+            name == pattern || matches_pattern(pattern.as_bytes(), name.as_bytes())
+        };
+        if !files.iter().any(|file| is_wanted(&file)) {
+            let others: Vec<&str> = files.iter().take(SUGGESTED).map(|file| file.path.as_ref()).collect();
+            let others =
+                if others.is_empty() { String::new() } else { format!(" (it has {})", others.join(", ")) };
+            return Err(Error::Refused(format!(
+                "{} has no file that matches {entry:?}{others}; correct spec.restore.rdb.files or storage.path",
+                wanted.storage
+            )));
+        }
+        found.extend(files.iter().filter(is_wanted).map(|file| (file.path.clone(), file.clone())));
+    }
+    Ok(found.into_values().collect())
+}
+
+/// Lets `read` read the RDB in a file to its end, and checks what follows it.
+pub(super) fn read_file<T>(
+    storage: &ObjectStorage,
+    file: &LargeFile,
+    read: impl FnOnce(&mut Reader<&mut dyn BufRead, Sink>) -> Result<T>,
+) -> Result<T> {
+    let read_all = || {
+        let mut stored = Ranges { storage, file, next: 0, range: Cursor::default() };
+        let mut bytes: Box<dyn BufRead> = if stored.fill_buf()?.starts_with(&GZIP) {
+            Box::new(BufReader::with_capacity(BUFFER, Gzip(MultiGzDecoder::new(stored))))
+        } else {
+            Box::new(stored)
+        };
+        let stream: &mut dyn BufRead = &mut bytes.by_ref().chain(BufReader::new(EarlyEnd));
+        let mut reader = Reader::new(stream, io::sink())?;
+        let result = read(&mut reader)?;
+        if reader.properties().is_base_of_aof {
+            return Err(part_of_aof());
+        }
+        check_rest(&mut bytes)?;
+        Ok(result)
+    };
+    read_all().map_err(|error: Error| error.within(&file.path))
+}
+
+/// Refuses commands or a second snapshot after the first, which must not be dropped. Like a server, it ignores
+/// anything else, such as the zeros that fill a page blob of Azure, or the end mark of a diskless sync.
+fn check_rest(rest: &mut impl BufRead) -> Result<()> {
+    let mut start = Vec::new();
+    rest.take(6).read_to_end(&mut start)?;
+    if start.starts_with(b"*") || start.starts_with(b"#") {
+        return Err(part_of_aof());
+    }
+    if start.starts_with(b"REDIS") || start.starts_with(b"VALKEY") {
+        return Err(Error::Refused("it has several snapshots; store each in a file of its own".to_owned()));
+    }
+    // The checksum of gzip comes last.
+    io::copy(rest, &mut io::sink())?;
+    Ok(())
+}
+
+fn part_of_aof() -> Error {
+    let why = "it is part of an append-only file, whose later writes would be missing; run SAVE on a server that has \
+               loaded all of it, and use that file";
+    Error::Refused(why.to_owned())
+}
+
+/// What a reader finds beyond the end of a file. Unlike the snapshot of a server, the file would end there again.
+struct EarlyEnd;
+
+impl Read for EarlyEnd {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(io::Error::other(Error::Refused("the file ends too early; copy or export it again".to_owned())))
+    }
+}
+
+/// The bytes of a file, with one request for each range.
+struct Ranges<'a> {
+    storage: &'a ObjectStorage,
+    file: &'a LargeFile,
+    /// The place of the next range.
+    next: u64,
+    range: Cursor<Vec<u8>>,
+}
+
+impl BufRead for Ranges<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.range.fill_buf()?.is_empty() && self.next < self.file.size {
+            let end = self.file.size.min(self.next + RANGE);
+            self.range =
+                Cursor::new(self.storage.read_range(self.file, self.next..end).map_err(io::Error::other)?);
+            self.next = end;
+        }
+        self.range.fill_buf()
+    }
+
+    fn consume(&mut self, count: usize) {
+        self.range.consume(count);
+    }
+}
+
+impl Read for Ranges<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.fill_buf()?;
+        self.range.read(into)
+    }
+}
+
+/// Tells the errors of the compression from those of the storage.
+struct Gzip<'a>(MultiGzDecoder<Ranges<'a>>);
+
+impl Read for Gzip<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(into).map_err(|error| {
+            let damage = |why| Error::Refused(format!("it cannot be decompressed ({why}); copy it again"));
+            io::Error::other(error.downcast::<Error>().unwrap_or_else(damage))
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Loads RDB files that another server has written into closed shards.
+
+mod folder;
+mod survey;
+
+use valkey_cluster_core::model::transfer::{Loaded, RdbFiles, Task, TransferPhase};
+
+use self::folder::{find_files, read_file};
+use self::survey::{Survey, needs_of};
+use crate::error::{Result, with_attempts};
+use crate::load::{
+    Screen, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot, summary_of,
+};
+use crate::mounts::Mounts;
+use crate::node::Access;
+use crate::parallel::map_parallel;
+use crate::progress::Progress;
+use crate::storage::LargeFile;
+
+/// Replaces all keys with those of the files. No key is loaded before all files were read once, and were
+/// found to fit.
+///
+/// # Errors
+/// If a file is missing or damaged, if a key is in two files, or if the nodes cannot take the data or need
+/// another slot layout for it.
+pub fn load_rdb_files(
+    task: &Task,
+    access: &Access,
+    (mounts, wanted): (&Mounts, &RdbFiles),
+    progress: &Progress,
+) -> Result<Loaded> {
+    let (storage, modules) = (mounts.folder(&wanted.storage)?, SourceModules::default());
+    let files = find_files(&storage, wanted)?;
+    let targets = with_attempts(|| Targets::find(task, access, &task.slots))?;
+
+    progress.begin(TransferPhase::Verifying, 0);
+    let screen = Screen::new(&wanted.filter, &modules);
+    // One at a time, because each reader holds a whole value, and the largest is not known yet.
+    let surveys = map_parallel(&files, 1, |file, stop| {
+        read_file(&storage, file, |reader| Survey::read(reader, &screen, &targets, (progress, stop)))
+    })?;
+    screen.check()?;
+    let needs = needs_of(&surveys);
+
+    let streams = count_streams(files.len(), needs.data.largest_value);
+    with_attempts(|| {
+        let targets = Targets::find(task, access, &task.slots)?;
+        targets.check(task, &needs)?;
+        targets.empty(true)?;
+        progress.begin(TransferPhase::Copying, surveys.iter().map(|survey| survey.keys).sum());
+        let screen = Screen::new(&wanted.filter, &modules);
+        let selection = Selection {
+            slots: &task.slots,
+            libraries: true,
+            modules: &modules,
+            except: None,
+            screen: Some(&screen),
+        };
+        let loaded = map_parallel(&files, streams, |file, stop| {
+            read_file(&storage, file, |reader| {
+                let mut writer = Writer::new(&targets, streams, false);
+                load_snapshot(reader, &selection, &mut writer, (progress, stop))?;
+                writer.finish()
+            })
+        });
+        loaded.map_err(Screen::with_remedy)?;
+        screen.check()?;
+        let (shards, failure) = targets.loaded_shards()?;
+        let summary = summary_of(describe(&files), &shards, modules.warning());
+        failure.map_or(Ok(Loaded { excluded_keys: screen.excluded_keys(), ..summary }), Err)
+    })
+}
+
+/// Returns the name of the only file, or the number of the files with the first and the last.
+fn describe(files: &[LargeFile]) -> String {
+    match files {
+        [first, .., last] => format!("{} RDB files ({} to {})", files.len(), first.path, last.path),
+        _ => files.iter().map(|file| file.path.to_string()).collect(),
+    }
+}

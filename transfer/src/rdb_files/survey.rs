@@ -1,0 +1,76 @@
+//! Reads an RDB file once before any key is loaded. That checks it, and shows what it needs of the nodes.
+
+use std::io::{BufRead, Write};
+
+use valkey_cluster_core::model::balance::part_of;
+use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::model::{SLOTS, Version};
+use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
+use valkey_cluster_core::protocol::rdb::{Entry, Reader};
+
+use crate::archive::sum_by_slot;
+use crate::error::Result;
+use crate::load::{Needs, Screen, Targets};
+use crate::parallel::Stop;
+use crate::progress::Progress;
+
+/// The least memory that a key takes besides its name and value, in bytes.
+const PER_KEY: u64 = 32;
+/// How many times their size in the file the keys are believed to take in memory. The figure of a server also
+/// has its buffers and its backlog, which may be far more than its keys.
+const MOST_EXPANSION: u64 = 10;
+
+/// The keys of one file that are to be loaded.
+pub(super) struct Survey {
+    pub(super) keys: u64,
+    largest_value: u64,
+    databases: u64,
+    version: Option<Version>,
+    /// An estimate of their memory in each slot that has keys, in bytes.
+    memory: Vec<(u16, u64)>,
+}
+
+impl Survey {
+    pub(super) fn read<R: BufRead, W: Write>(
+        reader: &mut Reader<R, W>,
+        screen: &Screen<'_>,
+        targets: &Targets<'_>,
+        (progress, stop): (&Progress, &Stop),
+    ) -> Result<Self> {
+        let mut this = Self { keys: 0, largest_value: 0, databases: 0, version: None, memory: Vec::new() };
+        let (mut payload, mut sizes, mut all_keys) = (Vec::new(), vec![0; SLOTS.into()], 0);
+        while let Some(entry) = reader.next_entry()? {
+            stop.check()?;
+            let Entry::Key(key) = entry else { continue };
+            progress.add_keys(1);
+            all_keys += 1;
+            let start = reader.position();
+            let Some(database) = screen.admit(&key, reader, &mut payload, targets)? else { continue };
+            if let Some(size) = sizes.get_mut(usize::from(slot_of(&key.name))) {
+                *size += PER_KEY + key.name.len() as u64 + (reader.position() - start);
+            }
+            this.keys += 1;
+            this.databases = this.databases.max(database.saturating_add(1));
+            this.largest_value = this.largest_value.max(payload.len() as u64);
+        }
+        let least = reader.position() + all_keys * PER_KEY;
+        let memory = reader.properties().used_memory.unwrap_or(0).clamp(least, least * MOST_EXPANSION);
+        let used_slots = (0..).zip(sizes).filter(|(_, size)| *size > 0);
+        this.memory = used_slots.map(|(slot, size)| (slot, part_of(memory, size, least))).collect();
+        this.version = reader.properties().valkey_version;
+        Ok(this)
+    }
+}
+
+/// Returns what these files need together.
+pub(super) fn needs_of(surveys: &[Survey]) -> Needs {
+    Needs {
+        version: surveys.iter().filter_map(|survey| survey.version).max(),
+        databases: surveys.iter().map(|survey| survey.databases).max().unwrap_or(0),
+        data: SourceData {
+            bytes: sum_by_slot(surveys.iter().flat_map(|survey| survey.memory.iter().copied())),
+            shards: Vec::new(),
+            largest_value: surveys.iter().map(|survey| survey.largest_value).max().unwrap_or(0),
+        },
+    }
+}

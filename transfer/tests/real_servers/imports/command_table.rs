@@ -1,0 +1,229 @@
+//! Sends generated commands from the whole command table of a source through an import. Each arrives with the
+//! same effect or is refused, and none is misplaced: reading a key on a node that lacks its slot fails.
+//!
+//! `SEED=7 VARIANTS=200` tries others.
+
+use std::collections::BTreeSet;
+
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use valkey_cluster_transfer::Value;
+
+use super::grammar::{Command, Generator, write_commands};
+use crate::support::import::{Import, follow, source_at, start_target};
+use crate::support::{Client, Cluster, clusters, connect, contents, contents_at, redis, valkey, wait_until};
+
+/// How many generated commands may be invalid or without an effect, for each one that is wanted.
+const ATTEMPTS: u64 = 60;
+
+/// How many variants of each command have to reach the import.
+fn variants() -> u64 {
+    std::env::var("VARIANTS").map_or(6, |text| text.parse().unwrap())
+}
+
+struct Trial<'a> {
+    source: &'a Cluster,
+    target: &'a Cluster,
+    /// Receives the keys of `MIGRATE`.
+    other: &'a Cluster,
+    client: Client,
+    rng: StdRng,
+    /// The command that was sent last.
+    last: String,
+}
+
+impl Trial<'_> {
+    /// Replaces all keys with two that a command can work on, and returns their names and that of a third.
+    fn prepare(&mut self, command: &Command) -> Vec<String> {
+        let tag = if self.rng.random_bool(0.5) { "{tag}" } else { "" };
+        let keys = ["a", "b", "c"].map(|name| format!("{tag}{name}")).to_vec();
+        let any = ["string", "list", "set", "sorted-set", "hash", "stream"];
+        let kind = if command.group == "generic" {
+            any[self.rng.random_range(0..any.len())]
+        } else {
+            &command.group
+        };
+        let writes = match kind {
+            "list" => "RPUSH KEY 2 1 1.5 1",
+            "set" => "SADD KEY a 1 KEY",
+            "sorted-set" => "ZADD KEY 1 a 2 b 1.5 KEY",
+            "geo" => "GEOADD KEY 1 1 a 1.5 1 b",
+            "hyperloglog" => "PFADD KEY a KEY",
+            "hash" if command.name == "hpersist" => "HSET KEY a 1 b 2; HEXPIRE KEY 9000000 FIELDS 1 a",
+            "hash" => "HSET KEY a 1 b 2",
+            "stream" => {
+                "XADD KEY 1-1 a 1; XADD KEY 2-1 a 2; XADD KEY 3-1 a 3; XADD KEY 4-0 a 4; XGROUP CREATE KEY g 0;
+                 XGROUP CREATE KEY h 1-1; XREADGROUP GROUP g a COUNT 3 STREAMS KEY >;
+                 XREADGROUP GROUP h a COUNT 1 STREAMS KEY >"
+            }
+            "array" => "PING",
+            _ => "SET KEY 1",
+        };
+        self.client.run("FLUSHALL; FUNCTION FLUSH");
+        self.other.call_all("FLUSHALL");
+        if command.group == "scripting" {
+            self.client.call(&[
+                "FUNCTION",
+                "LOAD",
+                "#!lua name=a\nredis.register_function('a', function() end)",
+            ]);
+        }
+        for key in &keys[..2] {
+            self.client.run(&writes.replace("KEY", key));
+        }
+        self.client.run(&format!("EXPIRE {} 9000000", keys[0]));
+        keys
+    }
+
+    fn offset(&mut self) -> u64 {
+        self.client.0[0].info(&["replication"]).unwrap().count("master_repl_offset")
+    }
+
+    /// Sends a variant of a command. Returns whether the source has passed it on.
+    fn send(&mut self, command: &Command, keys: &[String]) -> bool {
+        let dump = if command.group == "scripting" {
+            "FUNCTION DUMP".to_owned()
+        } else {
+            format!("DUMP {}", keys[0])
+        };
+        let payload = if let Value::Text(payload) = self.client.run(&dump) { payload } else { Vec::new() };
+        let other = self.other.primaries[0].addr();
+        let timeout = if command.name == "migrate" { "9000" } else { "0.001" };
+        let given = [
+            ("serialized-value", payload),
+            ("function-code", "#!lua name=b\nredis.register_function('b', function() end)".into()),
+            ("host", other.ip().to_string().into()),
+            ("port", other.port().to_string().into()),
+            ("timeout", timeout.into()),
+        ];
+        let words = Generator { rng: &mut self.rng, keys, given: &given, announced: None }.generate(command);
+        // It would wait for a new entry.
+        if words.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK")) {
+            return false;
+        }
+        self.last = words.join(&b' ').escape_ascii().to_string();
+        let before = self.offset();
+        // A `PING` to the replicas has 14 bytes.
+        self.client.0[0].call(&words).is_ok() && self.offset() > before + 14
+    }
+
+    /// Waits until the import has applied all writes, or has ended. One mark shows only that one shard has.
+    fn wait_for(&mut self, import: &Import) {
+        let mut reader = self.target.client();
+        for mark in [self.rng.random::<u64>(), self.rng.random()] {
+            self.client.run(&format!("SET mark {mark}"));
+            wait_until(&self.last, || {
+                import.has_ended() || reader.run("GET mark").text() == mark.to_string()
+            });
+        }
+    }
+
+    /// Tries one variant that the source passes on. Returns `false` if it finds none.
+    fn try_variant(&mut self, command: &Command, import: &Import) -> bool {
+        let keys = self.prepare(command);
+        if !(0..ATTEMPTS).any(|_| self.send(command, &keys)) {
+            return false;
+        }
+        self.wait_for(import);
+        if !import.has_ended() && import.report().last_restart.is_none() {
+            self.assert_arrived();
+        }
+        true
+    }
+
+    /// A source does not pass on all that happens to a consumer group, such as a consumer that has got nothing.
+    /// The import then has to equal a real replica.
+    fn assert_arrived(&mut self) {
+        let found = contents(self.target);
+        if found != contents(self.source) {
+            self.client.run("WAIT 1 0");
+            let replica = Client(vec![connect(self.source.replicas[0].addr())]);
+            assert_eq!(found, contents_at(replica), "after {}", self.last);
+        }
+    }
+}
+
+/// Returns the commands of which a variant was refused, and those that never had an effect at the source.
+fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
+    let (source, other) = (Cluster::standalone(program, 1), Cluster::standalone(program, 0));
+    let [source, other, target] = clusters([source, other, target]);
+    let seed = std::env::var("SEED").map_or(1, |text| text.parse().unwrap());
+    let mut client = source.client();
+    let commands = write_commands(&mut client.0[0]);
+    let mut trial = Trial {
+        source: &source,
+        target: &target,
+        other: &other,
+        client,
+        rng: StdRng::seed_from_u64(seed),
+        last: String::new(),
+    };
+    let mut left: Vec<&Command> =
+        commands.iter().flat_map(|command| (0..variants()).map(move |_| command)).collect();
+    let (mut refused, mut tried) = (BTreeSet::new(), BTreeSet::new());
+    while !left.is_empty() {
+        trial.client.run("FLUSHALL");
+        let mut current = "";
+        let result = follow(&target.task(), &source_at(&source.primaries[0]), |import| {
+            while let Some(command) = left.pop() {
+                current = &command.name;
+                tried.extend(trial.try_variant(command, import).then_some(current));
+                if import.report().last_restart.is_some() {
+                    // Each further variant would cost the pause before a new copy.
+                    left.retain(|other| other.name != current);
+                }
+                if import.has_ended() || import.report().last_restart.is_some() {
+                    break;
+                }
+            }
+        });
+        match result {
+            Ok(_) => trial.assert_arrived(),
+            Err(why) => {
+                assert!(why.to_string().contains("spec."), "{}: no remedy in: {why}", trial.last);
+                refused.insert(current);
+            }
+        }
+    }
+    let without_effect =
+        commands.iter().map(|command| command.name.as_str()).filter(|name| !tried.contains(name));
+    println!("{} of {} write commands were passed on", tried.len(), commands.len());
+    let lists = [Vec::from_iter(refused).join(" "), without_effect.collect::<Vec<_>>().join(" ")];
+    println!("refused, and without an effect: {lists:?}");
+    lists
+}
+
+#[track_caller]
+fn assert_among(found: &str, expected: &str) {
+    let others: Vec<&str> =
+        found.split_whitespace().filter(|name| !expected.split(' ').any(|own| own == *name)).collect();
+    assert!(others.is_empty(), "not expected: {others:?}");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_8"]
+fn every_write_command_of_redis_8_arrives_or_is_refused() {
+    let [refused, without_effect] = try_all_commands(&redis(8), start_target("9.", (3, 0)));
+    let types = "ardel ardelrange arinsert armset arring arseek arset vadd vrem vsetattr";
+    let options = "bitop sort xadd xnack xtrim zinterstore zunionstore";
+    assert_among(&refused, &format!("{types} {options}"));
+    // They need a cluster, or a key that would have ended the import.
+    assert_among(&without_effect, "trimslots ardel ardelrange arseek vrem vsetattr");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn every_write_command_of_redis_7_arrives_or_is_refused() {
+    let [refused, without_effect] = try_all_commands(&redis(7), start_target("8.1", (3, 0)));
+    // Valkey 8.1 has only database 0.
+    assert_among(&refused, "copy move sort swapdb");
+    assert_among(&without_effect, "");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn every_write_command_of_valkey_arrives_or_is_refused() {
+    let [refused, without_effect] = try_all_commands(&valkey("9."), start_target("9.", (3, 0)));
+    assert_among(&refused, "sort");
+    assert_among(&without_effect, "cluster|flushslot");
+}

@@ -1,0 +1,228 @@
+//! The checks of a cut-over, and what an import does when its source stops or fails over.
+
+use std::process::Command;
+use std::time::Duration;
+
+use testkit::valkey::{PORT, Server};
+use valkey_cluster_core::model::transfer::Follow;
+use valkey_cluster_transfer::Value;
+
+use crate::support::import::{Import, follow, follow_with_idle_time, import_once, source_at, start_target};
+use crate::support::{
+    Cluster, assert_equal, assert_refused, beside, call, clusters, connect, contents, count, fill, redis,
+    valkey, wait_until,
+};
+
+/// Longer than any pause of a writer in these tests, however busy the machine is.
+const IDLE: Duration = Duration::from_secs(3);
+
+fn redis_and_target(replicas: u16) -> [Cluster; 2] {
+    clusters([Cluster::standalone(&redis(7), replicas), start_target("9.", (1, 0))])
+}
+
+/// Runs `foreground` while jobs are pushed.
+fn with_writer(source: &Cluster, foreground: impl FnOnce()) {
+    let write = |goes_on: &dyn Fn() -> bool| {
+        let mut client = source.client();
+        while goes_on() {
+            client.run("RPUSH jobs j");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    };
+    beside(write, || {
+        wait_until("it writes", || source.client().run("EXISTS jobs") == Value::Number(1));
+        foreground();
+    });
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_forgotten_writer_holds_up_the_cut_over_and_expiring_keys_do_not() {
+    let [source, target] = redis_and_target(0);
+    let meanwhile = |import: &Import| {
+        with_writer(&source, || import.expect_refusal("still being written to"));
+        // One expires every 100 ms, for longer than the test waits.
+        let script = "for at = 1, 900 do redis.call('SET', 'brief:' .. at, 1, 'PX', at * 100) end";
+        source.client().call(&["EVAL", script, "0"]);
+    };
+    let loaded =
+        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE, meanwhile).unwrap();
+    assert_eq!(loaded.warning, None);
+    assert_eq!(target.client().run("LLEN jobs"), source.client().run("LLEN jobs"));
+    let keys = loaded.keys;
+    assert!(keys > 1 && count(&source.primaries[0], "expired_keys") > 0);
+    assert!(
+        loaded
+            .comparison
+            .unwrap()
+            .starts_with(&format!("{keys} keys at the source, {keys} in the cluster; all"))
+    );
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_forced_cut_over_says_what_it_has_ignored() {
+    let [source, target] = redis_and_target(0);
+    let force = |import: &Import| {
+        source.client().run("RPUSH jobs j");
+        import.tell(Follow::ForcedOff);
+    };
+    let (imported, idle) = (source_at(&source.primaries[0]), Duration::from_hours(1));
+    let loaded = follow_with_idle_time(&target.task(), &imported, idle, force).unwrap();
+    assert_eq!((loaded.keys, loaded.is_complete), (1, false));
+    assert!(loaded.warning.unwrap().contains("the source had a write within the last"));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn hashes_whose_last_field_expires_are_no_writer() {
+    let [source, target] = clusters([Cluster::standalone(&valkey("9."), 0), start_target("9.", (1, 0))]);
+    let script = "for at = 1, 900 do redis.call('HSETEX', at, 'PX', at * 100, 'FIELDS', 1, 'f', 1) end";
+    source.client().call(&["EVAL", script, "0"]);
+    let loaded =
+        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE, |_| {}).unwrap();
+    assert!(loaded.keys > 0 && loaded.is_complete);
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_paused_source_with_only_expired_keys_outlives_the_cut_over() {
+    let [source, target] = redis_and_target(0);
+    let mut client = source.client();
+    let pause = |_: &Import| {
+        client.run("MULTI; SET rate 1 PX 100; CLIENT PAUSE 3600000 WRITE; EXEC");
+        wait_until("it has expired", || client.run("PTTL rate") == Value::Number(-2));
+    };
+    follow(&target.task(), &source_at(&source.primaries[0]), pause).unwrap();
+    assert_eq!(client.run("PING").text(), "PONG");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_source_whose_replica_was_promoted_is_not_cut_over() {
+    let [source, target] = redis_and_target(1);
+    let promote = |import: &Import| {
+        call(&source.replicas[0], "REPLICAOF NO ONE");
+        call(&source.replicas[0], "SET order:3 paid");
+        wait_until("it is known", || import.report().source_problem.is_some());
+        import.expect_refusal("has lost a replica, which may have taken over");
+        import.tell(Follow::On);
+        source.client().run("SWAPDB 0 1");
+        wait_until("it has begun again", || import.report().last_restart.is_some());
+        import.expect_refusal("has lost a replica");
+        // Frozen, so that the former primary keeps its data and the import its place.
+        source.replicas[0].signal("STOP");
+        call(&source.primaries[0], &format!("REPLICAOF {} {PORT}", source.replicas[0].ip));
+        import.expect_refusal("has become a replica");
+        import.tell(Follow::ForcedOff);
+    };
+    let loaded = follow(&target.task(), &source_at(&source.primaries[0]), promote).unwrap();
+    assert!(loaded.warning.unwrap().contains("has become a replica"));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_silent_source_has_no_lag_and_is_cut_over_only_by_force() {
+    let [source, target] = redis_and_target(0);
+    source.client().run("SET kept 1");
+    let freeze = |import: &Import| {
+        wait_until("it has a lag", || import.progress.current().lag_bytes.is_some());
+        source.primaries[0].signal("STOP");
+        import.expect_refusal("the source does not reply");
+        assert_eq!(import.progress.current().lag_bytes, None);
+        import.tell(Follow::ForcedOff);
+    };
+    let loaded = follow(&target.task(), &source_at(&source.primaries[0]), freeze).unwrap();
+    assert_eq!((loaded.keys, loaded.comparison), (1, None));
+    assert!(loaded.warning.unwrap().contains("does not reply"));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_source_that_loads_its_data_after_a_restart_has_no_lag() {
+    let slow = "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
+    let [mut source, target] =
+        clusters([Cluster::start(&redis(7), (1, 0), slow), start_target("9.", (1, 0))]);
+    (0..900).for_each(|at| drop(source.client().run(&format!("SETRANGE {at} 1024 x"))));
+    let imported = source_at(&source.primaries[0]);
+    let restart = |import: &Import| {
+        source.client().run("SAVE");
+        source.primaries[0].start_again();
+        import.expect_refusal("is loading its data");
+        assert_eq!(import.progress.current().lag_bytes, None);
+        import.tell(Follow::ForcedOff);
+    };
+    assert_eq!(follow(&target.task(), &imported, restart).unwrap().keys, 900);
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_source_shuts_down_without_waiting_and_wait_never_counts_the_import() {
+    for program in [redis(7), valkey("9.")] {
+        let [mut source, target] = clusters([Cluster::standalone(&program, 0), start_target("9.", (1, 0))]);
+        let imported = source_at(&source.primaries[0]);
+        let stop = |import: &Import| {
+            // Without this, the test would pass after ten seconds.
+            source.client().run("CONFIG SET shutdown-timeout 3600");
+            assert_eq!(source.client().run("SET last 1; WAIT 1 500"), Value::Number(0));
+            source.primaries[0].signal("TERM");
+            wait_until("the source has ended", || source.primaries[0].poll_exit().is_some());
+            import.expect_refusal("the source does not reply");
+            import.tell(Follow::ForcedOff);
+        };
+        assert_eq!(follow(&target.task(), &imported, stop).unwrap().keys, 1);
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_missing_key_and_another_value_each_hold_up_the_cut_over() {
+    let [source, target] = redis_and_target(0);
+    source.client().run("SET a 1; HSET h f 1");
+    let tamper = |import: &Import| {
+        target.client().run("SET extra 1");
+        import.expect_refusal("2 keys at the source, 3 in the cluster");
+        target.client().run("HSET h f 2; DEL extra");
+        import.expect_refusal("1 of the sampled keys differ, such as \"h\"");
+        target.client().run("HSET h f 1");
+    };
+    let loaded = follow(&target.task(), &source_at(&source.primaries[0]), tamper).unwrap();
+    assert_eq!(
+        loaded.comparison.unwrap(),
+        "2 keys at the source, 2 in the cluster; all 2 sampled keys are equal"
+    );
+}
+
+/// Starts a Sentinel beside the primary, which it monitors as `m`.
+fn start_sentinel(primary: &Server) -> Server {
+    let mut command = Command::new(redis(7));
+    command.args(["sentinel.conf", "--sentinel"]);
+    let settings = format!("port 26379\nprotected-mode no\nsentinel monitor m {} {PORT} 1\n", primary.ip);
+    let write = |folder: &std::path::Path| std::fs::write(folder.join("sentinel.conf"), settings).unwrap();
+    let sentinel = Server::spawn(command, (primary.ip, 26379).into(), write);
+    wait_until("the Sentinel listens", || std::net::TcpStream::connect(sentinel.addr()).is_ok());
+    sentinel
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_7"]
+fn a_sentinel_leads_to_the_primary_also_after_a_failover() {
+    let [mut source, target] = redis_and_target(1);
+    fill(&source);
+    let sentinel = start_sentinel(&source.primaries[0]);
+    let fail_over = |_: &Import| {
+        wait_until("it fails over", || connect(sentinel.addr()).call(&["SENTINEL", "FAILOVER", "m"]).is_ok());
+        wait_until("it is promoted", || call(&source.replicas[0], "ROLE").items()[0].text() == "master");
+        call(&source.replicas[0], "SET order:3 paid");
+    };
+    let loaded = follow(&target.task(), &source_at(&sentinel), fail_over).unwrap();
+    assert_eq!(loaded.warning, None);
+    std::mem::swap(&mut source.primaries, &mut source.replicas);
+    assert_equal(&target, &contents(&source));
+
+    call(&sentinel, &format!("SENTINEL MONITOR other {} {PORT} 1", target.primaries[0].ip));
+    let mut named = source_at(&sentinel);
+    assert_refused(import_once(&target.task(), &named), "set spec.restore.server.masterName");
+    named.settings.master_name = Some("m".to_owned());
+    assert_eq!(import_once(&target.task(), &named).unwrap().keys, loaded.keys);
+}

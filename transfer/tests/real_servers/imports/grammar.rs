@@ -1,0 +1,121 @@
+//! Generates commands from what a server says about their arguments in `COMMAND DOCS`.
+
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use valkey_cluster_transfer::{Connection, Value};
+
+/// A write command or subcommand of a server.
+pub(super) struct Command {
+    /// Its name in lower case, such as `xgroup|create`.
+    pub(super) name: String,
+    /// The type that it is about, such as `sorted-set`.
+    pub(super) group: String,
+    arguments: Value,
+}
+
+fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
+    map.items().chunks(2).find(|pair| pair[0].text() == name).map_or(&Value::Nil, |pair| &pair[1])
+}
+
+/// Returns all commands that the server marks as writes.
+pub(super) fn write_commands(server: &mut Connection) -> Vec<Command> {
+    let (table, mut all) = (server.call(&["COMMAND"]).unwrap(), Vec::new());
+    for info in table.items().iter().flat_map(|info| info.items()[9].items().iter().chain([info])) {
+        if info.items()[2].texts().any(|flag| flag == b"write") {
+            let name = info.items()[0].text().to_lowercase();
+            let docs = server.call(&["COMMAND", "DOCS", &name]).unwrap().items()[1].clone();
+            all.push(Command {
+                name,
+                group: field(&docs, "group").text(),
+                arguments: field(&docs, "arguments").clone(),
+            });
+        }
+    }
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all
+}
+
+/// Makes up one command.
+pub(super) struct Generator<'a> {
+    pub(super) rng: &'a mut StdRng,
+    /// The keys to choose from.
+    pub(super) keys: &'a [String],
+    /// The values of the arguments that cannot be made up, by their names.
+    pub(super) given: &'a [(&'a str, Vec<u8>)],
+    /// The number of items that an argument such as `numkeys` has announced.
+    pub(super) announced: Option<usize>,
+}
+
+impl Generator<'_> {
+    pub(super) fn generate(mut self, command: &Command) -> Vec<Vec<u8>> {
+        let mut words: Vec<Vec<u8>> = command.name.split('|').map(Vec::from).collect();
+        self.add_all(&command.arguments, &mut words);
+        words
+    }
+
+    fn add_all(&mut self, arguments: &Value, words: &mut Vec<Vec<u8>>) {
+        for argument in arguments.items() {
+            if !has_flag(argument, "optional") || self.rng.random_bool(0.4) {
+                self.add(argument, words);
+            }
+        }
+    }
+
+    fn add(&mut self, argument: &Value, words: &mut Vec<Vec<u8>>) {
+        let count = if has_flag(argument, "multiple") {
+            self.announced.unwrap_or_else(|| self.rng.random_range(1..=3))
+        } else {
+            1
+        };
+        for at in 0..count {
+            if let Value::Text(token) = field(argument, "token")
+                && (at == 0 || has_flag(argument, "multiple_token"))
+            {
+                words.push(token.clone());
+            }
+            let parts = field(argument, "arguments");
+            match field(argument, "type").text().as_str() {
+                "pure-token" => {}
+                "block" => self.add_all(parts, words),
+                "oneof" => {
+                    let chosen = self.rng.random_range(0..parts.items().len());
+                    self.add(&parts.items()[chosen], words);
+                }
+                kind => words.push(self.value(&field(argument, "name").text().to_lowercase(), kind)),
+            }
+        }
+    }
+
+    fn value(&mut self, name: &str, kind: &str) -> Vec<u8> {
+        if let Some((_, value)) = self.given.iter().find(|(given, _)| *given == name) {
+            return value.clone();
+        }
+        if name.starts_with("num") && kind == "integer" {
+            return self.announced.insert(self.rng.random_range(1..=3)).to_string().into();
+        }
+        let choices: &[&str] = match (name, kind) {
+            (_, "key") => return self.keys[self.rng.random_range(0..self.keys.len())].clone().into(),
+            // Nothing expires while it is compared.
+            (_, "unix-time") => &["4102444800", "4102444800000"],
+            ("seconds" | "milliseconds" | "ttl", _) => &["9000000"],
+            ("id" | "last-id" | "lastid" | "start" | "max-deleted-id" | "stream-id", "string") => {
+                &["1-1", "2-1", "3-1", "4", "9-9", ">", "0"]
+            }
+            ("group" | "groupname", _) => &["g", "h", "new"],
+            ("operation", _) => &["AND", "XOR", "NOT"],
+            // Redis 8.8 replies twice to a malformed one.
+            ("ifdeq-digest" | "ifdne-digest", _) => &["0000000000000000"],
+            ("encoding", _) => &["u8", "i5"],
+            ("subcommand", _) => &["TODENSE"],
+            ("min" | "max", "string") => &["-", "+", "[b", "0", "2"],
+            (_, "integer") => &["0", "1", "2", "3", "-1"],
+            (_, "double") => &["0", "1", "1.5", "900"],
+            _ => &["a", "b", "1", "2", "1.5"],
+        };
+        choices[self.rng.random_range(0..choices.len())].into()
+    }
+}
+
+fn has_flag(argument: &Value, flag: &str) -> bool {
+    field(argument, "flags").texts().any(|own| own == flag.as_bytes())
+}

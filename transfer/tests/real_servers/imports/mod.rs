@@ -1,0 +1,8 @@
+//! Imports of running servers.
+
+mod command_table;
+mod copies;
+mod cut_over;
+mod grammar;
+mod redis;
+mod writes;

@@ -1,0 +1,100 @@
+//! What Redis 8 stores or sends differently than Valkey.
+
+use valkey_cluster_transfer::Value;
+
+use crate::support::import::{Import, filter, follow, import_once, source_at, start_target};
+use crate::support::{Cluster, assert_equal, assert_refused, clusters, contents, fill, redis, wait_until};
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_8"]
+fn streams_and_expiring_fields_of_redis_8_are_converted() {
+    let [source, target, old] = clusters([
+        Cluster::standalone(&redis(8), 0),
+        start_target("9.", (2, 1)),
+        start_target("8.1", (1, 0)),
+    ]);
+    let (mut client, imported) = (source.client(), source_at(&source.primaries[0]));
+    fill(&source);
+    client.run(
+        "XADD jobs IDMP producer first * a 1; HSET hash:once a 1; HEXPIRE hash:once 900 FIELDS 1 a;
+         HPERSIST hash:once FIELDS 1 a",
+    );
+    import_once(&old.task(), &imported).unwrap();
+    assert_equal(&old, &contents(&source));
+
+    client.run(
+        "HSETEX cart EX 900 FIELDS 3 a -70000 -5 9223372036854775807 c 300; HSET cart d 1;
+         HEXPIRE hash:large 900 FIELDS 1 f1; HEXPIRE hash:large 90000 FIELDS 2 f2 f3",
+    );
+    let copy = |_: &Import| {
+        for key in ["cart", "hash:large", "stream"] {
+            let Value::Text(payload) = client.run(&format!("DUMP {key}")) else { panic!("no payload") };
+            client.call(&[b"RESTORE", format!("copy:{key}").as_bytes(), b"0", &payload]);
+        }
+    };
+    follow(&target.task(), &imported, copy).unwrap();
+    assert_equal(&target, &contents(&source));
+    let refusal = import_once(&old.task(), &imported).unwrap_err().to_string();
+    assert!(refusal.contains("\"cart\"") && refusal.contains("\"hash:large\""), "{refusal}");
+    assert!(
+        refusal.ends_with("(a hash with expiring fields; set spec.image to Valkey 9.0 or newer)"),
+        "{refusal}"
+    );
+
+    client.run("XNACK stream readers FAIL IDS 1 3-1");
+    import_once(&target.task(), &imported).unwrap();
+    let claimed = target.client().run("XAUTOCLAIM stream readers eve 3600000 0 JUSTID");
+    assert_eq!(claimed.items()[1], Value::List(vec![Value::Text(b"3-1".to_vec())]));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_8"]
+fn all_keys_of_redis_8_that_valkey_lacks_are_named_at_once_and_can_be_left_out() {
+    let [source, target] = clusters([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
+    let (mut client, mut imported) = (source.client(), source_at(&source.primaries[0]));
+    client.run(
+        "SET kept 1; ARSET array:1 0 text 7 3.5 a-text-that-is-too-long-to-be-small; ARINSERT array:2 x;
+         VADD vectors VALUES 2 1 1 element",
+    );
+    for refusal in [import_once(&target.task(), &imported), follow(&target.task(), &imported, |_| {})] {
+        let refusal = refusal.unwrap_err().to_string();
+        for words in [
+            "spec.restore.excludeKeys",
+            "\"array:1\"",
+            "\"array:2\"",
+            "\"vectors\" (the type vectorset of a Redis module",
+        ] {
+            assert!(refusal.contains(words) && !refusal.contains("spec.modules"), "{refusal}");
+        }
+    }
+    imported.settings.filter = filter(&["array:*", "vectors"], &[]);
+    let write =
+        |_: &Import| drop(client.run("ARSET array:3 0 x; VADD vectors VALUES 2 0 1 other; INCR kept"));
+    let loaded = follow(&target.task(), &imported, write).unwrap();
+    assert_eq!((loaded.keys, loaded.excluded_keys, loaded.warning), (1, 3, None));
+    let refusal = follow(&target.task(), &imported, |_| drop(client.run("ARSET other 0 x")));
+    assert_refused(refusal, "has no command ARSET; it has changed \"other\"");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and REDIS_8"]
+fn commands_that_only_redis_8_has_arrive_and_are_counted() {
+    let [source, target] = clusters([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
+    let write = |import: &Import| {
+        source.client().run(
+            "MSETEX 2 a 1 b 2 EX 5000; SET a 3 IFNE 2; XGROUP CREATE jobs g 0 MKSTREAM; XADD jobs 1-1 a 1;
+             XADD jobs IDMPAUTO producer * a 2; XREADGROUP GROUP g ann STREAMS jobs >; XACKDEL jobs g IDS 1 1-1",
+        );
+        wait_until("all is counted", || import.report().findings.readiness.unsupported_commands == 3);
+        assert!(
+            import
+                .report()
+                .findings
+                .readiness
+                .examples
+                .contains(&r#"XACKDEL on "jobs" (not in Valkey)"#.to_owned())
+        );
+    };
+    follow(&target.task(), &source_at(&source.primaries[0]), write).unwrap();
+    assert_equal(&target, &contents(&source));
+}

@@ -1,0 +1,129 @@
+//! Runs an import beside a test, which steers it as the operator does.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use testkit::valkey::Server;
+use valkey_cluster_core::model::transfer::{
+    self, Findings, Follow, ImportReport, KeyFilter, Loaded, Task, TransferPhase,
+};
+use valkey_cluster_core::resources::system_users::RESTORE_USER;
+use valkey_cluster_transfer::{Following, ImportedServer, Progress, Result, import};
+
+use super::{Cluster, beside, valkey, wait_until};
+
+/// How long a source has to be without a write, in tests that are not about that.
+const IDLE: Duration = Duration::from_millis(50);
+
+/// Starts a cluster with the settings that it has during an import.
+pub(crate) fn start_target(line: &str, shape: (u16, u16)) -> Cluster {
+    let databases = if line == "9." { "cluster-databases 4" } else { "" };
+    Cluster::start(&valkey(line), shape, &format!("import-mode yes\n{databases}"))
+}
+
+/// Returns a source without a login.
+pub(crate) fn source_at(server: &Server) -> ImportedServer {
+    let settings = transfer::Server { address: server.addr().to_string(), ..transfer::Server::default() };
+    ImportedServer { settings, ..ImportedServer::default() }
+}
+
+/// Returns a filter that leaves out these patterns, and takes only these databases if there are any.
+pub(crate) fn filter(excluded: &[&str], databases: &[u64]) -> KeyFilter {
+    KeyFilter {
+        excluded: excluded.iter().map(|pattern| (*pattern).to_owned()).collect(),
+        databases: databases.iter().copied().collect(),
+    }
+}
+
+/// Imports one snapshot.
+pub(crate) fn import_once(task: &Task, source: &ImportedServer) -> Result<Loaded> {
+    import(task, &Cluster::access(RESTORE_USER), source, None, &Progress::default())
+}
+
+/// Runs `meanwhile` once the import follows, and then cuts over.
+pub(crate) fn follow(
+    task: &Task,
+    source: &ImportedServer,
+    meanwhile: impl FnOnce(&Import),
+) -> Result<Loaded> {
+    follow_with_idle_time(task, source, IDLE, meanwhile)
+}
+
+pub(crate) fn follow_with_idle_time(
+    task: &Task,
+    source: &ImportedServer,
+    idle: Duration,
+    meanwhile: impl FnOnce(&Import),
+) -> Result<Loaded> {
+    let running =
+        Import { progress: Progress::default(), follow: Mutex::new(Follow::On), has_ended: false.into() };
+    let run = |goes_on: &dyn Fn() -> bool| {
+        // Only a test that has failed gets as far as that.
+        let follow = || if goes_on() { *running.follow.lock().unwrap() } else { Follow::ForcedOff };
+        let following = Following::new(&follow, Findings::default()).with_idle_time(idle);
+        let result =
+            import(task, &Cluster::access(RESTORE_USER), source, Some(&following), &running.progress);
+        running.has_ended.store(true, SeqCst);
+        result.inspect_err(|error| println!("{error}"))
+    };
+    let steer = || {
+        running.wait_until_following();
+        if !running.has_ended() {
+            meanwhile(&running);
+        }
+        if *running.follow.lock().unwrap() == Follow::On {
+            running.tell(Follow::Off);
+        }
+        running.wait_for_end();
+    };
+    beside(run, steer).0
+}
+
+/// An import that is to follow its source.
+pub(crate) struct Import {
+    pub(crate) progress: Progress,
+    follow: Mutex<Follow>,
+    has_ended: AtomicBool,
+}
+
+impl Import {
+    pub(crate) fn tell(&self, follow: Follow) {
+        *self.follow.lock().unwrap() = follow;
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.load(SeqCst)
+    }
+
+    pub(crate) fn report(&self) -> ImportReport {
+        self.progress.current().import.unwrap_or_default()
+    }
+
+    pub(crate) fn wait_until_following(&self) {
+        wait_until("the import follows", || {
+            self.has_ended() || self.progress.current().phase == TransferPhase::Following
+        });
+    }
+
+    /// Asks for the cut-over, and waits until it is refused with these words.
+    #[track_caller]
+    pub(crate) fn expect_refusal(&self, words: &str) {
+        self.tell(Follow::Off);
+        wait_until(words, || {
+            assert!(!self.has_ended(), "the cut-over was not refused");
+            self.report().refusal.is_some_and(|why| why.contains(words))
+        });
+    }
+
+    pub(crate) fn wait_for_end(&self) {
+        let mut shown = None;
+        wait_until("the import has ended", || {
+            let refusal = self.report().refusal;
+            if std::mem::replace(&mut shown, refusal.clone()) != refusal {
+                println!("the cut-over waits: {refusal:?}");
+            }
+            self.has_ended()
+        });
+    }
+}
