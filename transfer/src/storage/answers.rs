@@ -9,6 +9,8 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     ReqwestConnector,
 };
+use reqwest::StatusCode;
+use reqwest::header::CONTENT_RANGE;
 use serde::Deserialize;
 
 use super::failure::{NoAnswer, Refusal};
@@ -61,7 +63,7 @@ impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let is_of_storage = request.uri().to_string().starts_with(&self.storage.base_url);
-        let response = match self.client.execute(request).await {
+        let mut response = match self.client.execute(request).await {
             Ok(response) => response,
             Err(source) => return Err(HttpError::new(source.kind(), NoAnswer { host, source })),
         };
@@ -69,6 +71,10 @@ impl HttpService for Client {
         if status.is_success() {
             if is_of_storage {
                 self.storage.contact.establish();
+            }
+            // `rclone serve s3` sends a range with the status 200 (1.73), which the library would refuse.
+            if response.headers().contains_key(CONTENT_RANGE) {
+                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
             }
             return Ok(response);
         }

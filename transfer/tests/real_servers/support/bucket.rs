@@ -139,7 +139,13 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result
         };
         let (status, content_range, body) = match wanted_range(&request).filter(|_| status == 200) {
             Some((first, last)) => {
-                (206, format!("Content-Range: bytes {first}-{last}/{}\r\n", body.len()), &body[first..=last])
+                // Some storages send a range with the status 200.
+                let status = if first == 0 { 200 } else { 206 };
+                (
+                    status,
+                    format!("Content-Range: bytes {first}-{last}/{}\r\n", body.len()),
+                    &body[first..=last],
+                )
             }
             None => (status, String::new(), &body[..]),
         };
