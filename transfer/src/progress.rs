@@ -66,7 +66,7 @@ impl Progress {
 
     /// Notes that an import follows, so many bytes behind its source if that replies.
     pub(crate) fn follow(&self, lag_bytes: Option<u64>) {
-        locked(&self.phase).0 = TransferPhase::Following;
+        *locked(&self.phase) = (TransferPhase::Following, self.done.load(Relaxed));
         *locked(&self.lag) = lag_bytes.map(|bytes| (bytes, Instant::now()));
     }
 

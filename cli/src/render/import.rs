@@ -1,5 +1,7 @@
 //! The state of an import that follows its source.
 
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::import_status::ReadinessReport;
 use valkey_cluster_core::api::transfer_status::RestoreStatus;
 
@@ -25,7 +27,7 @@ pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
 }
 
 /// Returns the bytes that an import has not applied yet, if one follows a source that replies.
-pub fn import_lag(restore: &RestoreStatus) -> Option<u64> {
+fn import_lag(restore: &RestoreStatus) -> Option<u64> {
     u64::try_from(restore.lag_bytes?).ok()
 }
 
@@ -42,7 +44,7 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
     // While the import is failing, a condition has that error.
     let last_error = restore.last_error.as_ref().filter(|_| restore.lag_bytes.is_some());
     if let Some(why) = import.last_restart.as_ref().or(last_error) {
-        all.push(Entry::new(Tone::Busy, "Import", format!("it had to begin again: {why}")));
+        all.push(Entry::new(Tone::Busy, "Import", format!("an earlier attempt has ended: {why}")));
     }
     match describe_readiness(&import.readiness) {
         Some(found) => all.push(Entry::new(Tone::Bad, "Writes", found)),
@@ -52,4 +54,25 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
         import.readiness.examples.iter().map(|example| Entry::new(Tone::Bad, "Example", example.as_str())),
     );
     all
+}
+
+/// Returns what a user has to do next for an import that follows.
+pub(super) fn import_action(cluster: &ValkeyCluster) -> Option<Entry> {
+    let (server, restore) =
+        (cluster.spec.restore.as_ref()?.server.as_ref()?, cluster.status.as_ref()?.restore.as_ref()?);
+    let cut = format!(
+        "kubectl valkey import cut {} -n {}",
+        cluster.name_any(),
+        cluster.namespace().unwrap_or_default()
+    );
+    if restore
+        .import
+        .as_ref()
+        .is_some_and(|import| import.source_problem.is_some() || import.cut_over_refused.is_some())
+    {
+        let action = format!("correct that at the source; only if it is gone for good: {cut} --force");
+        return Some(Entry::new(Tone::Bad, "Action", action));
+    }
+    (server.follow && import_lag(restore).is_some())
+        .then(|| Entry::new(Tone::Busy, "Action", format!("stop the writers of the source, then: {cut}")))
 }

@@ -16,7 +16,7 @@ use valkey_cluster_core::model::external::ServiceTarget;
 use valkey_cluster_core::resources::node_services::service_name;
 
 use super::backups::backup_entries;
-use super::import::{import_entries, import_lag};
+use super::import::{import_action, import_entries};
 use super::table::{Cell, render_table};
 use super::text::{Entry, format_age, format_count, format_duration, render_entries};
 use super::{Style, Tone};
@@ -277,23 +277,10 @@ fn action_entries(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, newer: 
             all.push(remedy);
         }
     }
-    if !all.is_empty() {
-        return all.into_iter().map(|remedy| Entry::new(Tone::Bad, "Action", remedy)).collect();
-    }
-    let import = status.restore.as_ref().and_then(|restore| restore.import.as_ref());
-    if import.is_some_and(|import| import.source_problem.is_some() || import.cut_over_refused.is_some()) {
-        let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-        let force = format!(
-            "correct that at the source; only if it is gone for good: kubectl valkey import cut {name} -n {namespace} --force"
-        );
-        return vec![Entry::new(Tone::Bad, "Action", force)];
-    }
-    let server = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref());
-    if server.is_some_and(|server| server.follow) && status.restore.as_ref().and_then(import_lag).is_some() {
-        let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-        let cut =
-            format!("stop the writers of the source, then: kubectl valkey import cut {name} -n {namespace}");
-        return vec![Entry::new(Tone::Busy, "Action", cut)];
+    let remedies = all.into_iter().map(|remedy| Entry::new(Tone::Bad, "Action", remedy));
+    let actions: Vec<Entry> = remedies.chain(import_action(cluster)).collect();
+    if !actions.is_empty() {
+        return actions;
     }
     let idle =
         status.state == Some(State::Ready) && status.operation.is_none() && !newer && !is_in_round(cluster);

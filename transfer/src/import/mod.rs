@@ -192,6 +192,7 @@ fn run_stream(
         readiness: ReadinessCounter::new(findings),
         groups: GroupCounters::default(),
         is_cutting: &lane.is_cutting,
+        has_relative_times: source.info.version()?.major < 7,
     };
     Stream { source, access: sources.access, link, position, lane }.follow(&mut repeater, &mut writer)?;
     stop.check()?;

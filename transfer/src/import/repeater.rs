@@ -27,6 +27,9 @@ pub(super) struct Repeater<'a> {
     pub(super) groups: GroupCounters,
     /// Whether a cut-over is waiting for the writers to stop.
     pub(super) is_cutting: &'a AtomicBool,
+    /// Whether the source sends times of expiry as durations, as Redis 6.2 does. A key then expires later on the
+    /// targets, by the lag at which it was written.
+    pub(super) has_relative_times: bool,
 }
 
 impl Repeater<'_> {
@@ -175,9 +178,8 @@ impl Repeater<'_> {
             _ => return Ok(false),
         };
         let now = jiff::Timestamp::now().as_millisecond();
+        let latest = if self.has_relative_times { i64::MAX } else { now + CLOCK_SKEW_MS };
         // Valkey also deletes a hash that the expiry of its last field has removed already.
-        Ok(
-            matches!(times.items(), [Value::Number(ms)] if *ms == MISSING || (0..now + CLOCK_SKEW_MS).contains(ms)),
-        )
+        Ok(matches!(times.items(), [Value::Number(ms)] if *ms == MISSING || (0..latest).contains(ms)))
     }
 }
