@@ -4237,6 +4237,7 @@ spec:
                         type: string
                       sourceReplicas:
                         additionalProperties:
+                          description: The number.
                           format: int32
                           type: integer
                         description: >-

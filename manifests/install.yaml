@@ -4256,6 +4256,7 @@ spec:
                         type: string
                       sourceReplicas:
                         additionalProperties:
+                          description: The number.
                           format: int32
                           type: integer
                         description: >-

@@ -16,6 +16,7 @@ pub struct ImportStatus {
     /// The highest number of replicas that a standalone source has had, by its address. The cut-over is refused
     /// while it has fewer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("additionalProperties" = {"type": "integer", "format": "int32", "description": "The number."}))]
     pub source_replicas: BTreeMap<String, i32>,
 
     /// Why the import may lack the newest data: the source does not reply, has become a replica, or has lost

@@ -4230,6 +4230,7 @@ versions:
                       type: string
                     sourceReplicas:
                       additionalProperties:
+                        description: The number.
                         format: int32
                         type: integer
                       description: >-
