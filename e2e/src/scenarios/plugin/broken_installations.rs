@@ -32,7 +32,8 @@ const FOUND: Duration = Duration::from_mins(1);
 const DEFINITION: &str = "crd/valkeyclusters.valkey.io";
 
 /// What `check` has to say about a healthy cluster of this scenario.
-const WARNINGS: [&str; 3] = ["(KnownFault)", "there is no memory limit", "no password is needed"];
+const WARNINGS: [&str; 4] =
+    ["(KnownFault)", "there are no backups", "there is no memory limit", "no password is needed"];
 
 /// Changes of the installation by kubectl, and what `check` says then. They add up: the operator is
 /// installed again afterwards.
