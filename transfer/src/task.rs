@@ -1,7 +1,7 @@
 //! Runs a task with what its Pod has mounted.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::{Loaded, Storage, Task, TransferResult, Work};
@@ -17,6 +17,7 @@ use crate::import::{Following, import};
 use crate::journal::{Surroundings, record_journal};
 use crate::mounts::Mounts;
 use crate::node::{Access, Login, Tls};
+use crate::parallel::locked;
 use crate::progress::Progress;
 use crate::rdb_files::load_rdb_files;
 use crate::restore::restore;
@@ -100,7 +101,7 @@ impl Surroundings for JournalPod {
     }
 
     fn archive(&self) -> Result<Arc<Archive>> {
-        let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opened = locked(&self.opened);
         if let Some(open) = opened.as_ref().filter(|open| open.compared_at.elapsed() < Duration::from_secs(1))
         {
             return Ok(Arc::clone(&open.archive));

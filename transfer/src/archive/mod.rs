@@ -26,7 +26,7 @@ pub(crate) use parts::{Parts, Window};
 pub(crate) use scan::Scan;
 
 use crate::error::{Error, Result};
-use crate::parallel::map_parallel;
+use crate::parallel::{locked, map_parallel};
 use crate::progress::Progress;
 use crate::storage::Storage;
 
@@ -83,7 +83,7 @@ impl Archive {
             match self.stored_manifest(&name) {
                 Ok(Some((manifest, stored_at))) => {
                     let backup = manifest.as_backup(name, stored_at);
-                    ledger.lock().unwrap_or_else(PoisonError::into_inner).merge(manifest.ledger);
+                    locked(&ledger).merge(manifest.ledger);
                     Ok(Some(Ok(backup)))
                 }
                 Ok(None) => Ok(None),

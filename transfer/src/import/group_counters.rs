@@ -9,7 +9,7 @@ use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::writes::is_one_of;
 
 use crate::error::Result;
-use crate::load::{Writer, count_entries_after, field_of};
+use crate::load::{Writer, count_entries_after};
 use crate::node::Value;
 
 /// The database, stream and name of each group whose counter is behind.
@@ -49,13 +49,13 @@ impl GroupCounters {
             let stream = writer.call(slot, database, &[&b"XINFO"[..], b"STREAM", &key])?;
             let groups = writer.call(slot, database, &[&b"XINFO"[..], b"GROUPS", &key])?;
             let is_meant =
-                |other: &&Value| matches!(field_of(other, "name"), Value::Text(name) if *name == group);
+                |other: &&Value| matches!(other.field("name"), Value::Text(name) if *name == group);
             let (Value::Number(added), Some(found)) =
-                (field_of(&stream, "entries-added"), groups.items().iter().find(is_meant))
+                (stream.field("entries-added"), groups.items().iter().find(is_meant))
             else {
                 continue;
             };
-            let last = field_of(found, "last-delivered-id").text();
+            let last = found.field("last-delivered-id").text();
             let read =
                 (added - count_entries_after((slot, database), &key, last.clone(), writer)?).to_string();
             let words =

@@ -5,7 +5,6 @@ use std::time::Duration;
 use valkey_cluster_core::model::transfer::Server;
 
 use crate::error::{Error, Result};
-use crate::load::field_of;
 use crate::node::{Access, Connection, Login, Value};
 
 /// The time limit for a question about the state of a server.
@@ -75,7 +74,7 @@ impl<'a> Sentinel<'a> {
 fn choose_name(sentinel: &mut Connection, wanted: Option<&str>) -> Result<String> {
     let masters = sentinel.call(&["SENTINEL", "MASTERS"])?;
     let names: Vec<String> =
-        masters.items().iter().map(|master| field_of(master, "name")).map(Value::text).collect();
+        masters.items().iter().map(|master| master.field("name")).map(Value::text).collect();
     match (wanted, names.as_slice()) {
         (Some(wanted), _) if names.iter().any(|name| name == wanted) => Ok(wanted.to_owned()),
         (None, [only]) => Ok(only.clone()),

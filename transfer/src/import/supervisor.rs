@@ -51,9 +51,9 @@ impl Supervisor<'_> {
                 self.check_targets(&mut targets_replied)?;
                 doubt = self.sources.check_unchanged()?;
             }
-            let applied: Option<Vec<u64>> = self.lanes.iter().map(Lane::applied).collect();
+            let has_snapshots = self.lanes.iter().all(|lane| lane.applied().is_some());
             let follow = following.map_or(Follow::On, |following| (following.follow)());
-            if follow == Follow::On || applied.is_none() {
+            if follow == Follow::On || !has_snapshots {
                 cut_over = None;
             } else if let (None, Some(following)) = (&cut_over, following) {
                 cut_over = Some(CutOver::begin(self.sources, self.targets, self.lanes, following.idle));
@@ -65,11 +65,11 @@ impl Supervisor<'_> {
             for (lane, sighting) in self.lanes.iter().zip(&sightings) {
                 lane.set_unwelcome(has_to_leave(lane, sighting));
             }
-            if applied.is_some() {
+            if has_snapshots {
                 self.screen.check()?;
             }
             if let Some(following) = following {
-                if applied.is_some() {
+                if has_snapshots {
                     following.note_copied();
                     self.progress.follow(self.lag_of(&sightings));
                 }

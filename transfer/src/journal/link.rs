@@ -5,7 +5,7 @@ use std::io::{BufRead as _, ErrorKind};
 use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
@@ -15,6 +15,7 @@ use super::surroundings::{Event, Surroundings};
 use crate::archive::LARGEST_SEGMENT;
 use crate::error::{Error, Result};
 use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};
+use crate::parallel::locked;
 
 /// How long a primary may be silent. It sends a `PING` every 2 s, and drops a reader after 20 s.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -205,8 +206,4 @@ pub(super) fn create_backlog(address: String, surroundings: Arc<dyn Surroundings
             tracing::warn!(address, %error, "failed to make the primary keep a backlog");
         }
     });
-}
-
-fn locked(connection: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
-    connection.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -19,7 +19,7 @@ pub(crate) use modules::SourceModules;
 pub(crate) use router::{Routed, Router};
 pub(crate) use screen::Screen;
 pub(crate) use selection::Selection;
-pub(crate) use stream_entries::{count_entries_after, field_of};
+pub(crate) use stream_entries::count_entries_after;
 pub(crate) use targets::{LoadedShard, Needs, Targets, summary_of};
 pub(crate) use writer::Writer;
 

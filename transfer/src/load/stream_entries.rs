@@ -6,12 +6,6 @@ use super::writer::Writer;
 use crate::error::Result;
 use crate::node::Value;
 
-/// Returns a value of a reply that has names and values in turns.
-pub(crate) fn field_of<'a>(reply: &'a Value, name: &str) -> &'a Value {
-    let found = reply.items().as_chunks().0.iter().find(|[field, _]| field.text() == name);
-    found.map_or(&Value::Nil, |[_, value]| value)
-}
-
 /// Counts the entries of a stream whose ids are higher than this one.
 pub(crate) fn count_entries_after(
     (slot, database): (u16, u64),
@@ -49,13 +43,13 @@ pub(super) fn delete_entries(
         }
         let mut is_needed = false;
         for other in groups.items() {
-            let Value::Text(name) = field_of(other, "name") else { continue };
+            let Value::Text(name) = other.field("name") else { continue };
             if references == References::Delete {
                 call(&[b"XACK", key, name, id])?;
                 continue;
             }
             let (time, sequence) = parse_id(&String::from_utf8_lossy(id));
-            let is_unread = parse_id(&field_of(other, "last-delivered-id").text()) < (time, sequence);
+            let is_unread = parse_id(&other.field("last-delivered-id").text()) < (time, sequence);
             let exactly = format!("{time}-{sequence}");
             let pending = call(&[b"XPENDING", key, name, exactly.as_bytes(), exactly.as_bytes(), b"1"])?;
             is_needed |= is_unread || !pending.items().is_empty();

@@ -33,6 +33,12 @@ impl Value {
         if let Self::List(items) = self { items } else { &[] }
     }
 
+    /// Returns a value of a reply that has names and values in turns; `Nil` if it has no such name.
+    pub fn field(&self, name: &str) -> &Self {
+        let found = self.items().as_chunks().0.iter().find(|[field, _]| field.text() == name);
+        found.map_or(&Self::Nil, |[_, value]| value)
+    }
+
     /// Returns the items that are strings.
     pub fn texts(&self) -> impl Iterator<Item = &[u8]> {
         self.items()

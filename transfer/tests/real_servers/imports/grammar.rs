@@ -13,10 +13,6 @@ pub(super) struct Command {
     arguments: Value,
 }
 
-fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
-    map.items().chunks(2).find(|pair| pair[0].text() == name).map_or(&Value::Nil, |pair| &pair[1])
-}
-
 /// Returns all commands that the server marks as writes.
 pub(super) fn write_commands(server: &mut Connection) -> Vec<Command> {
     let (table, mut all) = (server.call(&["COMMAND"]).unwrap(), Vec::new());
@@ -26,8 +22,8 @@ pub(super) fn write_commands(server: &mut Connection) -> Vec<Command> {
             let docs = server.call(&["COMMAND", "DOCS", &name]).unwrap().items()[1].clone();
             all.push(Command {
                 name,
-                group: field(&docs, "group").text(),
-                arguments: field(&docs, "arguments").clone(),
+                group: docs.field("group").text(),
+                arguments: docs.field("arguments").clone(),
             });
         }
     }
@@ -68,20 +64,20 @@ impl Generator<'_> {
             1
         };
         for at in 0..count {
-            if let Value::Text(token) = field(argument, "token")
+            if let Value::Text(token) = argument.field("token")
                 && (at == 0 || has_flag(argument, "multiple_token"))
             {
                 words.push(token.clone());
             }
-            let parts = field(argument, "arguments");
-            match field(argument, "type").text().as_str() {
+            let parts = argument.field("arguments");
+            match argument.field("type").text().as_str() {
                 "pure-token" => {}
                 "block" => self.add_all(parts, words),
                 "oneof" => {
                     let chosen = self.rng.random_range(0..parts.items().len());
                     self.add(&parts.items()[chosen], words);
                 }
-                kind => words.push(self.value(&field(argument, "name").text().to_lowercase(), kind)),
+                kind => words.push(self.value(&argument.field("name").text().to_lowercase(), kind)),
             }
         }
     }
@@ -117,5 +113,5 @@ impl Generator<'_> {
 }
 
 fn has_flag(argument: &Value, flag: &str) -> bool {
-    field(argument, "flags").texts().any(|own| own == flag.as_bytes())
+    argument.field("flags").texts().any(|own| own == flag.as_bytes())
 }
