@@ -78,6 +78,7 @@ async fn work(node: &dyn Node, other: SocketAddr) {
     let _ = commands::acl_list(node).await;
     let _ = commands::acl_deluser(node, "app").await;
     let _ = node.call(&["CLIENT", "KILL", "TYPE", "pubsub"]).await;
+    let _ = node.call(&["CLIENT", "UNBLOCK", "0"]).await;
     let _ = node.call(&["READONLY"]).await;
     let _ = node.call(&["XREAD", "BLOCK", "1", "STREAMS", "fence", "$"]).await;
     let _ = pause::send(node, &guard_commands::admit(1, 1)).await;

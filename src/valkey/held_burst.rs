@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::time::sleep;
 
 use super::commands;
@@ -16,8 +17,69 @@ use super::protocol::client_list::client_field;
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 
+/// Blocks a connection until another one unblocks it: no node has that many replicas.
+pub const HOLD: [&str; 3] = ["WAIT", "1000000", "0"];
+
 /// Time between two checks whether the node has received all commands.
 const POLL: Duration = Duration::from_millis(1);
+
+/// A connection that is used for nothing but held bursts.
+pub struct Carrier {
+    connection: Box<dyn Connection>,
+    /// Its `CLIENT ID`.
+    id: String,
+    /// Bytes that the node will have read from it when the last burst has arrived.
+    sent: usize,
+}
+
+/// Commands behind the `WAIT` that holds them.
+pub struct HeldBurst<'a> {
+    carrier: &'a Carrier,
+    commands: Vec<Vec<&'a [u8]>>,
+}
+
+impl Carrier {
+    /// Takes a connection. `control` is another connection to the same node.
+    pub async fn new(connection: Box<dyn Connection>, control: &dyn Connection) -> Result<Self, ValkeyError> {
+        let id = commands::client_id(connection.as_ref()).await?;
+        let sent = received_bytes(control, &id).await?;
+        Ok(Self { connection, id, sent })
+    }
+
+    /// Returns its `CLIENT ID`.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Whether it can still be used. A node with a `timeout` closes it while it is idle.
+    pub fn is_open(&self) -> bool {
+        self.connection.closed().now_or_never().is_none()
+    }
+
+    /// Returns its next burst, which has to be sent exactly once.
+    pub fn hold<'a>(&'a mut self, commands: Vec<Vec<&'a [u8]>>) -> HeldBurst<'a> {
+        let commands: Vec<_> = [HOLD.map(str::as_bytes).to_vec()].into_iter().chain(commands).collect();
+        self.sent += commands.iter().map(|words| encoded_bytes(words)).sum::<usize>();
+        HeldBurst { carrier: self, commands }
+    }
+}
+
+impl HeldBurst<'_> {
+    /// Sends the burst, and returns its replies once it was unblocked. The first is that of `WAIT`.
+    pub async fn send(&self) -> Vec<Result<Reply, ValkeyError>> {
+        self.carrier.connection.call_many_bytes(&self.commands).await
+    }
+
+    /// Whether the node has received all of it.
+    pub async fn has_arrived(&self, control: &dyn Connection) -> Result<bool, ValkeyError> {
+        Ok(received_bytes(control, &self.carrier.id).await? >= self.carrier.sent)
+    }
+
+    /// Makes the node execute it.
+    pub async fn unblock(&self, control: &dyn Connection) -> Result<(), ValkeyError> {
+        control.call(&["CLIENT", "UNBLOCK", &self.carrier.id]).await.map(drop)
+    }
+}
 
 /// Executes `commands` in one go, and returns their replies. `carrier` and `control` are two
 /// connections to the node. `meanwhile` runs again and again until the node has all commands. Then
@@ -33,21 +95,18 @@ pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
     meanwhile: impl Fn() -> F,
     permit: impl Future<Output = Result<(), ValkeyError>>,
 ) -> Result<Vec<Result<Reply, ValkeyError>>, ValkeyError> {
-    let id = commands::client_id(carrier.as_ref()).await?;
-    let hold = ["WAIT", "1000000", "0"].map(str::as_bytes).to_vec();
-    let burst: Vec<Vec<&[u8]>> = [hold].into_iter().chain(commands).collect();
-    let complete =
-        received_bytes(control, &id).await? + burst.iter().map(|words| encoded_bytes(words)).sum::<usize>();
+    let mut carrier = Carrier::new(carrier, control).await?;
+    let burst = carrier.hold(commands);
     let release = async {
-        while received_bytes(control, &id).await? < complete {
+        while !burst.has_arrived(control).await? {
             meanwhile().await?;
             sleep(POLL).await;
         }
         permit.await?;
-        control.call(&["CLIENT", "UNBLOCK", &id]).await.map(drop)
+        burst.unblock(control).await
     };
     let send = async {
-        let mut replies = carrier.call_many_bytes(&burst).await;
+        let mut replies = burst.send().await;
         replies.remove(0).map(|_| replies)
     };
     // Building a long burst uses up tokio's budget in every poll. This macro rotates the order of the

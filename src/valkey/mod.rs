@@ -16,6 +16,7 @@ pub mod load;
 pub mod monitor;
 pub mod pause;
 pub mod pool;
+pub mod release;
 pub mod tls;
 
 pub use self::fred::FredConnector;

@@ -43,25 +43,11 @@ pub fn lift() -> Burst {
     burst("CLIENT UNPAUSE")
 }
 
-/// Replaces the pause by one of this many milliseconds, and admits no write in between.
-pub fn replace_pause(ms: u64) -> Burst {
-    [lift(), pause(ms)].concat()
-}
-
 /// Admits writes for `admit_ms` and 1 to 2 ms more, and then pauses them. The node times the
 /// admission itself, so it does not grow if the guard or the network is slow. `WAIT` fails on a node
 /// that has become a replica.
 pub fn admit(admit_ms: u64, pause_ms: u64) -> Burst {
     [lift(), burst(&format!("{WAIT} {}", admit_ms.max(1))), pause(pause_ms)].concat()
-}
-
-/// Waits in line with the paused writers, and pauses them again when it is its turn. After
-/// [`lift`] on another connection, the node executes the whole line before it reads from any socket,
-/// so the death of the guard cannot come between. `MIGRATE` without keys counts as a write, needs
-/// no slot, and does nothing.
-pub fn pause_behind_writers(pause_ms: u64) -> Burst {
-    let nothing = ["MIGRATE", "0", "0", "", "0", "0", "KEYS"].map(str::to_owned).into();
-    [vec![nothing], pause(pause_ms)].concat()
 }
 
 /// Lets a full sync fork, or makes it wait.
@@ -79,10 +65,7 @@ pub fn mark(is_guarded: bool) -> Burst {
 pub fn operator_switch() -> Burst {
     let end_copy =
         burst(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));
-    // The first lift may release a pause that the guard has queued behind the writers.
-    let free_writers = [lift(), burst(&format!("{WAIT} 10")), lift()].concat();
-    [fuse(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), end_copy, free_writers]
-        .concat()
+    [fuse(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), end_copy, lift()].concat()
 }
 
 /// Returns the dead man's switch of a backup that reads as this user. The pause then runs out. A

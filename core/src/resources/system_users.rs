@@ -44,6 +44,9 @@ const KEY_MIGRATION_RIGHTS: &str = "+migrate +select +restore-asking +memory|usa
 /// Permissions to pause writers during a fork and a hand-over, and to find the connection of a
 /// stale replica.
 const PACING_RIGHTS: &str = "+client|pause +client|unpause +client|list +wait";
+/// Permission to make a node execute held commands in one go: a release of paused writers, and the
+/// rollback of a slot.
+const HELD_BURST_RIGHTS: &str = "+client|unblock";
 /// Permissions for the fence of a replica, which waits for a key that does not exist.
 const FENCE_RIGHTS: &str = "+readonly +xread";
 /// The permissions that a fence needs and that the operator of an earlier release may lack.
@@ -93,9 +96,14 @@ const JOURNAL_RIGHTS: &str = "resetchannels -@all +psync +replconf +info +cluste
 /// Returns the permissions of a user of the operator.
 pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
     let rights: &[&str] = match user {
-        OPERATOR_USER => {
-            &[OPERATOR_RIGHTS, KEY_MIGRATION_RIGHTS, LIBRARY_RIGHTS, PACING_RIGHTS, FENCE_RIGHTS]
-        }
+        OPERATOR_USER => &[
+            OPERATOR_RIGHTS,
+            KEY_MIGRATION_RIGHTS,
+            LIBRARY_RIGHTS,
+            PACING_RIGHTS,
+            HELD_BURST_RIGHTS,
+            FENCE_RIGHTS,
+        ],
         REPLICATION_USER => &[REPLICATION_RIGHTS],
         BACKUP_USER => &[BACKUP_RIGHTS, PACING_RIGHTS, SWITCH_RIGHTS],
         RESTORE_USER => &[RESTORE_RIGHTS, REPLAY_RIGHTS, READ_RIGHTS],

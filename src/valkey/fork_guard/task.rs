@@ -16,9 +16,9 @@ use crate::model::pacing::GuardFailure;
 use crate::model::valkey_config::{GUARD_MARK, is_marked_by_guard};
 use crate::util::mutex::lock;
 use crate::valkey::connection::{ConnectOptions, Connection, Connector};
-use crate::valkey::pause::InLine;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::guard_commands::{self, SECTIONS};
+use crate::valkey::release::Releaser;
 use crate::valkey::{commands, pause};
 
 /// Time limit for the replies to a dead man's switch. It must not close its connection earlier.
@@ -60,8 +60,8 @@ impl Shared {
 
 struct Task {
     primary: Primary,
-    /// The connection that waits in line with the writers, from their first release on.
-    in_line: Option<InLine>,
+    /// Exists from the first release of the writers on.
+    releaser: Option<Releaser>,
     /// The dead man's switch. Dropping it closes its connection, which disarms it.
     switch: Option<AbortOnDropHandle<()>>,
     shared: Arc<Shared>,
@@ -84,7 +84,7 @@ pub(super) async fn guard_until_copied(
     let is_marked = settings.as_ref().is_ok_and(is_marked_by_guard);
     let mut task = Task {
         primary,
-        in_line: None,
+        releaser: None,
         switch: None,
         shared,
         guard: ForkGuard::new(Owner::Operator, order, is_marked),
@@ -194,11 +194,13 @@ impl Task {
 
     async fn release_writes(&mut self, pause_ms: u64) -> Result<(), ValkeyError> {
         let Primary { node, connector, addr, access } = &self.primary;
-        let in_line = match self.in_line.take().filter(InLine::is_open) {
+        let mut releaser = match self.releaser.take().filter(Releaser::is_open) {
             Some(open) => open,
-            None => InLine::new(connector.connect(*addr, access).await?).await?,
+            None => Releaser::connect(node.as_ref(), connector.as_ref(), *addr, access).await?,
         };
-        self.in_line.insert(in_line).release_writes(node.as_ref(), pause_ms).await
+        releaser.release(node.as_ref(), pause_ms).await?;
+        self.releaser = Some(releaser);
+        Ok(())
     }
 
     /// Arms a dead man's switch on a new connection. If the node accepts none, the pause alone

@@ -21,8 +21,7 @@ use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Permissions that the operator's user has only during a rollback.
-const RIGHTS: [&str; 7] =
-    ["asking", "watch", "dump", "pexpiretime", "unlink", "client|unblock", "client|no-evict"];
+const RIGHTS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
 
 /// Most keys of one slot that are returned. The source is blocked while it restores them.
 const MOST_KEYS: usize = 100_000;

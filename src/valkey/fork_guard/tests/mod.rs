@@ -3,6 +3,7 @@
 mod real_servers;
 
 use std::net::IpAddr;
+use std::sync::atomic::AtomicU64;
 
 use super::*;
 use crate::model::pacing::ForkLimits;
@@ -35,17 +36,22 @@ impl Primary {
     async fn start(used_mib: u64, lines: &str) -> Self {
         let (info, commands) = (Arc::new(Mutex::new(lines.to_owned())), Arc::<Mutex<Vec<String>>>::default());
         let (lines, log) = (Arc::clone(&info), Arc::clone(&commands));
+        let received = AtomicU64::new(0);
         let script = move |argv: &[String]| match argv.join(" ") {
             _ if *lock(&lines) == CLOSE => Some(CLOSE.to_owned()),
             line if line.starts_with("INFO clients") => {
                 Some(bulk(&format!("role:master\r\nused_memory:{}\r\n{}", used_mib * MIB, lock(&lines))))
+            }
+            // Every held burst has arrived by the next question.
+            line if line.starts_with("CLIENT LIST ID") => {
+                Some(bulk(&format!("id=7 tot-net-in={} ", received.fetch_add(1000, Ordering::Relaxed))))
             }
             line if line.starts_with("CLIENT LIST") => {
                 Some(bulk("id=4 addr=10.0.0.2:9\nid=5 addr=10.0.0.3:9\n"))
             }
             // The dead man's switch never runs.
             line if line == "WAIT 1000000 1000" => Some(SILENCE.to_owned()),
-            line if ["CONFIG SET", "CLIENT P", "CLIENT U", "CLIENT K"]
+            line if ["CONFIG SET", "CLIENT P", LIFT, "CLIENT K"]
                 .iter()
                 .any(|word| line.starts_with(word)) =>
             {
@@ -92,9 +98,11 @@ impl Primary {
 async fn writers_of_a_full_primary_are_paced_from_before_its_only_fork_until_after_it() {
     let primary = Primary::start(83, WAITS).await;
     primary.guard(&[]).await.unwrap();
-    let before: Vec<String> = primary.commands().into_iter().take_while(|command| command != ALLOW).collect();
-    assert_eq!(before[..3], [MARK, PAUSE, LIFT]);
-    assert_eq!(before.last().unwrap(), PAUSE);
+    let mut before: Vec<String> =
+        lock(&primary.commands).iter().take_while(|command| *command != ALLOW).cloned().collect();
+    // The two commands of a release arrive on two connections, in any order.
+    before[2..].chunks_mut(2).for_each(<[String]>::sort);
+    assert_eq!(before, [MARK, PAUSE, PAUSE, LIFT, PAUSE, LIFT]);
     primary.show(&[WAITS, FORKED].concat());
     primary.until(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
     primary.show("");

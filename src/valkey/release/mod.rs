@@ -1,0 +1,89 @@
+//! Executes the writes that wait on a paused node, and pauses it again, in one go. Whenever the
+//! operator dies, the node does either both or neither.
+//!
+//! A node resumes unblocked clients in their order, and reads from no socket until none is left.
+//! Two connections with [held bursts](super::held_burst) therefore take turns:
+//!
+//! 1. The pauser unblocks the lifter, and blocks again.
+//! 2. The lifter lifts the pause, which unblocks the writers. Then it unblocks the pauser.
+//! 3. The writers run.
+//! 4. The pauser pauses them.
+//!
+//! The pauser has to begin. A node that read the lift from a socket could read the close of the
+//! pauser in the same moment, and would discard the pause (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+
+use std::net::SocketAddr;
+
+use super::commands;
+use super::connection::{ConnectOptions, Connection, Connector};
+use super::held_burst::{Carrier, HOLD, HeldBurst};
+use super::protocol::error::ValkeyError;
+
+/// The two connections that release the writers of one node.
+pub struct Releaser {
+    pauser: Carrier,
+    lifter: Carrier,
+}
+
+impl Releaser {
+    /// Opens them. `node` is a third connection of the same user to the node at `addr`.
+    pub async fn connect(
+        node: &dyn Connection,
+        connector: &dyn Connector,
+        addr: SocketAddr,
+        access: &ConnectOptions,
+    ) -> Result<Self, ValkeyError> {
+        let pauser = Carrier::new(connector.connect(addr, access).await?, node).await?;
+        let lifter = Carrier::new(connector.connect(addr, access).await?, node).await?;
+        // The node of an earlier release lacks this permission for as long as its cluster is paused.
+        if let Err(ValkeyError::Denied(_)) = node.call(&["CLIENT", "UNBLOCK", pauser.id()]).await {
+            let user = access.username.as_deref().unwrap_or("default");
+            commands::acl_setuser(node, user, &["+client|unblock"]).await?;
+        }
+        Ok(Self { pauser, lifter })
+    }
+
+    /// Whether both connections can still be used.
+    pub fn is_open(&self) -> bool {
+        self.pauser.is_open() && self.lifter.is_open()
+    }
+
+    /// Executes the writes that wait, and replaces the pause by one of `pause_ms` milliseconds. While a
+    /// hand-over or the end of a slot migration pauses the node, too, the writes keep waiting.
+    ///
+    /// # Errors
+    /// If a connection fails. The releaser must then be dropped, and the node stays paused.
+    pub async fn release(&mut self, node: &dyn Connection, pause_ms: u64) -> Result<(), ValkeyError> {
+        let (pauser_id, lifter_id) = (self.pauser.id().to_owned(), self.lifter.id().to_owned());
+        let pause_ms = pause_ms.to_string();
+        let pauser = self.pauser.hold(vec![
+            words(&["CLIENT", "UNBLOCK", &lifter_id]),
+            words(&HOLD),
+            words(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]),
+        ]);
+        let lifter =
+            self.lifter.hold(vec![words(&["CLIENT", "UNPAUSE"]), words(&["CLIENT", "UNBLOCK", &pauser_id])]);
+        let begin = async {
+            tokio::try_join!(until_arrived(&pauser, node), until_arrived(&lifter, node))?;
+            pauser.unblock(node).await
+        };
+        tokio::try_join!(send(&pauser), send(&lifter), begin).map(drop)
+    }
+}
+
+/// Only the last command has to succeed: `WAIT` fails on a node that has become a replica.
+async fn send(burst: &HeldBurst<'_>) -> Result<(), ValkeyError> {
+    burst.send().await.pop().ok_or(ValkeyError::Reset)?.map(drop)
+}
+
+async fn until_arrived(burst: &HeldBurst<'_>, node: &dyn Connection) -> Result<(), ValkeyError> {
+    while !burst.has_arrived(node).await? {}
+    Ok(())
+}
+
+fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
+    command.iter().map(|word| word.as_bytes()).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,214 @@
+//! Releases the writers of a real node while something else gets in the way.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::*;
+use crate::resources::system_users::{OPERATOR_USER, user_rights};
+use crate::valkey::pause::pause_writes;
+use crate::valkey::{CommandTimeouts, FredConnector};
+
+/// A pause that no test outlasts, in milliseconds.
+const LONG_MS: u64 = 600_000;
+
+/// A standalone server, where `FAILOVER` pauses writes as a hand-over does in a cluster.
+struct Node {
+    server: Server,
+    admin: Box<dyn Connection>,
+    _subnet: Subnet,
+}
+
+impl Node {
+    async fn start(program: &str) -> Self {
+        let rights = user_rights(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+        let lines = format!("cluster-enabled no\nuser {OPERATOR_USER} on >password {rights}");
+        let mut subnet = Subnet::claim(PORT);
+        let addr = SocketAddr::new(subnet.next_ip(), PORT);
+        let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));
+        let access = ConnectOptions { username: None, password: None, ..operator_access() };
+        Self { server, admin: FredConnector.connect(addr, &access).await.unwrap(), _subnet: subnet }
+    }
+
+    async fn call(&self, command: &[&str]) {
+        self.admin.call(command).await.unwrap();
+    }
+
+    async fn wait_for(&self, field: &str, count: u64) {
+        let read = async || commands::info(self.admin.as_ref(), &["clients", "replication"]).await.unwrap();
+        let seen = async { while read().await.count(field) != count {} };
+        tokio::time::timeout(Duration::from_secs(20), seen).await.expect(field);
+    }
+
+    /// Pauses the node, and returns a writer whose increment of a counter at 0 waits.
+    async fn paused_writer(&self) -> TcpStream {
+        self.call(&["CLIENT", "UNPAUSE"]).await;
+        self.call(&["SET", "count", "0"]).await;
+        pause_writes(self.admin.as_ref(), LONG_MS).await.unwrap();
+        let mut writer = TcpStream::connect(self.server.addr()).await.unwrap();
+        self.increment(&mut writer).await;
+        writer
+    }
+
+    /// Sends an increment, checks that the writer is paused, and returns the counter.
+    async fn increment(&self, writer: &mut TcpStream) -> u64 {
+        writer.write_all(b"INCR count\r\n").await.unwrap();
+        self.wait_for("blocked_clients", 1).await;
+        self.admin.call(&["GET", "count"]).await.unwrap().text().unwrap().parse().unwrap()
+    }
+}
+
+fn operator_access() -> ConnectOptions {
+    let long = Duration::from_secs(20);
+    ConnectOptions {
+        username: Some(OPERATOR_USER.to_owned()),
+        password: Some("password".to_owned()),
+        limits: CommandTimeouts { connect: long, reply: long, long_reply: long },
+        ..ConnectOptions::default()
+    }
+}
+
+/// The three connections of a guard.
+struct Guard(Box<dyn Connection>, Releaser);
+
+impl Guard {
+    async fn connect(addr: SocketAddr) -> Self {
+        let node = FredConnector.connect(addr, &operator_access()).await.unwrap();
+        let releaser = Releaser::connect(node.as_ref(), &FredConnector, addr, &operator_access()).await;
+        Self(node, releaser.unwrap())
+    }
+
+    async fn release(&mut self, pause_ms: u64) -> Result<(), ValkeyError> {
+        self.1.release(self.0.as_ref(), pause_ms).await
+    }
+}
+
+/// Forwards the three connections of a guard until `segments` have gone to the server. The server is
+/// stopped while it gets the last one and the close of all three, so that it reads them at one moment.
+async fn relay_until_killed(listener: TcpListener, server: &Server, segments: Arc<AtomicI64>) {
+    let mut links = JoinSet::new();
+    for _ in 0..3 {
+        let (near, _) = listener.accept().await.unwrap();
+        links.spawn(forward(near, TcpStream::connect(server.addr()).await.unwrap(), Arc::clone(&segments)));
+    }
+    let (mut far, last) = links.join_next().await.unwrap().unwrap();
+    server.signal("STOP");
+    far.write_all(&last).await.unwrap();
+    drop(far);
+    links.shutdown().await;
+    server.signal("CONT");
+}
+
+/// Forwards one connection, and returns its side of the server with the segment that ends the count.
+async fn forward(mut near: TcpStream, mut far: TcpStream, segments: Arc<AtomicI64>) -> (TcpStream, Vec<u8>) {
+    near.set_nodelay(true).and(far.set_nodelay(true)).unwrap();
+    loop {
+        let (mut request, mut reply) = (Vec::with_capacity(4096), Vec::with_capacity(4096));
+        tokio::select! {
+            _ = near.read_buf(&mut request) => {
+                if segments.fetch_sub(1, Ordering::Relaxed) <= 1 {
+                    return (far, request);
+                }
+                far.write_all(&request).await.unwrap();
+            }
+            _ = far.read_buf(&mut reply) => near.write_all(&reply).await.unwrap(),
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn writers_stay_paused_wherever_a_release_is_killed_on_real_servers() {
+    for program in real_programs() {
+        let node = Node::start(&program).await;
+        for last_segment in 1.. {
+            let mut writer = node.paused_writer().await;
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let (addr, segments) = (listener.local_addr().unwrap(), Arc::new(AtomicI64::new(i64::MAX)));
+            let release_until_killed = async {
+                let mut guard = Guard::connect(addr).await;
+                segments.store(last_segment, Ordering::Relaxed);
+                let mut releases = 0;
+                while guard.release(LONG_MS).await.is_ok() {
+                    releases += 1;
+                }
+                releases
+            };
+            let relay = relay_until_killed(listener, &node.server, Arc::clone(&segments));
+            let (releases, ()) = tokio::join!(release_until_killed, relay);
+            node.wait_for("connected_clients", 2).await;
+            assert!(node.increment(&mut writer).await <= 1, "{program}, segment {last_segment}");
+            drop(writer);
+            node.wait_for("connected_clients", 1).await;
+            // The number of segments in a release varies, so the kill passes through several.
+            if releases >= 3 {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn each_release_executes_one_write_also_for_a_user_of_an_earlier_release_on_real_servers() {
+    for program in real_programs() {
+        let node = Node::start(&program).await;
+        node.call(&["ACL", "SETUSER", OPERATOR_USER, "-client|unblock"]).await;
+        let mut writer = node.paused_writer().await;
+        let mut guard = Guard::connect(node.server.addr()).await;
+        for count in 1..=100 {
+            guard.release(LONG_MS).await.unwrap();
+            assert_eq!(node.increment(&mut writer).await, count, "{program}");
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn writers_stay_paused_after_a_release_during_a_hand_over_on_real_servers() {
+    for program in real_programs() {
+        let node = Node::start(&program).await;
+        // This replica acknowledges nothing, so the failover lasts until it is aborted.
+        let mut replica = TcpStream::connect(node.server.addr()).await.unwrap();
+        replica.write_all(b"PSYNC ? -1\r\n").await.unwrap();
+        node.wait_for("connected_slaves", 1).await;
+        let mut writer = node.paused_writer().await;
+        let mut guard = Guard::connect(node.server.addr()).await;
+        node.call(&["FAILOVER"]).await;
+        guard.release(LONG_MS).await.unwrap();
+        node.call(&["FAILOVER", "ABORT"]).await;
+        assert_eq!(node.admin.call(&["GET", "count"]).await.unwrap().text(), Ok("0"), "{program}");
+        guard.release(LONG_MS).await.unwrap();
+        assert_eq!(node.increment(&mut writer).await, 1, "{program}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn a_release_shortens_the_pause_of_a_node_that_refuses_writes_on_real_servers() {
+    for program in real_programs() {
+        let node = Node::start(&program).await;
+        node.call(&["CONFIG", "SET", "min-replicas-to-write", "1"]).await;
+        pause_writes(node.admin.as_ref(), LONG_MS).await.unwrap();
+        Guard::connect(node.server.addr()).await.release(100).await.unwrap();
+        node.call(&["CONFIG", "SET", "min-replicas-to-write", "0"]).await;
+        node.call(&["SET", "count", "0"]).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn a_release_returns_on_a_node_that_has_become_a_replica_on_real_servers() {
+    for program in real_programs() {
+        let (node, primary) = (Node::start(&program).await, Node::start(&program).await);
+        let mut guard = Guard::connect(node.server.addr()).await;
+        node.call(&["REPLICAOF", &primary.server.addr().ip().to_string(), &PORT.to_string()]).await;
+        assert_eq!(guard.release(100).await, Ok(()), "{program}");
+    }
+}
