@@ -116,8 +116,10 @@ fn attempt(
                 run_stream(supervisor, (source, lane, link), findings, stop)
             })
         });
-        let outcome = supervisor
-            .run(following, || streams.is_finished() || (following.is_some() && stop.is_requested()));
+        let outcome = match following {
+            Some(following) => supervisor.follow(following, || streams.is_finished() || stop.is_requested()),
+            None => supervisor.wait_for_snapshots(|| streams.is_finished()).map(|()| None),
+        };
         if outcome.is_err() {
             stop.request();
         }

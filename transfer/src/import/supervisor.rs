@@ -35,62 +35,97 @@ pub(super) struct Supervisor<'a> {
     pub(super) progress: &'a Progress,
 }
 
+/// The last check of who the primaries are.
+struct Checked {
+    at: Instant,
+    targets_replied_at: Instant,
+    /// Why the sources may not be the primaries any more.
+    doubt: Option<String>,
+}
+
+impl Checked {
+    fn now() -> Self {
+        Self { at: Instant::now(), targets_replied_at: Instant::now(), doubt: None }
+    }
+}
+
 impl Supervisor<'_> {
-    /// Returns at the cut-over, or with `None` once the streams have ended by themselves.
-    pub(super) fn run(
-        self,
-        following: Option<&Following<'_>>,
-        have_ended: impl Fn() -> bool,
-    ) -> Result<Option<Outcome>> {
-        let (mut watch, mut cut_over) = (Watch::new(self.sources), None);
-        let (mut checked, mut targets_replied, mut doubt) = (Instant::now(), Instant::now(), None);
+    /// Returns once the streams of an import that does not follow have ended.
+    pub(super) fn wait_for_snapshots(self, have_ended: impl Fn() -> bool) -> Result<()> {
+        let (mut watch, mut checked) = (Watch::new(self.sources), Checked::now());
         while !have_ended() {
             let began = Instant::now();
-            if checked.elapsed() >= CHECK {
-                checked = began;
-                self.check_targets(&mut targets_replied)?;
-                doubt = self.sources.check_unchanged()?;
-            }
-            let has_snapshots = self.lanes.iter().all(|lane| lane.applied().is_some());
-            let follow = following.map_or(Follow::On, |following| (following.follow)());
+            self.check_primaries(&mut checked)?;
+            self.look(&mut watch, self.has_snapshots())?;
+            wait_for_next_look(began, &have_ended);
+        }
+        Ok(())
+    }
+
+    /// Returns at the cut-over, or with `None` once the streams have ended by themselves.
+    pub(super) fn follow(
+        self,
+        following: &Following<'_>,
+        have_ended: impl Fn() -> bool,
+    ) -> Result<Option<Outcome>> {
+        let (mut watch, mut checked, mut cut_over) = (Watch::new(self.sources), Checked::now(), None);
+        while !have_ended() {
+            let began = Instant::now();
+            self.check_primaries(&mut checked)?;
+            let has_snapshots = self.has_snapshots();
+            let follow = (following.follow)();
             if follow == Follow::On || !has_snapshots {
                 cut_over = None;
-            } else if let (None, Some(following)) = (&cut_over, following) {
+            } else if cut_over.is_none() {
                 cut_over = Some(CutOver::begin(self.sources, self.targets, self.lanes, following.idle));
             }
-            if let Some(following) = following {
-                watch.share_replicas(&mut locked(&following.findings));
-            }
-            let sightings = watch.look()?;
-            for (lane, sighting) in self.lanes.iter().zip(&sightings) {
-                lane.set_unwelcome(has_to_leave(lane, sighting));
-            }
+            watch.share_replicas(&mut locked(&following.findings));
+            let sightings = self.look(&mut watch, has_snapshots)?;
             if has_snapshots {
-                self.screen.check()?;
+                following.note_copied();
+                self.progress.follow(self.lag_of(&sightings));
             }
-            if let Some(following) = following {
-                if has_snapshots {
-                    following.note_copied();
-                    self.progress.follow(self.lag_of(&sightings));
-                }
-                let verdict = match &mut cut_over {
-                    Some(cut_over) => cut_over.decide(&sightings, follow == Follow::ForcedOff, &mut watch)?,
-                    None => Verdict::Undecided,
-                };
-                let refusal = match verdict {
-                    Verdict::Done(outcome) => return Ok(Some(outcome)),
-                    Verdict::Refused(why) => Some(why),
-                    Verdict::Undecided => None,
-                };
-                let problem =
-                    sightings.into_iter().find_map(|sighting| sighting.problem).or_else(|| doubt.clone());
-                following.report(self.progress, problem, refusal);
-            }
-            while began.elapsed() < LOOK && !have_ended() {
-                sleep(POLL);
-            }
+            let verdict = match &mut cut_over {
+                Some(cut_over) => cut_over.decide(&sightings, follow == Follow::ForcedOff, &mut watch)?,
+                None => Verdict::Undecided,
+            };
+            let refusal = match verdict {
+                Verdict::Done(outcome) => return Ok(Some(outcome)),
+                Verdict::Refused(why) => Some(why),
+                Verdict::Undecided => None,
+            };
+            let problem = sightings.into_iter().find_map(|sighting| sighting.problem);
+            following.report(self.progress, problem.or_else(|| checked.doubt.clone()), refusal);
+            wait_for_next_look(began, &have_ended);
         }
         Ok(None)
+    }
+
+    fn has_snapshots(self) -> bool {
+        self.lanes.iter().all(|lane| lane.applied().is_some())
+    }
+
+    /// Asks the sources, and disconnects from those that shut down. After the snapshots, it returns an error for
+    /// the keys that cannot be loaded.
+    fn look(self, watch: &mut Watch<'_>, has_snapshots: bool) -> Result<Vec<Sighting>> {
+        let sightings = watch.look()?;
+        for (lane, sighting) in self.lanes.iter().zip(&sightings) {
+            lane.set_unwelcome(has_to_leave(lane, sighting));
+        }
+        if has_snapshots {
+            self.screen.check()?;
+        }
+        Ok(sightings)
+    }
+
+    /// Returns an error if a source or a target has changed. It asks them only when a check is due.
+    fn check_primaries(self, checked: &mut Checked) -> Result<()> {
+        if checked.at.elapsed() >= CHECK {
+            checked.at = Instant::now();
+            self.check_targets(&mut checked.targets_replied_at)?;
+            checked.doubt = self.sources.check_unchanged()?;
+        }
+        Ok(())
     }
 
     /// Returns an error if a target has failed over, or if one has not replied for too long.
@@ -111,6 +146,12 @@ impl Supervisor<'_> {
             Some(state.offset.saturating_sub(lane.applied()?))
         };
         pairs.map(lag_of).sum()
+    }
+}
+
+fn wait_for_next_look(last: Instant, have_ended: impl Fn() -> bool) {
+    while last.elapsed() < LOOK && !have_ended() {
+        sleep(POLL);
     }
 }
 

@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::Findings;
-use valkey_cluster_core::protocol::Info;
 
 use super::server::PROMPT;
 use super::sources::{PARALLEL, Source, Sources};
 use crate::error::{Error, Result};
-use crate::node::{Access, Connection};
+use crate::node::KeptConnection;
 use crate::parallel::map_parallel;
 
 /// What one source has said, or not.
@@ -38,7 +37,7 @@ pub(super) struct Watch<'a> {
 
 struct Watched<'a> {
     source: &'a Source,
-    connection: Option<Connection>,
+    server: KeptConnection<'a>,
     /// The highest number of replicas that it has had.
     most_replicas: u16,
     shutdown_seen: Option<Instant>,
@@ -48,7 +47,7 @@ impl<'a> Watch<'a> {
     pub(super) fn new(sources: &'a Sources<'a>) -> Self {
         let watched = |source: &'a Source| Watched {
             source,
-            connection: None,
+            server: KeptConnection::new(&source.address, sources.access, PROMPT),
             most_replicas: source.info.count_replicas(),
             shutdown_seen: None,
         };
@@ -73,7 +72,8 @@ impl<'a> Watch<'a> {
 impl Watched<'_> {
     fn look(&mut self, sources: &Sources<'_>) -> Sighting {
         let address = &self.source.address;
-        let info = match self.ask(sources.access) {
+        // All usual sections at once, so that they are of one moment.
+        let info = match self.server.ask(|connection| connection.info(&["default"])) {
             Ok(info) if info.is_loading() => {
                 let problem = Some(format!("the source {address} is loading its data"));
                 return Sighting { state: None, problem, shutting_down_for: None };
@@ -107,18 +107,5 @@ impl Watched<'_> {
         };
         let state = SourceState { offset: info.count("master_repl_offset"), keys: sources.keys_in(&info) };
         Sighting { state: Some(state), problem, shutting_down_for: self.shutdown_seen.map(|at| at.elapsed()) }
-    }
-
-    /// Asks for all usual sections at once, so that they are of one moment.
-    fn ask(&mut self, access: &Access) -> Result<Info> {
-        // The source may have closed the connection, which says nothing about the source.
-        if let Some(Ok(info)) = self.connection.as_mut().map(|connection| connection.info(&["default"])) {
-            return Ok(info);
-        }
-        self.connection = None;
-        let mut connection = Connection::open_with_limit(&self.source.address, access, PROMPT)?;
-        let info = connection.info(&["default"])?;
-        self.connection = Some(connection);
-        Ok(info)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::protocol::writes::Words;
 
 use crate::error::{Error, Result};
-use crate::node::{Access, Connection, Value};
+use crate::node::{Access, KeptConnection, SILENCE, Value};
 
 /// Where a command has its keys, as `COMMAND INFO` says.
 #[derive(Clone, Copy)]
@@ -22,15 +22,13 @@ enum Layout {
 
 /// What one server knows about commands.
 pub(crate) struct CommandKeys<'a> {
-    address: &'a str,
-    access: &'a Access,
-    connection: Option<Connection>,
+    server: KeptConnection<'a>,
     layouts: BTreeMap<Vec<u8>, Layout>,
 }
 
 impl<'a> CommandKeys<'a> {
     pub(crate) fn new(address: &'a str, access: &'a Access) -> Self {
-        Self { address, access, connection: None, layouts: BTreeMap::new() }
+        Self { server: KeptConnection::new(address, access, SILENCE), layouts: BTreeMap::new() }
     }
 
     /// Returns the keys of a command; `None` if the server does not have it.
@@ -88,11 +86,7 @@ impl<'a> CommandKeys<'a> {
     }
 
     fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
-        // The server may have closed the connection while it was idle.
-        match self.connection.as_mut().map(|connection| connection.call(words)) {
-            Some(Ok(reply)) => Ok(reply),
-            _ => self.connection.insert(Connection::open(self.address, self.access)?).call(words),
-        }
+        self.server.ask(|connection| connection.call(words))
     }
 }
 

@@ -2,6 +2,7 @@
 //! gives away.
 
 mod connection;
+mod kept;
 mod resp;
 mod snapshot;
 mod topology;
@@ -10,6 +11,7 @@ pub use connection::{Access, Connection, Login, Tls};
 pub use resp::Value;
 
 pub(crate) use connection::SILENCE;
+pub(crate) use kept::KeptConnection;
 pub(crate) use resp::{read_command, write_command};
 pub(crate) use snapshot::{
     PSYNC, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
