@@ -30,8 +30,7 @@ pub trait Connection: Send + Sync {
         commands: &'a [Vec<&'a str>],
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
         Box::pin(async move {
-            let bytes: Vec<Vec<&[u8]>> =
-                commands.iter().map(|argv| argv.iter().map(|w| w.as_bytes()).collect()).collect();
+            let bytes: Vec<Vec<&[u8]>> = commands.iter().map(|argv| words(argv)).collect();
             self.call_many_bytes(&bytes).await
         })
     }
@@ -45,6 +44,11 @@ pub trait Connection: Send + Sync {
     /// Completes when the connection is closed, within milliseconds after the end of the other
     /// process. The reason is `Unreachable` after [`ConnectOptions::ack_timeout`], else `Reset`.
     fn closed(&self) -> BoxFuture<'_, ValkeyError>;
+}
+
+/// Returns a command in the form that [`Connection::call_many_bytes`] takes.
+pub fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
+    command.iter().map(|word| word.as_bytes()).collect()
 }
 
 /// Opens connections.
@@ -88,6 +92,11 @@ pub struct TransportExceptions {
 }
 
 impl ConnectOptions {
+    /// Returns the name of the ACL user.
+    pub fn user(&self) -> &str {
+        self.username.as_deref().unwrap_or("default")
+    }
+
     /// Returns the options for this address, and the addresses to try, in this order.
     pub fn towards(&self, addr: SocketAddr) -> (Self, Vec<SocketAddr>) {
         let aside = SocketAddr::new(addr.ip(), SEPARATE_TLS_PORT);

@@ -33,7 +33,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use tokio::task::AbortHandle;
 
-use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
+use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, words};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 
@@ -144,7 +144,7 @@ impl FredNode {
         if self.is_closed() {
             return Err(ValkeyError::Reset);
         }
-        let argv: Vec<&[u8]> = argv.iter().map(|w| w.as_bytes()).collect();
+        let argv = words(argv);
         let (name, rest) = split_command(&argv)?;
         let limit = self.limit(&argv);
         let client = self.client.with_options(&single_attempt(limit));

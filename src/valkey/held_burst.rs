@@ -12,7 +12,7 @@ use futures::FutureExt;
 use tokio::time::sleep;
 
 use super::commands;
-use super::connection::Connection;
+use super::connection::{Connection, words};
 use super::protocol::client_list::client_field;
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
@@ -58,7 +58,7 @@ impl Carrier {
 
     /// Returns its next burst, which has to be sent exactly once.
     pub fn hold<'a>(&'a mut self, commands: Vec<Vec<&'a [u8]>>) -> HeldBurst<'a> {
-        let commands: Vec<_> = [HOLD.map(str::as_bytes).to_vec()].into_iter().chain(commands).collect();
+        let commands: Vec<_> = [words(&HOLD)].into_iter().chain(commands).collect();
         self.sent += commands.iter().map(|words| encoded_bytes(words)).sum::<usize>();
         HeldBurst { carrier: self, commands }
     }

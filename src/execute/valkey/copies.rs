@@ -77,7 +77,7 @@ impl ValkeyExecutor {
         let node = self.node(at).await.map_err(silent)?;
         let facts = self.read_facts(node.as_ref()).await.map_err(silent)?;
         guard::check_shutdown(&facts, id).map_err(StepError::Stale)?;
-        let user = self.access.username.as_deref().unwrap_or("default");
+        let user = self.access.user();
         commands::shut_down(node.as_ref(), user)
             .await
             .map_err(|e| StepError::Failed(format!("node {id}: {e}")))

@@ -295,7 +295,7 @@ impl ValkeyExecutor {
         to: &Target,
     ) -> Result<(), ValkeyError> {
         let (host, port) = (to.ip.to_string(), self.ports.client.to_string());
-        let user = self.access.username.as_deref().unwrap_or("default");
+        let user = self.access.user();
         let password = self.access.password.as_deref().unwrap_or_default();
         let moved =
             commands::migrate_keys(node, (&host, &port), (user, password), limit, (database, slots)).await;

@@ -241,7 +241,7 @@ impl ValkeyExecutor {
                 Err(error) => return error.into(),
             }
         }
-        let user = self.access.username.as_deref().unwrap_or("default");
+        let user = self.access.user();
         let flush = |(target, node): (&Target, Arc<dyn Connection>)| {
             let target = target.clone();
             async move { commands::flush_all(node.as_ref(), user).await.map_err(|e| refusal_error(&target, &e)) }

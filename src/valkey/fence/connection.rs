@@ -133,7 +133,7 @@ impl Session {
     /// Logs in with the current or the previous password.
     async fn log_in(stream: Box<dyn Transport>, access: &ConnectOptions) -> Result<Self> {
         let mut session = Self { stream: BufReader::new(stream), client: 0, opened_at: Instant::now() };
-        let user = access.username.as_deref().unwrap_or("default");
+        let user = access.user();
         let mut outcome = Ok(());
         for password in access.password.iter().chain(&access.former) {
             outcome = session.call(&["AUTH", user, password]).await.map(drop);

@@ -15,7 +15,7 @@
 use std::net::SocketAddr;
 
 use super::commands;
-use super::connection::{ConnectOptions, Connection, Connector};
+use super::connection::{ConnectOptions, Connection, Connector, words};
 use super::held_burst::{Carrier, HOLD, HeldBurst};
 use super::protocol::error::ValkeyError;
 
@@ -37,8 +37,7 @@ impl Releaser {
         let lifter = Carrier::new(connector.connect(addr, access).await?, node).await?;
         // The node of an earlier release lacks this permission for as long as its cluster is paused.
         if let Err(ValkeyError::Denied(_)) = node.call(&["CLIENT", "UNBLOCK", pauser.id()]).await {
-            let user = access.username.as_deref().unwrap_or("default");
-            commands::acl_setuser(node, user, &["+client|unblock"]).await?;
+            commands::acl_setuser(node, access.user(), &["+client|unblock"]).await?;
         }
         Ok(Self { pauser, lifter })
     }
@@ -79,10 +78,6 @@ async fn send(burst: &HeldBurst<'_>) -> Result<(), ValkeyError> {
 async fn until_arrived(burst: &HeldBurst<'_>, node: &dyn Connection) -> Result<(), ValkeyError> {
     while !burst.has_arrived(node).await? {}
     Ok(())
-}
-
-fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
-    command.iter().map(|word| word.as_bytes()).collect()
 }
 
 #[cfg(test)]

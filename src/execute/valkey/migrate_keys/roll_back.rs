@@ -14,7 +14,7 @@ use crate::execute::valkey::{CommandTimeouts, Target, ValkeyExecutor};
 use crate::model::Slots;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::valkey::commands::{self, Key, SlotState};
-use crate::valkey::connection::Connection;
+use crate::valkey::connection::{Connection, words};
 use crate::valkey::held_burst::run_in_one_go;
 use crate::valkey::pause;
 use crate::valkey::protocol::client_list::client_field;
@@ -74,7 +74,7 @@ impl ValkeyExecutor {
     }
 
     async fn set_rollback_rights(&self, path: &MigrationPath<'_>, sign: char) -> Done {
-        let user = self.access.username.as_deref().unwrap_or("default");
+        let user = self.access.user();
         let rules = RIGHTS.map(|right| format!("{sign}{right}"));
         for end in [&path.on, &path.to] {
             let set =
@@ -276,8 +276,4 @@ async fn keys_of(node: &dyn Connection, slot: u16) -> Result<Vec<(String, Key)>,
         keys.extend(listed.into_iter().flatten().map(|key| (database.to_string(), key)));
     }
     Ok(keys)
-}
-
-fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
-    command.iter().map(|word| word.as_bytes()).collect()
 }
