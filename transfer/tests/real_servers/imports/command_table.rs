@@ -27,6 +27,7 @@ struct Trial<'a> {
     /// Receives the keys of `MIGRATE`.
     other: &'a Cluster,
     client: Client,
+    /// The random numbers of the current variant.
     rng: StdRng,
     /// The command that was sent last.
     last: String,
@@ -95,6 +96,8 @@ impl Trial<'_> {
             ("host", other.ip().to_string().into()),
             ("port", other.port().to_string().into()),
             ("timeout", timeout.into()),
+            // One dimension, for `VADD … FP32`.
+            ("vector", 1.5_f32.to_le_bytes().into()),
         ];
         let words = Generator { rng: &mut self.rng, keys, given: &given, announced: None }.generate(command);
         // It would wait for a new entry.
@@ -119,7 +122,8 @@ impl Trial<'_> {
     }
 
     /// Tries one variant that the source passes on. Returns `false` if it finds none.
-    fn try_variant(&mut self, command: &Command, import: &Import) -> bool {
+    fn try_variant(&mut self, command: &Command, seed: u64, import: &Import) -> bool {
+        self.rng = StdRng::seed_from_u64(seed);
         let keys = self.prepare(command);
         if !(0..ATTEMPTS).any(|_| self.send(command, &keys)) {
             return false;
@@ -143,6 +147,18 @@ impl Trial<'_> {
     }
 }
 
+/// Returns the variants to try, each with a seed of its own. How many numbers a variant draws depends on the
+/// server, as with `SPOP`, and that must not change the variants after it.
+fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Command, u64)> {
+    let mut all = Vec::new();
+    for command in commands {
+        for _ in 0..variants() {
+            all.push((command, rng.random()));
+        }
+    }
+    all
+}
+
 /// Returns the commands of which a variant was refused, and those that never had an effect at the source.
 fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
     let (source, other) = (Cluster::standalone(program, 1), Cluster::standalone(program, 0));
@@ -158,19 +174,18 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
         rng: StdRng::seed_from_u64(seed),
         last: String::new(),
     };
-    let mut left: Vec<&Command> =
-        commands.iter().flat_map(|command| (0..variants()).map(move |_| command)).collect();
+    let mut left = seeded_variants(&commands, &mut trial.rng);
     let (mut refused, mut tried) = (BTreeSet::new(), BTreeSet::new());
     while !left.is_empty() {
         trial.client.run("FLUSHALL");
         let mut current = "";
         let result = follow(&target.task(), &source_at(&source.primaries[0]), |import| {
-            while let Some(command) = left.pop() {
+            while let Some((command, seed)) = left.pop() {
                 current = &command.name;
-                tried.extend(trial.try_variant(command, import).then_some(current));
+                tried.extend(trial.try_variant(command, seed, import).then_some(current));
                 if import.report().last_restart.is_some() {
                     // Each further variant would cost the pause before a new copy.
-                    left.retain(|other| other.name != current);
+                    left.retain(|(other, _)| other.name != current);
                 }
                 if import.has_ended() || import.report().last_restart.is_some() {
                     break;
