@@ -148,7 +148,7 @@ impl Trial<'_> {
 }
 
 /// Returns the variants to try, each with a seed of its own. How many numbers a variant draws depends on the
-/// server, as with `SPOP`, and that must not change the variants after it.
+/// replies of the server, and that must not change the variants after it.
 fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Command, u64)> {
     let mut all = Vec::new();
     for command in commands {
