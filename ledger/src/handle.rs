@@ -54,8 +54,8 @@ impl WriteChecker {
     /// Starts all lanes as soon as a seed has returned a slot map.
     ///
     /// # Errors
-    /// If the options are invalid, or no seed returns a slot map within 10 s. The error contains
-    /// the last failure.
+    /// If the options are invalid, or no seed returns a slot map within 10 s and the time for a
+    /// tunnel. The error contains the last failure.
     pub async fn start(options: Options) -> Result<WriteCheckerHandle> {
         options.check()?;
         let directory = Directory(options.address_map.clone());
@@ -67,10 +67,11 @@ impl WriteChecker {
         let asking = CancellationToken::new();
         tokio::spawn(topology.run(asking.clone()));
         let mut first = routes.hints.current.clone();
-        if !matches!(timeout(FIRST_ANSWER, first.changed()).await, Ok(Ok(()))) {
+        let limit = FIRST_ANSWER + options.access.tunnel_setup;
+        if !matches!(timeout(limit, first.changed()).await, Ok(Ok(()))) {
             asking.cancel();
             let why = failure.borrow().clone();
-            bail!("no seed gave a slot map within {FIRST_ANSWER:?}; the last one said: {why}");
+            bail!("no seed gave a slot map within {limit:?}; the last one said: {why}");
         }
         let mut handle = WriteCheckerHandle {
             run: format!("{:08x}", rand::random::<u32>()),
@@ -160,9 +161,9 @@ impl WriteCheckerHandle {
     /// Waits until every plain lane has had a write acknowledged that was sent after this call.
     ///
     /// # Errors
-    /// After 30 s: the slots of the lanes without such a write.
+    /// After 30 s and the time for a tunnel: the slots of the lanes without such a write.
     pub async fn wait_flowing(&self) -> Result<()> {
-        self.wait_flowing_within(FLOWING).await
+        self.wait_flowing_within(FLOWING + self.options.access.tunnel_setup).await
     }
 
     /// [`WriteCheckerHandle::wait_flowing`] for the first writes, which a server must not refuse.

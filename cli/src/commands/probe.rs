@@ -114,8 +114,8 @@ async fn node_access(
     cluster: &ValkeyCluster,
     arguments: &ProbeArguments,
 ) -> Result<Access> {
-    let mut access =
-        Access::through(pod_connector(connection.client.clone(), &connection.namespace)).with_slack(SLACK);
+    let connector = pod_connector(connection.client.clone(), &connection.namespace);
+    let mut access = Access::through_api_server(connector, SLACK);
     let tls = cluster.spec.networking.as_ref().and_then(|networking| networking.tls.as_ref());
     if let Some(tls) = tls {
         if tls.client_auth == ClientAuthSpec::Required {

@@ -159,7 +159,7 @@ impl ExternalCluster {
 
     /// Returns how nodes in this namespace are reached from here.
     pub fn access(&self, namespace: &str) -> Access {
-        Access::through(port_forward::pod_connector(self.client.clone(), namespace)).with_slack(SLACK)
+        Access::through_api_server(port_forward::pod_connector(self.client.clone(), namespace), SLACK)
     }
 }
 

@@ -14,6 +14,11 @@ use tokio::time::timeout;
 
 use super::parser::{Reply, encode_command, parse_reply};
 
+/// How long a port-forward may take to reach its node. It needs several requests to the API server,
+/// the kubelet and the container runtime. Callers that give up sooner and try again keep a busy API
+/// server from ever completing one.
+const PORT_FORWARD_SETUP: Duration = Duration::from_secs(20);
+
 /// A byte stream to a node, over any transport.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -64,6 +69,9 @@ pub struct Access {
     /// The time that the connection itself can add to any reply: zero for a local socket, some
     /// seconds through an API server. Callers add it to their time-outs.
     pub slack: Duration,
+    /// The time that a tunnel may take to reach the node, in addition to the time-out of a connect.
+    /// Zero if the connector needs no tunnel.
+    pub tunnel_setup: Duration,
 }
 
 impl Default for Access {
@@ -73,6 +81,7 @@ impl Default for Access {
             relayed: false,
             credentials: Credentials::default(),
             slack: Duration::ZERO,
+            tunnel_setup: Duration::ZERO,
         }
     }
 }
@@ -83,10 +92,9 @@ impl Access {
         Self { connector, relayed: true, ..Self::default() }
     }
 
-    /// Sets the slack.
-    #[must_use]
-    pub fn with_slack(self, slack: Duration) -> Self {
-        Self { slack, ..self }
+    /// Uses a connector that opens port-forwards, which add `slack` to any reply.
+    pub fn through_api_server(connector: Connector, slack: Duration) -> Self {
+        Self { slack, tunnel_setup: PORT_FORWARD_SETUP, ..Self::through(connector) }
     }
 
     /// Sets the credentials.
@@ -152,11 +160,12 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects and logs in, within `limit` for both.
+    /// Connects and logs in, within `limit` for both and the time for a tunnel.
     ///
     /// # Errors
     /// A [`Fault`]; `Denied` if the node refuses the credentials.
     pub async fn open(access: &Access, addr: SocketAddr, limit: Duration) -> Result<Self, Fault> {
+        let limit = limit + access.tunnel_setup;
         timeout(limit, Self::connect(access, addr)).await.unwrap_or(Err(Fault::Timeout(limit)))
     }
 
@@ -168,6 +177,9 @@ impl Connection {
             if let Reply::Error(text) = this.exchange(&["AUTH", user, password]).await? {
                 return Err(Fault::Denied(text));
             }
+        } else if !access.tunnel_setup.is_zero() {
+            // A tunnel is handed over before it reaches the node. Any reply proves that it does.
+            this.exchange(&["PING"]).await?;
         }
         Ok(this)
     }
@@ -233,12 +245,17 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn commands_leave_a_stream_that_keeps_them_until_it_is_flushed() {
-        let connector: Connector = Arc::new(|_| {
-            Box::pin(async {
+    const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 6379);
+
+    /// Returns a connector to a node that replies to each command with its name. Opening the stream
+    /// takes `delay`, and the node is reached after as much time again.
+    fn echo(delay: Duration) -> Connector {
+        Arc::new(move |_| {
+            Box::pin(async move {
+                tokio::time::sleep(delay).await;
                 let (near, far) = tokio::io::duplex(1 << 10);
                 tokio::spawn(async move {
+                    tokio::time::sleep(delay).await;
                     let (read, mut write) = tokio::io::split(far);
                     let mut lines = tokio::io::BufReader::new(read).lines();
                     // Each command is an array of one word: three lines.
@@ -250,11 +267,23 @@ mod tests {
                 });
                 Ok(Box::new(tokio::io::BufStream::new(near)) as Socket)
             })
-        });
-        let access = Access::through(connector);
-        let address = SocketAddr::from(([127, 0, 0, 1], 6379));
-        let limit = Duration::from_secs(5);
-        let mut node = Connection::open(&access, address, limit).await.unwrap();
+        })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_port_forward_does_not_count_against_the_first_command() {
+        let limit = Duration::from_secs(1);
+        let slow = Access::through_api_server(echo(5 * limit), limit);
+        let mut node = Connection::open(&slow, ADDRESS, limit).await.unwrap();
+        assert_eq!(node.call(&["A"], limit).await, Ok(Reply::Simple("A".into())));
+        let direct = Connection::open(&Access::through(echo(5 * limit)), ADDRESS, limit).await;
+        assert_eq!(direct.unwrap_err(), Fault::Timeout(limit));
+    }
+
+    #[tokio::test]
+    async fn commands_leave_a_stream_that_keeps_them_until_it_is_flushed() {
+        let (access, limit) = (Access::through(echo(Duration::ZERO)), Duration::from_secs(5));
+        let mut node = Connection::open(&access, ADDRESS, limit).await.unwrap();
         assert!(matches!(node.call(&["PING"], limit).await, Ok(Reply::Simple(word)) if word == "PING"));
         let both = node.pipeline(&[&["A"], &["B"]], limit).await.unwrap();
         assert_eq!(both.len(), 2);
