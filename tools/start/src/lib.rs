@@ -22,6 +22,9 @@ pub const OPTIMISED: &str = "VALKEY_SANDBOX_OPTIMISED";
 /// otherwise. Simulated runs take 1.7 times as long at level 1 as at level 3.
 const COMPUTING: [(&str, u8); 4] =
     [("valkey-cluster-core", 3), ("simulation", 3), ("valkey-cluster-operator", 1), ("testkit", 1)];
+/// Their other settings. They have no `debug_assert!` and no unsafe code, so debug assertions would
+/// only check the unsafe code of the standard library. Overflows still panic.
+const COMPUTING_SETTINGS: [&str; 3] = ["codegen-units=2", "debug-assertions=false", "overflow-checks=true"];
 
 /// Returns a command for the cargo that runs this program, in the root of the repository. Removes
 /// the package variables that `cargo run` sets: build scripts read them, and their dependents would
@@ -50,7 +53,8 @@ pub fn cargo_for(optimised: bool) -> Command {
 /// optimised, and nothing is prepared for a debugger or for a later build.
 fn optimise(cargo: &mut Command) {
     for (package, level) in COMPUTING {
-        for setting in [&format!("opt-level={level}"), "codegen-units=2"] {
+        let level = format!("opt-level={level}");
+        for setting in COMPUTING_SETTINGS.into_iter().chain([level.as_str()]) {
             cargo.arg("--config").arg(format!("profile.dev.package.{package}.{setting}"));
         }
     }

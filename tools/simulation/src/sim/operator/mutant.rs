@@ -144,7 +144,7 @@ impl Mutant {
         said: Result<T, E>,
         anyhow: impl FnOnce() -> T,
     ) -> Result<T, E> {
-        debug_assert!(GUARDS.contains(&name), "{name} is not listed");
+        assert!(GUARDS.contains(&name), "{name} is not listed");
         if self == Mutant::None || !matches!(self, Mutant::Guard(off) if off == name) {
             return said;
         }
