@@ -19,6 +19,8 @@ pub struct ClientHistory {
     pub pod_addresses: PodAddresses,
     /// The address and the route that each Service last had. A deleted one gets them again.
     pub services: BTreeMap<ServiceTarget, (IpAddr, Route)>,
+    /// Since when each wanted Service has been missing.
+    pub missing_since: BTreeMap<ServiceTarget, Moment>,
     /// What each node announces, and since when.
     pub announced: BTreeMap<NodeId, Announced>,
     /// Node → since when it lacks a stable address, or is on its way to another one.

@@ -164,6 +164,9 @@ pub struct PresentService {
     pub route: Option<Route>,
     /// Its `resourceVersion`. A write that is planned from an outdated cache must fail.
     pub version: Option<String>,
+    /// Its `uid`. Without it, an apply creates a Service that was deleted meanwhile, whatever
+    /// version it names, and that one gets another address.
+    pub uid: Option<String>,
 }
 
 /// What clients know of a Service that was deleted. The new one gets it again, unless it is taken.
@@ -173,4 +176,14 @@ pub struct KnownAddress {
     pub ip: Option<IpAddr>,
     /// Its node port.
     pub node_port: Option<u16>,
+    /// Whether the Service waits for them if they are taken. The API server releases them only
+    /// after the deletion is visible (`afterDelete` in its storage of Services).
+    pub is_awaited: bool,
+}
+
+impl KnownAddress {
+    /// Whether clients know nothing of the Service.
+    pub fn is_empty(self) -> bool {
+        self.ip.is_none() && self.node_port.is_none()
+    }
 }

@@ -39,6 +39,7 @@ mod tests {
             ip: None,
             route: Some(Route { to: (Shard(0), 0), holder: None }),
             version: None,
+            uid: None,
         });
         let services = routed.map(|target| (target, service)).into_iter().collect();
         let kubernetes = KubernetesState { services, ..KubernetesState::default() };

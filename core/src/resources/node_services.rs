@@ -199,6 +199,7 @@ pub fn observed_service(
         ip: live.spec.as_ref().and_then(|spec| spec.cluster_ip.as_ref()?.parse().ok()),
         route,
         version: live.metadata.resource_version.clone(),
+        uid: live.metadata.uid.clone(),
     }
 }
 
@@ -249,7 +250,7 @@ mod tests {
     fn a_service_has_a_port_once_clients_can_reach_it() {
         let desired = balanced();
         let port = |live: &Service| observed_service(&desired, MEMBER, live, false).port;
-        let known = KnownAddress { ip: None, node_port: Some(30001) };
+        let known = KnownAddress { node_port: Some(30001), ..KnownAddress::default() };
         let build =
             |kind| with_known_address(build_node_service(&desired, MEMBER, (kind, None), false), known);
         assert_eq!(port(&build(ServiceKind::NodePort)), Some(30001));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::client_history::{Announced, ClientHistory, PrimaryRecord};
-use crate::model::external::ServiceTarget;
+use crate::model::external::{ServiceState, ServiceTarget};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::leadership::LeadershipState;
 use crate::model::node::{NodeReport, one_per_peer_list};
@@ -107,6 +107,11 @@ fn record_services(past: &mut ClientHistory, s: &Snapshot) {
     for (target, state) in &s.kubernetes.services {
         if let Some((ip, route)) = state.present().and_then(|service| service.ip.zip(service.route.clone())) {
             past.services.insert(*target, (ip, route));
+        }
+        if *state == ServiceState::Absent {
+            past.missing_since.entry(*target).or_insert(s.now);
+        } else {
+            past.missing_since.remove(target);
         }
     }
     let is_listed = |node: &NodeReport| node.peers.values().any(|peer| peer.announced.is_some());

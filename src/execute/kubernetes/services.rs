@@ -8,14 +8,14 @@ use kube::api::{Patch, PatchParams};
 use crate::execute::Executor;
 use crate::model::Outcome;
 use crate::model::addresses::Route;
-use crate::model::external::{KnownAddress, ServiceKind, ServiceTarget};
+use crate::model::external::{KnownAddress, PresentService, ServiceKind, ServiceTarget};
 use crate::observe::endpoint_slice_changes;
 use crate::plan::analysis::services::MOST_IN_A_PASS;
 use crate::resources::{labels, node_services};
 
 impl Executor<'_> {
     /// Applies a Service. A known address that is taken, or outside the range of the API server, is
-    /// left for Kubernetes to choose.
+    /// left for Kubernetes to choose once it is no longer awaited.
     pub(super) async fn apply_node_service(
         &self,
         target: ServiceTarget,
@@ -24,9 +24,18 @@ impl Executor<'_> {
     ) -> kube::Result<Outcome> {
         let s = self.snapshot;
         let mut service = node_services::build_node_service(&s.desired, target, shape, s.is_deserted());
-        service.metadata.resource_version = self.service_version(target).map(str::to_owned);
-        if known != KnownAddress::default() {
+        if let Some(present) = self.present_service(target) {
+            service.metadata.resource_version.clone_from(&present.version);
+            service.metadata.uid.clone_from(&present.uid);
+        }
+        if !known.is_empty() {
             match self.apply(&node_services::with_known_address(service.clone(), known), &[]).await {
+                Err(kube::Error::Api(refusal)) if refusal.is_invalid() && known.is_awaited => {
+                    return Ok(Outcome::Stale(format!(
+                        "its former address is not free: {}",
+                        refusal.message
+                    )));
+                }
                 Err(kube::Error::Api(refusal)) if refusal.is_invalid() => {}
                 applied => return applied,
             }
@@ -42,8 +51,8 @@ impl Executor<'_> {
         target: ServiceTarget,
         route: Option<&Route>,
     ) -> kube::Result<Outcome> {
-        let patch =
-            node_services::route_patch(&self.snapshot.desired, target, route, self.service_version(target));
+        let version = self.present_service(target).and_then(|present| present.version.as_deref());
+        let patch = node_services::route_patch(&self.snapshot.desired, target, route, version);
         let params =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
         let written = self.api::<Service>().patch_metadata(name, &params, &Patch::Merge(patch)).await;
@@ -67,9 +76,9 @@ impl Executor<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Returns the `resourceVersion` of the Service that the plan was made from.
-    fn service_version(&self, target: ServiceTarget) -> Option<&str> {
-        self.snapshot.kubernetes.services.get(&target)?.present()?.version.as_deref()
+    /// Returns the Service that the plan was made from.
+    fn present_service(&self, target: ServiceTarget) -> Option<&PresentService> {
+        self.snapshot.kubernetes.services.get(&target)?.present()
     }
 }
 

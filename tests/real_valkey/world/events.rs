@@ -72,7 +72,7 @@ impl World {
             | Action::StalePods(..)
             | Action::Stranger
             | Action::Addresses(_)
-            | Action::DeleteServices
+            | Action::DeleteServices(_)
             | Action::HandOver(_)
             | Action::Evict(_)
             | Action::Drain(_)

@@ -246,6 +246,9 @@ impl fmt::Display for ApiStep {
                 write!(f, "apply Service {name} {kind}")?;
                 known.ip.map_or(Ok(()), |ip| write!(f, " at {ip}"))?;
                 known.node_port.map_or(Ok(()), |port| write!(f, " at {port}"))?;
+                if !known.is_empty() && !known.is_awaited {
+                    write!(f, " or elsewhere")?;
+                }
                 route.as_ref().map_or(Ok(()), |route| write!(f, " {route}"))
             }
             Self::RouteService { name, route: Some(route), .. } => write!(f, "route {name} {route}"),

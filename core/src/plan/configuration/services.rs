@@ -14,6 +14,10 @@ use crate::resources::exposure::has_outside_services;
 use crate::resources::node_services::service_name;
 use crate::view::ClusterView;
 
+/// How long a deleted Service waits for its former address before it takes another one, in
+/// milliseconds. The API server usually releases it within milliseconds, and later when it is busy.
+const RELEASE_MS: i64 = 30_000;
+
 pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     report_obstacle(v, &mut plan);
@@ -77,11 +81,15 @@ fn write_service(
 ) {
     let (note, known, route) = match v.snapshot.kubernetes.services.get(&target) {
         Some(ServiceState::Absent) if may_write => {
-            let last = v.snapshot.history.clients.services.get(&target);
+            let past = &v.snapshot.history.clients;
+            let last = past.services.get(&target);
             let route = last.map(|(_, route)| route.clone()).or_else(|| first_route(v, target));
             let node_port =
                 announced_port(v, target, route.as_ref()).filter(|_| kind == ServiceKind::NodePort);
-            ("the Service is missing", KnownAddress { ip: last.map(|(ip, _)| *ip), node_port }, route)
+            let missing_ms = past.missing_since.get(&target).map_or(0, |since| v.snapshot.now.since(*since));
+            let is_awaited = missing_ms < RELEASE_MS;
+            let known = KnownAddress { ip: last.map(|(ip, _)| *ip), node_port, is_awaited };
+            ("the Service is missing", known, route)
         }
         Some(ServiceState::Present(service)) if may_write && differs(service, target, kind) => {
             let route = service.route.clone().or_else(|| first_route(v, target));

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::changes::{Change, LIMIT, settled};
-use super::topology::{announced_hosts, ensure_all_serve, ensure_announces};
+use super::topology::{announced_hosts, ensure_all_serve, ensure_announces, service_address};
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_install::scale_operator;
@@ -41,8 +41,9 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     load.judged(context, "planned changes", 2, GAP).await?;
 
-    delete_services(context, &cluster, &hosts).await?;
-    lose_primary_without_operator(context, &cluster, &hosts).await?;
+    delete_services(context, &cluster, &hosts).await.context("deleted Services")?;
+    wait_for_fallbacks(context, &cluster).await?;
+    lose_primary_without_operator(context, &cluster, &hosts).await.context("without an operator")?;
     Change::ScaleIn.make(context, &cluster).await?;
     ensure_all_serve(&cluster, &hosts).await
 }
@@ -70,12 +71,48 @@ async fn hand_overs(context: &TestContext, cluster: &Cluster) -> Result<usize> {
         .count())
 }
 
+/// Deletes the Services, while the API server is slow to release the address of the first one.
 async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
-    let of_nodes = "--selector=app.kubernetes.io/component=node-service";
-    context.kubectl(&["delete", "services", "-n", &cluster.namespace, of_nodes, "--wait=false"]).await?;
+    let name = |index| format!("valkey-{}-0-{index}", cluster.name);
+    let late = service_address(context, cluster, &name(0)).await?.ip().to_string();
+    let held = set_finalizers(context, &late, json!(["valkey.io/e2e"])).await;
+    if let Err(why) = &held {
+        context.leave_out("an address that is released late (needs Kubernetes 1.33)", why);
+    }
+    let deleted = async {
+        let of_nodes = "--selector=app.kubernetes.io/component=node-service";
+        context.kubectl(&["delete", "services", "-n", &cluster.namespace, of_nodes, "--wait=false"]).await?;
+        // The operator creates them in order, so it has tried the first one by then.
+        let second = async || service_address(context, cluster, &name(1)).await;
+        eventually("the second Service to be back", LIMIT, second).await
+    }
+    .await;
+    if held.is_ok() {
+        set_finalizers(context, &late, Value::Null).await?;
+    }
+    deleted?;
     ensure_all_serve(cluster, hosts).await?;
-    settled(cluster).await?;
-    ensure_announces(cluster, hosts, "after its Services were deleted").await
+    // A node may have used the spare address meanwhile.
+    let is_back = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
+    eventually("the nodes to announce their addresses", LIMIT, is_back).await?;
+    settled(cluster).await
+}
+
+/// Sets the finalizers of the `IPAddress` object that keeps a cluster IP allocated.
+async fn set_finalizers(context: &TestContext, ip: &str, finalizers: Value) -> Result<String> {
+    let patch = json!({ "metadata": { "finalizers": finalizers } }).to_string();
+    context.kubectl(&["patch", "ipaddress", ip, "--type=merge", "--patch", &patch]).await
+}
+
+/// Waits until both usual addresses of shard 0 have fallback endpoints again. The status does not
+/// show that, and they are what keeps an address working without an operator.
+async fn wait_for_fallbacks(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    for index in 0..=1 {
+        let name = format!("internal-{}-fallback-0-{index}", cluster.name);
+        let get = async || context.kubectl(&["get", "endpointslice", "-n", &cluster.namespace, &name]).await;
+        eventually(&name, LIMIT, get).await?;
+    }
+    Ok(())
 }
 
 /// Removes a primary at once. Valkey elects another one, and no address is left without a node.

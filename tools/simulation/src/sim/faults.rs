@@ -164,7 +164,7 @@ impl World {
             Action::OneWayCut(from, to, is_cut) => self.cut_one_way((worker(*from), worker(*to)), *is_cut),
             Action::Certificate(leaf, authorities) => self.issue(authorities, leaf),
             Action::Rotate => self.system_secret.asked += 1,
-            Action::DeleteServices => self.services.all.clear(),
+            Action::DeleteServices(ms) => self.delete_services(*ms),
             Action::Drift => {
                 self.kube.drifted.insert(Object::ConfigMap);
                 self.kube.pods.values_mut().take(2).for_each(|o| o.pod.mislabelled = true);

@@ -77,7 +77,7 @@ impl World {
                     | Action::Memory(_)
                     | Action::AddWorker
                     | Action::Addresses(_)
-                    | Action::DeleteServices
+                    | Action::DeleteServices(_)
                     | Action::Drift
             )
     }

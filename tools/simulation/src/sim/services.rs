@@ -5,12 +5,15 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use valkey_cluster_operator::model::addresses::{Addresses, Route};
 use valkey_cluster_operator::model::announcement::address_in;
-use valkey_cluster_operator::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
+use valkey_cluster_operator::model::external::{
+    KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget,
+};
 use valkey_cluster_operator::model::{Shard, Snapshot};
 use valkey_cluster_operator::plan::analysis::services::wanted_targets;
 use valkey_cluster_operator::resources::addresses::with_present_addresses;
 use valkey_cluster_operator::view::ClusterView;
 
+use crate::sim::TICK_MS;
 use crate::sim::state::services::Service;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
@@ -26,6 +29,7 @@ impl World {
             ip: Some(service.ip),
             route: service.route.clone(),
             version: Some(service.version.to_string()),
+            uid: None,
         };
         let all = self.services.all.iter();
         s.kubernetes.services =
@@ -38,19 +42,34 @@ impl World {
         }
     }
 
+    /// Deletes all Services. Their addresses stay taken for `release_ms`.
+    pub(crate) fn delete_services(&mut self, release_ms: i64) {
+        for service in std::mem::take(&mut self.services.all).into_values() {
+            self.services.released_at.insert(service.ip, self.now + release_ms / TICK_MS);
+        }
+    }
+
     /// Creates a Service, with the address `known` if there is one. An existing one stays as it is.
     pub(crate) fn apply_service(
         &mut self,
         target: ServiceTarget,
-        known: Option<IpAddr>,
+        known: KnownAddress,
         route: Option<Route>,
-    ) {
+    ) -> Result<(), String> {
+        let is_taken = |ip: &IpAddr| self.services.released_at.get(ip).is_some_and(|at| self.now < *at);
+        if let Some(ip) = known.ip.filter(is_taken) {
+            if !known.is_awaited {
+                self.watch.broken(self.now, format!("{ip} is given up just before it is released"));
+            }
+            return Err("its former address is not free".to_owned());
+        }
         self.services.writes += 1;
         let version = self.services.writes;
-        let ip = known.unwrap_or_else(|| Ipv4Addr::from(0x0A60_0000 + version).into());
+        let ip = known.ip.unwrap_or_else(|| Ipv4Addr::from(0x0A60_0000 + version).into());
         let new = Service { ip, route, version, former: None, changed_at: self.now };
         self.services.all.entry(target).or_insert(new);
         self.wake();
+        Ok(())
     }
 
     /// Changes the route of a Service, unless it has changed since these facts were observed.

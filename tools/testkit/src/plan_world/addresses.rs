@@ -69,7 +69,8 @@ pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
         ("to", member) => route(s, target)?.to = place(member)?,
         ("holder", "none") => route(s, target)?.holder = None,
         ("holder", member) => route(s, target)?.holder = Some(holder(place(member)?)),
-        ("deleted", "") => {
+        ("deleted", ms) => {
+            s.history.clients.missing_since.insert(target, ago(ms)?);
             let last = (service_ip(target), route(s, target)?.clone());
             s.history.clients.services.insert(target, last);
             s.kubernetes.services.insert(target, ServiceState::Absent);

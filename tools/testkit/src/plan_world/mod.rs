@@ -48,7 +48,7 @@
 //!                                # of the primary, reachable=<ms>. used: all members announce the
 //!                                # addresses of their names. Other Services: absent, served.
 //!                                # unused=<ms>: no node has announced one for so long
-//! address 0-1 of=0-2             # or primary; that member announces it. to=, holder=, deleted
+//! address 0-1 of=0-2             # or primary; that member announces it. to=, holder=, deleted=ms
 //! clients 0-0 led=500            # it was a primary so many ms ago; redirected, closed, announced,
 //!                                # unsettled, tried, through=<Service>:<ms>
 //! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago

@@ -105,6 +105,7 @@ pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> PresentService
         ip: Some(service_ip(target)),
         route: None,
         version: None,
+        uid: None,
     }
 }
 

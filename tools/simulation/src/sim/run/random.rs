@@ -283,8 +283,11 @@ pub fn shrink_script(script: &Script) -> Script {
 /// Returns switches between the two kinds of addresses and deletions of Services, in every fifth
 /// run.
 fn changes_of_addresses(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
-    let actions =
-        [Action::Addresses(Addresses::Service), Action::Addresses(Addresses::Pod), Action::DeleteServices];
+    let actions = [
+        Action::Addresses(Addresses::Service),
+        Action::Addresses(Addresses::Pod),
+        Action::DeleteServices(300),
+    ];
     let count = if rng.random_bool(0.2) { rng.random_range(1..=3) } else { 0 };
     let mut event =
         || (When::At(rng.random_range(0..span)), actions[rng.random_range(0..actions.len())].clone());

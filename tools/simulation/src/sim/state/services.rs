@@ -11,6 +11,8 @@ use valkey_cluster_operator::model::external::ServiceTarget;
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Services {
     pub all: BTreeMap<ServiceTarget, Service>,
+    /// The address of each deleted Service, with the tick at which the API server releases it.
+    pub released_at: BTreeMap<IpAddr, i64>,
     /// The number of writes so far.
     pub writes: u32,
 }

@@ -21,7 +21,7 @@ impl World {
                 self.kube.drifted.remove(object);
             }
             ApiStep::ApplyService { target, known, route, .. } => {
-                self.apply_service(*target, known.ip, route.clone());
+                self.apply_service(*target, *known, route.clone()).map_err(stale)?;
             }
             ApiStep::RouteService { target, route, .. } => {
                 self.route_service(*target, route.clone(), facts).map_err(stale)?;

@@ -113,8 +113,9 @@ pub enum Action {
     Config(String, Option<String>),
     /// Sets `spec.networking.addresses`.
     Addresses(Addresses),
-    /// Deletes the Services of all nodes and of the primary.
-    DeleteServices,
+    /// Deletes the Services of all nodes and of the primary. Their addresses stay taken for this
+    /// many milliseconds, as on a busy API server.
+    DeleteServices(i64),
     /// Sets `spec.paused`.
     Paused(bool),
     /// Sets `spec.maxDisruptedShards`.
@@ -344,7 +345,8 @@ impl fmt::Display for Action {
             Action::Config(k, None) => write!(f, "config {k}"),
             Action::Addresses(Addresses::Service) => write!(f, "addresses of services"),
             Action::Addresses(Addresses::Pod) => write!(f, "addresses of pods"),
-            Action::DeleteServices => write!(f, "delete the services"),
+            Action::DeleteServices(0) => write!(f, "delete the services"),
+            Action::DeleteServices(ms) => write!(f, "delete the services within {ms} ms"),
             Action::Paused(yes) => write!(f, "paused {yes}"),
             Action::Purge(yes) => write!(f, "purge {yes}"),
             Action::Failover(settings) => {

@@ -110,7 +110,10 @@ fn action(text: &str) -> Result<Action, String> {
         },
         ["addresses", "of", "services"] => Action::Addresses(Addresses::Service),
         ["addresses", "of", "pods"] => Action::Addresses(Addresses::Pod),
-        ["delete", "the", "services"] => Action::DeleteServices,
+        ["delete", "the", "services"] => Action::DeleteServices(0),
+        ["delete", "the", "services", "within", ms, "ms"] => {
+            Action::DeleteServices(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
+        }
         ["paused", yes] => Action::Paused(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
         ["purge", yes] => Action::Purge(yes.parse().map_err(|_| format!("true or false: {text:?}"))?),
         ["failover", mode @ ("fast" | "safe"), rest @ ..] => Action::Failover(FailoverSettings {
