@@ -158,6 +158,12 @@ impl TestContext {
         .await?
     }
 
+    /// Sets the finalizers of the object that these arguments of kubectl name. Null removes them.
+    pub(crate) async fn set_finalizers(&self, object: &[&str], finalizers: Value) -> Result<()> {
+        let patch = json!({ "metadata": { "finalizers": finalizers } }).to_string();
+        self.kubectl(&[&["patch", "--type=merge", "--patch", &patch], object].concat()).await.map(drop)
+    }
+
     /// Prints the figures of a scenario, in one line.
     pub fn say(&self, text: impl std::fmt::Display) {
         self.progress.line(format_args!("  {}: {text}", lock(&self.scenario)));

@@ -75,7 +75,8 @@ async fn hand_overs(context: &TestContext, cluster: &Cluster) -> Result<usize> {
 async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     let name = |index| format!("valkey-{}-0-{index}", cluster.name);
     let late = service_address(context, cluster, &name(0)).await?.ip().to_string();
-    let held = set_finalizers(context, &late, json!(["valkey.io/e2e"])).await;
+    // A cluster IP stays allocated for as long as its `IPAddress` object exists.
+    let held = context.set_finalizers(&["ipaddress", &late], json!(["valkey.io/e2e"])).await;
     if let Err(why) = &held {
         context.leave_out("an address that is released late (needs Kubernetes 1.33)", why);
     }
@@ -88,20 +89,15 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     }
     .await;
     if held.is_ok() {
-        set_finalizers(context, &late, Value::Null).await?;
+        context.set_finalizers(&["ipaddress", &late], Value::Null).await?;
     }
     deleted?;
     ensure_all_serve(cluster, hosts).await?;
     // A node may have used the spare address meanwhile.
     let is_back = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
     eventually("the nodes to announce their addresses", LIMIT, is_back).await?;
-    settled(cluster).await
-}
-
-/// Sets the finalizers of the `IPAddress` object that keeps a cluster IP allocated.
-async fn set_finalizers(context: &TestContext, ip: &str, finalizers: Value) -> Result<String> {
-    let patch = json!({ "metadata": { "finalizers": finalizers } }).to_string();
-    context.kubectl(&["patch", "ipaddress", ip, "--type=merge", "--patch", &patch]).await
+    settled(cluster).await?;
+    is_back().await
 }
 
 /// Waits until both usual addresses of shard 0 have fallback endpoints again. The status does not

@@ -84,7 +84,9 @@ async fn ask_for_an_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Resu
 /// A finalizer keeps one Service, as the controller of a load balancer does for minutes.
 async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let held = format!("valkey-{NAME}-external");
-    set_finalizers(exposed, &held, json!(["example.com/held"])).await?;
+    let namespace = exposed.cluster.namespace.clone();
+    let service = ["service", &held, "-n", &namespace];
+    exposed.context.set_finalizers(&service, json!(["example.com/held"])).await?;
     let mut users = sample_spec()?.get("users").and_then(Value::as_array).cloned().context("no users")?;
     users.retain(|user| user.get("name").is_some_and(|name| name != "default"));
     exposed.apply(json!({ "users": users })).await?;
@@ -104,7 +106,7 @@ async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<
     exposed.cluster.whole(1, 2, LIMIT).await?;
     ensure_open_nodes(&exposed.cluster, 0).await?;
 
-    set_finalizers(exposed, &held, Value::Null).await?;
+    exposed.context.set_finalizers(&service, Value::Null).await?;
     exposed.change(json!({ "replicas": 1 })).await?;
     // The address that the second replica has added stays.
     ensure_services(exposed, "ClusterIP", 4).await?;
@@ -113,11 +115,6 @@ async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<
 
 async fn kubectl(exposed: &ExposedCluster<'_>, words: &[&str]) -> Result<String> {
     exposed.context.kubectl(&[words, &["-n", &exposed.cluster.namespace]].concat()).await
-}
-
-async fn set_finalizers(exposed: &ExposedCluster<'_>, service: &str, finalizers: Value) -> Result<()> {
-    let patch = json!({ "metadata": { "finalizers": finalizers } }).to_string();
-    kubectl(exposed, &["patch", "service", service, "--type=merge", "-p", &patch]).await.map(drop)
 }
 
 async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
