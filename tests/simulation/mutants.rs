@@ -100,7 +100,11 @@ fn mutants() -> impl Iterator<Item = Mutant> {
 #[test]
 fn a_plan_without_one_of_the_rules_is_another_plan() {
     let worlds = worlds();
-    let unnoticed: Vec<&str> = rule_names().filter(|rule| cases(Mutant::Rule(rule), &worlds) == 0).collect();
+    let attempts = FailureBackoff::default();
+    let plans: Vec<_> = worlds.iter().map(|world| (world, plan(world, &attempts))).collect();
+    let is_needed =
+        |rule| plans.iter().any(|(world, whole)| Mutant::Rule(rule).plan(world, &attempts) != *whole);
+    let unnoticed: Vec<&str> = rule_names().filter(|rule| !is_needed(rule)).collect();
     assert!(unnoticed.is_empty(), "no plan case needs these rules: {unnoticed:?}");
 }
 
