@@ -12,8 +12,8 @@ use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, Reply,
 
 /// The slot of the hash tag `{b}`.
 const SLOT: u16 = 3300;
-/// The number of keys that are on the target.
-const MOVED: u64 = 30_000;
+/// The number of keys that are on the target: enough for several readers, and more than 1 MiB.
+const MOVED: u64 = 8000;
 
 /// The primaries of the source and of the target, as a client sees them.
 struct Client([Box<dyn Connection>; 2]);
