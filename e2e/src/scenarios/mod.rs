@@ -151,8 +151,13 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// points in time, a frozen guard, a stuck slot, the removal of `spec.balance` and a switch of the addresses.
 /// `balance_traffic` stands for the other two measures, `external_gateway` for the other ways
 /// from outside, `drain` for `worker_replacement`, and `changes_when_full` for `scale_large_data`.
-/// `many_clusters` compares two times, which says little on a busy machine.
-const FULL_ONLY: [&str; 30] = [
+/// `many_clusters` compares two times, which says little on a busy machine. `manual` repeats the
+/// changes of the other scenarios in the words of the manual. `promtool` tests the rules of `alerts`,
+/// and the test `tls_switch` makes the changes of `tls_on_and_off` on real servers. `external_gateway`
+/// has clients that verify `host_names`. Plans and expected objects cover `pod_template`, plans cover
+/// `taints`, and simulated runs cover `purge_keys`.
+const FULL_ONLY: [&str; 37] = [
+    "alerts",
     "autoscaler",
     "backup_after_loss",
     "backup_failures",
@@ -167,12 +172,16 @@ const FULL_ONLY: [&str; 30] = [
     "external_node_port",
     "external_transitions",
     "frozen_guard",
+    "host_names",
     "killed_during_scaling",
+    "manual",
     "many_at_once",
     "many_clusters",
     "module_keys",
     "module_matrix",
+    "pod_template",
     "point_in_time",
+    "purge_keys",
     "refill",
     "reproducible_image",
     "required_spread",
@@ -182,6 +191,8 @@ const FULL_ONLY: [&str; 30] = [
     "scale_under_load",
     "stuck_slot",
     "switched_addresses",
+    "taints",
+    "tls_on_and_off",
     "worker_replacement",
 ];
 

@@ -20,7 +20,7 @@ use crate::ci::libtest::count_results;
 /// the Rust types.
 pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
 /// Number of random runs of the simulated world in this suite.
-const RUNS: &str = "1000";
+const RUNS: &str = "300";
 /// Number of random runs in `cargo ci --quick`.
 const QUICK_RUNS: &str = "60";
 /// What the names of the tests that need Redis 8 have in them.

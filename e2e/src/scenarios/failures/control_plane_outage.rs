@@ -47,8 +47,11 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     api_away(context, sandbox, &cluster).await.context("the API server hangs")?;
-    slow_etcd(context, sandbox, &cluster).await.context("etcd stutters")?;
     with_the_leader(context, &cluster).await.context("the leading operator dies, too")?;
+    if context.suite == Suite::Ci {
+        return Ok(());
+    }
+    slow_etcd(context, sandbox, &cluster).await.context("etcd stutters")?;
     no_operator(context, &cluster).await.context("no operator runs")
 }
 

@@ -16,7 +16,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::model::Slots;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::denied_commands;
 use crate::harness::fault_guard::{block_cluster_bus, running_server, suspend_server};
 use crate::harness::load::outage_report::LIMIT;
@@ -88,7 +88,9 @@ async fn run(context: &TestContext) -> Result<()> {
         said.message,
         well.elapsed().as_secs_f64()
     ));
-    without_bus(context, sandbox, &cluster).await.context("one does not hear the others")?;
+    if context.suite == Suite::Full {
+        without_bus(context, sandbox, &cluster).await.context("one does not hear the others")?;
+    }
     ensure!(cluster.uids().await? == before, "Pods were replaced: there were {before:?}");
     ensure!(cluster.primary_of(SLOW).await? == slow, "{slow} was slow, and leads no more");
     // The operator's login was refused on purpose.

@@ -63,9 +63,9 @@ async fn run(context: &TestContext) -> Result<()> {
         below <= context.bound(TAKEN_OVER),
         "with the leading operator: a copy was missing for {below:?}"
     );
-    majority_away(context, sandbox).await?;
     if context.suite == Suite::Full {
         // Each failure takes most of a minute.
+        majority_away(context, sandbox).await?;
         for replicas in [1, 2] {
             for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
                 check_loss(context, sandbox, replicas, loss).await?;

@@ -31,16 +31,16 @@ const fn input(name: &'static str, suite: Suite, run: Run) -> Input {
 }
 
 const INPUTS: [Input; 19] = [
-    input("restart-at-maxmemory", Ci, |t| forks::restart_at_maxmemory(t).boxed_local()),
+    input("restart-at-maxmemory", Full, |t| forks::restart_at_maxmemory(t).boxed_local()),
     input("replica-for-busy-cache", Ci, |t| forks::replica_for_busy_cache(t).boxed_local()),
     input("second-full-sync", Ci, |t| forks::second_full_sync(t).boxed_local()),
-    input("failing-sync", Ci, |t| forks::failing_sync(t).boxed_local()),
+    input("failing-sync", Full, |t| forks::failing_sync(t).boxed_local()),
     input("slow-replica", Ci, |t| buffers::slow_replica(t).boxed_local()),
     input("slow-subscribers-8.1", Full, |t| buffers::slow_subscribers(t, "8.1.1").boxed_local()),
     input("slow-subscribers-9.1", Ci, |t| buffers::slow_subscribers(t, "9.1.2").boxed_local()),
-    input("slow-monitor", Ci, |t| buffers::slow_monitor(t).boxed_local()),
+    input("slow-monitor", Full, |t| buffers::slow_monitor(t).boxed_local()),
     input("save-by-hand", Ci, |t| files::save_by_hand(t).boxed_local()),
-    input("append-only-by-hand", Ci, |t| files::append_only_by_hand(t).boxed_local()),
+    input("append-only-by-hand", Full, |t| files::append_only_by_hand(t).boxed_local()),
     input("two-evictions", Full, |t| members::two_evictions(t).boxed_local()),
     input("unwitnessed-death", Full, |t| members::unwitnessed_death(t).boxed_local()),
     input("long-script", Full, |t| members::long_script(t).boxed_local()),

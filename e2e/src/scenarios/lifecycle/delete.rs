@@ -12,7 +12,7 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::{running_server, suspend_server};
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
@@ -49,6 +49,9 @@ async fn run(context: &TestContext) -> Result<()> {
     check_starting_server(context).await.context("deleted while it starts")?;
     check_orphaned_pods(context).await.context("orphaned")?;
     check_deleted_namespace(context).await.context("the namespace")?;
+    if context.suite == Suite::Ci {
+        return Ok(());
+    }
     check_hung_server(context).await.context("the namespace, with a server that hangs")?;
     if let Err(why) = context.own_operator("stops the operator").await {
         context.leave_out("delete without an operator", &why);

@@ -12,7 +12,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::test_data::application_access;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
@@ -73,6 +73,9 @@ async fn run(context: &TestContext) -> Result<()> {
         "three clusters at once: all Ready after {:.2} s",
         one.applied.elapsed().as_secs_f64()
     ));
+    if context.suite == Suite::Ci {
+        return Ok(());
+    }
     match context.sandbox("says which address a Pod gets") {
         Ok(sandbox) => used_addresses(context, sandbox, &one, &namesake).await,
         Err(why) => {
@@ -125,7 +128,7 @@ async fn used_addresses(
     };
     let changes = async {
         let mut reused = 0;
-        for (from, to) in [(one, other), (other, one)].repeat(context.times(1, 4)) {
+        for (from, to) in [(one, other), (other, one)].repeat(4) {
             reused += reuse_addresses(sandbox, from, to).await?;
         }
         Ok::<_, anyhow::Error>(reused)

@@ -48,12 +48,13 @@ const SECOND: Path = Path { from: "docker.io/valkey/valkey:8.1.1", to: "docker.i
 async fn run(context: &TestContext) -> Result<()> {
     upgrades(context, (3, 0), 1, &[SAME]).await?;
     upgrades(context, (3, 1), 3, &[FIRST, SECOND]).await?;
-    if context.suite == Suite::Full {
-        upgrades(context, (3, 1), 1, &[SAME]).await?;
-        upgrades(context, (3, 2), 1, &[SAME]).await?;
-        upgrades(context, (6, 1), 1, &[SAME]).await?;
-        upgrades(context, (6, 1), 3, &[SAME]).await?;
+    if context.suite == Suite::Ci {
+        return Ok(());
     }
+    upgrades(context, (3, 1), 1, &[SAME]).await?;
+    upgrades(context, (3, 2), 1, &[SAME]).await?;
+    upgrades(context, (6, 1), 1, &[SAME]).await?;
+    upgrades(context, (6, 1), 3, &[SAME]).await?;
     bad_image(context).await?;
     no_way_back(context).await
 }

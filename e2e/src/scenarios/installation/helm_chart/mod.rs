@@ -1,6 +1,6 @@
 //! Tests an installation with Helm 3 and with Helm 4: each takes over from `install.yaml`, upgrades
 //! the CRD together with the operator, and goes back, while an application writes. An uninstall
-//! leaves the clusters alone.
+//! leaves the clusters alone. CI takes only Helm 4.
 
 mod charts;
 mod cluster_release;
@@ -24,7 +24,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
 
 use self::helm::{CLUSTER, Helm, OPERATOR};
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
 use crate::harness::operator::previous_release::FIRST_RELEASE;
@@ -49,7 +49,12 @@ const GIT: Duration = Duration::from_secs(10);
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator by one that Helm installs")?;
     let new = |version| Helm::new(version, sandbox.kubeconfig(), &context.progress);
-    let helms = tokio::task::block_in_place(|| anyhow::Ok([new(HelmVersion::V3)?, new(HelmVersion::V4)?]))?;
+    let versions: &[HelmVersion] = match context.suite {
+        Suite::Ci => &[HelmVersion::V4],
+        Suite::Full => &HelmVersion::ALL,
+    };
+    let helms: Vec<Helm> =
+        tokio::task::block_in_place(|| versions.iter().copied().map(new).collect::<Result<_>>())?;
     let folder = std::env::temp_dir().join(format!("valkey-charts-{}", std::process::id()));
     forget_release(sandbox)?;
     let result = async {
@@ -71,33 +76,34 @@ fn forget_release(sandbox: &Sandbox) -> Result<()> {
     sandbox.kubectl(["delete", "secrets", "-n", NAMESPACE, "-l", "owner=helm"]).map(drop)
 }
 
-/// Checks what each Helm renders. Both work at the same time.
+fn newest_of(helms: &[Helm]) -> Result<&Helm> {
+    helms.last().context("there is no Helm to test with")
+}
+
+/// Checks what each Helm renders.
 fn check_without_cluster(
     context: &TestContext,
     sandbox: &Sandbox,
-    [older, newest]: &[Helm; 2],
+    helms: &[Helm],
     folder: &Path,
 ) -> Result<()> {
     let began = Instant::now();
-    let check = |helm: &Helm| charts::check_charts(helm).and_then(|()| charts::check_values(helm));
-    let manifests = tokio::task::block_in_place(|| {
-        std::thread::scope(|scope| {
-            let of_older = scope.spawn(|| check(older));
-            let mut manifests = check(newest)?;
-            manifests.extend(of_older.join().ok().context("the checks of Helm 3 have panicked")??);
-            anyhow::Ok(Vec::from_iter(manifests).join("\n---\n"))
-        })
-    })?;
+    let mut manifests = BTreeSet::new();
+    for helm in helms {
+        tokio::task::block_in_place(|| charts::check_charts(helm))?;
+        manifests.extend(tokio::task::block_in_place(|| charts::check_values(helm))?);
+    }
+    let manifests = Vec::from_iter(manifests).join("\n---\n");
     let released = folder.join("released");
     copy_chart(&released)?;
-    charts::check_default_digest(newest, &released)?;
+    charts::check_default_digest(newest_of(helms)?, &released)?;
     let summary = kubeconform::validate_manifests(sandbox, &manifests, &context.progress)?;
     context.say(format_args!("{}, within {:.1} s", summary.trim(), began.elapsed().as_secs_f64()));
     Ok(())
 }
 
-async fn releases(context: &TestContext, sandbox: &Sandbox, helms: &[Helm; 2], folder: &Path) -> Result<()> {
-    let [_, newest] = helms;
+async fn releases(context: &TestContext, sandbox: &Sandbox, helms: &[Helm], folder: &Path) -> Result<()> {
+    let newest = newest_of(helms)?;
     let cluster = cluster(context, newest).await?;
     let before = cluster.uids().await?;
     let load = Load::start(context, &cluster).await?;
