@@ -14,7 +14,7 @@ use simulation::sim::run::script::Script;
 use simulation::sim::state::trace::Trace;
 use testkit::cases::read_text_files;
 use testkit::plan_world;
-use valkey_cluster_operator::model::{FailureBackoff, Snapshot};
+use valkey_cluster_operator::model::{FailureBackoff, Plan, Snapshot};
 use valkey_cluster_operator::plan::{plan, rule_names};
 
 use crate::scripts;
@@ -32,12 +32,25 @@ const SURVIVORS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Returns the clusters of all plan cases.
-fn worlds() -> Vec<Snapshot> {
+/// The cluster of a plan case, and the plan that the complete operator makes for it.
+struct PlanCase {
+    world: Snapshot,
+    plan: Plan,
+}
+
+impl PlanCase {
+    /// Whether the mutant makes another plan.
+    fn detects(&self, mutant: Mutant) -> bool {
+        mutant.plan(&self.world, &FailureBackoff::default()) != self.plan
+    }
+}
+
+fn plan_cases() -> Vec<PlanCase> {
     let read = |case: &str| {
         let question = case.split_once("----\n").map_or(case, |(question, _)| question);
         let lines = question.lines().skip(1).map(|l| l.split('#').next().unwrap_or_default().trim());
-        plan_world::parse_world(&lines.filter(|l| !l.is_empty()).collect::<Vec<_>>()).unwrap()
+        let world = plan_world::parse_world(&lines.filter(|l| !l.is_empty()).collect::<Vec<_>>()).unwrap();
+        PlanCase { plan: plan(&world, &FailureBackoff::default()), world }
     };
     let files = read_text_files("core/tests/planner/cases");
     files.iter().flat_map(|(_, text)| text.split("\ncase ").skip(1).map(read).collect::<Vec<_>>()).collect()
@@ -49,12 +62,6 @@ fn scripts() -> Vec<(String, Script)> {
         (name, script.parse().unwrap())
     };
     read_text_files(scripts::FOLDER).into_iter().map(read).collect()
-}
-
-/// Returns the number of plan cases whose plan differs.
-fn cases(mutant: Mutant, worlds: &[Snapshot]) -> usize {
-    let attempts = FailureBackoff::default();
-    worlds.iter().filter(|world| mutant.plan(world, &attempts) != plan(world, &attempts)).count()
 }
 
 /// Returns the first scripted run that fails.
@@ -99,11 +106,8 @@ fn mutants() -> impl Iterator<Item = Mutant> {
 
 #[test]
 fn a_plan_without_one_of_the_rules_is_another_plan() {
-    let worlds = worlds();
-    let attempts = FailureBackoff::default();
-    let plans: Vec<_> = worlds.iter().map(|world| (world, plan(world, &attempts))).collect();
-    let is_needed =
-        |rule| plans.iter().any(|(world, whole)| Mutant::Rule(rule).plan(world, &attempts) != *whole);
+    let cases = plan_cases();
+    let is_needed = |rule| cases.iter().any(|case| case.detects(Mutant::Rule(rule)));
     let unnoticed: Vec<&str> = rule_names().filter(|rule| !is_needed(rule)).collect();
     assert!(unnoticed.is_empty(), "no plan case needs these rules: {unnoticed:?}");
 }
@@ -121,7 +125,7 @@ fn a_wait_that_a_missing_rule_makes_endless_is_named() {
 #[ignore = "takes minutes: `just mutants`"]
 fn every_mutant_is_noticed() {
     let runs = std::env::var("RUNS").map_or(RUNS, |n| n.parse().unwrap());
-    let (worlds, scripts) = (worlds(), scripts());
+    let (plan_cases, scripts) = (plan_cases(), scripts());
     println!(
         "| left out | plan cases that differ | scripted run that ends badly | random run that ends badly |\n|---|---|---|---|"
     );
@@ -129,7 +133,7 @@ fn every_mutant_is_noticed() {
     let only = std::env::var("MUTANT").unwrap_or_default();
     for mutant in mutants().filter(|m| m.to_string().contains(&only)) {
         // Each kind of test takes much longer than the one before, and one failure is enough.
-        let cases = cases(mutant, &worlds);
+        let cases = plan_cases.iter().filter(|case| case.detects(mutant)).count();
         let run = if cases == 0 { failing_script(mutant, &scripts) } else { None };
         let seed = if cases == 0 && run.is_none() { failing_seed(mutant, runs) } else { None };
         let noticed = cases > 0 || run.is_some() || seed.is_some();
