@@ -156,15 +156,21 @@ pub(crate) fn isolate_pod(sandbox: &Sandbox, on: &str, pod: std::net::IpAddr) ->
     Ok(FaultGuard::new(format!("the network of {pod}"), move || sandbox.rejoin(at, pod)))
 }
 
-/// Drops the traffic of a Pod on the cluster bus. Clients, replication and the operator are not
-/// affected.
+/// Drops the traffic of a Pod to and from one port, as a firewall does. Without [`BUS_PORT`],
+/// clients, replication and the operator still reach it. Without the client port, only the other
+/// nodes do.
 ///
 /// # Errors
 /// If there is no such worker.
-pub(crate) fn block_cluster_bus(sandbox: &Sandbox, on: &str, pod: std::net::IpAddr) -> Result<FaultGuard> {
+pub(crate) fn block_port(
+    sandbox: &Sandbox,
+    on: &str,
+    pod: std::net::IpAddr,
+    port: u16,
+) -> Result<FaultGuard> {
     let (at, sandbox) = (parse_worker(on)?, sandbox.clone());
-    sandbox.filter(at, pod, BUS_PORT, true)?;
-    Ok(FaultGuard::new(format!("the bus of {pod}"), move || sandbox.filter(at, pod, BUS_PORT, false)))
+    sandbox.filter(at, pod, port, true)?;
+    Ok(FaultGuard::new(format!("port {port} of {pod}"), move || sandbox.filter(at, pod, port, false)))
 }
 
 /// Returns the running server of a member, for a signal at a later time.

@@ -18,7 +18,7 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::denied_commands;
-use crate::harness::fault_guard::{block_cluster_bus, running_server, suspend_server};
+use crate::harness::fault_guard::{BUS_PORT, block_port, running_server, suspend_server};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::test_data::write_keys;
 use crate::harness::load::write_load::{GAP, Load, gap_outside};
@@ -139,7 +139,7 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
 async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let pod = cluster.replica_of(SLOW, &cluster.primary_of(SLOW).await?).await?;
     let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is on no worker"))?;
-    let filtered = block_cluster_bus(sandbox, &worker, cluster.address(&pod).await?.ip())?;
+    let filtered = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
     let named = |cr: &ValkeyCluster| is_named_as_degraded(cr, &pod, "CLUSTERDOWN");
     let took = cluster.says("the status to say that it turns clients away", LIMIT, named).await?;
     let well = Instant::now();

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use super::program::Plugin;
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::isolate_pod;
+use crate::harness::fault_guard::block_port;
 use crate::harness::load::test_data::write_keys;
 use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
-use crate::harness::valkey_cluster::Cluster;
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
 
@@ -150,7 +150,9 @@ async fn broken_cluster(
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
     let (addresses, workers) = (cluster.addresses().await?, cluster.workers().await?);
     let at = addresses.get(&replica).zip(workers.get(&replica)).context("it has no address")?;
-    let cut = isolate_pod(sandbox, at.1, at.0.ip())?;
+    // The other nodes still reach it over the cluster bus, so the operator does not replace it, and
+    // the fault lasts until it is repaired.
+    let cut = block_port(sandbox, at.1, at.0.ip(), CLIENT_PORT)?;
     names(context, plugin, "network: ").await?;
     cut.repair()
 }
