@@ -2,18 +2,17 @@
 //! their rights are sufficient.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use ledger::resp::{Connection, Reply};
 use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, SYSTEM_USERS};
 
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::REPLY;
 
 /// A user that may read the ACL log, which none of the operator's users may. The operator leaves
 /// users with this first letter alone.
 const READER: &str = "_refusals";
-const ASK: Duration = Duration::from_secs(2);
 /// More entries than a node keeps.
 const ALL: &str = "1000";
 
@@ -49,11 +48,10 @@ pub(crate) async fn clear_acl_logs(cluster: &Cluster) -> Result<()> {
 
 async fn acl_log(cluster: &Cluster, node: SocketAddr, what: &str) -> Result<Reply> {
     let access = cluster.access().await?;
-    let mut connection = Connection::open(&access, node, ASK + access.slack).await?;
+    let mut connection = Connection::open(&access, node, REPLY).await?;
     let user = ["ACL", "SETUSER", READER, "on", "nopass", "+acl|log"];
-    let answers = connection
-        .pipeline(&[&user, &["AUTH", READER, "none"], &["ACL", "LOG", what]], ASK + access.slack)
-        .await?;
+    let answers =
+        connection.pipeline(&[&user, &["AUTH", READER, "none"], &["ACL", "LOG", what]], REPLY).await?;
     let last = answers.into_iter().next_back().context("no answer")?;
     ensure!(last.error().is_none(), "{:?}", last.error());
     Ok(last)

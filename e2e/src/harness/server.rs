@@ -1,16 +1,13 @@
 //! A connection to one Valkey server, for commands that a user types by hand.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use ledger::cluster_check::info_fields;
 use ledger::resp::{Connection, Reply};
 
 use crate::harness::valkey_cluster::Cluster;
-
-/// Limit for a reply of a server that may be busy, or whose writers may be paused.
-const ANSWER: Duration = Duration::from_secs(30);
+use crate::harness::wait::REPLY;
 
 /// A server, with the login of an application.
 pub(crate) struct Server {
@@ -21,7 +18,7 @@ pub(crate) struct Server {
 impl Server {
     /// Connects to the server at this address.
     pub(crate) async fn at(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
-        let connection = Connection::open(&cluster.open_access(), address, ANSWER).await;
+        let connection = Connection::open(&cluster.open_access(), address, REPLY).await;
         Ok(Self { address, connection: connection.with_context(|| format!("connect to {address}"))? })
     }
 
@@ -37,7 +34,7 @@ impl Server {
 
     /// Sends a command that the server may refuse, and returns its reply.
     pub(crate) async fn attempt(&mut self, words: &[&str]) -> Result<Reply> {
-        let reply = self.connection.call(words, ANSWER).await;
+        let reply = self.connection.call(words, REPLY).await;
         reply.with_context(|| format!("{} on {}", command_name(words), self.address))
     }
 

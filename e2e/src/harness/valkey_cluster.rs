@@ -24,7 +24,7 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 use crate::harness::certificates::Pki;
 use crate::harness::environment::{Application, ClusterAccess};
 use crate::harness::routes::Routes;
-use crate::harness::wait::eventually;
+use crate::harness::wait::{REPLY, eventually};
 
 /// The client port of Valkey.
 pub(crate) const CLIENT_PORT: u16 = 6379;
@@ -272,6 +272,29 @@ impl Cluster {
         self.look(&nodes).await
     }
 
+    /// Returns what its nodes report once every primary that they know of replies. A single check
+    /// leaves out a node that is late.
+    ///
+    /// # Errors
+    /// If a primary does not reply in time.
+    pub(crate) async fn check_with_primaries(&self) -> Result<ClusterCheck> {
+        eventually("all primaries to reply", REPLY, async || {
+            let check = self.check().await?;
+            let has_all = check.shards().iter().all(|shard| shard.primary_addr.is_some());
+            ensure!(has_all && check.answered().next().is_some(), "{}", check.problems().join("; "));
+            Ok(check)
+        })
+        .await
+    }
+
+    /// Asks these nodes once, and waits for those that are late. For a state that must hold now.
+    ///
+    /// # Errors
+    /// If its Secret cannot be read.
+    pub(crate) async fn look_once(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
+        Ok(ClusterCheck { seen: Prober::new(self.access().await?, REPLY).ask(nodes).await })
+    }
+
     /// Returns what these nodes report, over connections that are kept.
     ///
     /// # Errors
@@ -313,11 +336,15 @@ impl Cluster {
             .node_timeout_ms())
     }
 
-    /// Returns the Pod that is the primary of a shard now, as the nodes report it.
+    /// Waits until a node of a shard reports that it is the primary, and returns its Pod.
     ///
     /// # Errors
-    /// If no node reports one.
+    /// If none does in time.
     pub async fn primary_of(&self, shard: u16) -> Result<String> {
+        eventually("a primary to reply", REPLY, async || self.reported_primary(shard).await).await
+    }
+
+    async fn reported_primary(&self, shard: u16) -> Result<String> {
         let check = self.check().await?;
         let pods = self.pods().await?;
         let shard_of =
@@ -334,10 +361,10 @@ impl Cluster {
     /// Returns the Pods that are primaries now, as the nodes report it.
     ///
     /// # Errors
-    /// If its Pods cannot be listed.
+    /// If a primary does not reply in time.
     pub async fn primaries(&self) -> Result<Vec<String>> {
         let leaders: Vec<SocketAddr> =
-            self.check().await?.shards().iter().filter_map(|s| s.primary_addr).collect();
+            self.check_with_primaries().await?.shards().iter().filter_map(|s| s.primary_addr).collect();
         let all = self.addresses().await?;
         Ok(all.into_iter().filter(|(_, at)| leaders.contains(at)).map(|(name, _)| name).collect())
     }

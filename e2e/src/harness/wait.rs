@@ -10,6 +10,9 @@ pub(crate) const TICK: Duration = Duration::from_millis(50);
 /// The same in a long wait.
 const SLOWEST_TICK: Duration = Duration::from_millis(500);
 
+/// Limit for a reply whose time is not judged. The machine may be busy, and writers may be paused.
+pub(crate) const REPLY: Duration = Duration::from_secs(30);
+
 /// Tries until it succeeds; when time is up the last error says what was missing.
 ///
 /// # Errors

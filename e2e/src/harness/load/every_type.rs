@@ -50,7 +50,7 @@ fn succeed(replies: &[Reply]) -> Result<()> {
 impl Contents {
     /// Reads all keys of a cluster.
     pub(crate) async fn of(cluster: &Cluster) -> Result<Self> {
-        let shards = cluster.check().await?.shards();
+        let shards = cluster.check_with_primaries().await?.shards();
         Self::at(&cluster.open_access(), shards.iter().filter_map(|shard| shard.primary_addr)).await
     }
 

@@ -7,10 +7,10 @@ use anyhow::{Context as _, Result, ensure};
 use ledger::resp::{Connection, Reply, tag_for};
 
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::TICK;
+use crate::harness::wait::{REPLY, TICK};
 
-/// Limit for a reply.
-const ASK: Duration = Duration::from_secs(1);
+/// How long a counting client waits for a primary before it goes on to the next one.
+const PATIENCE: Duration = Duration::from_secs(1);
 /// Distance between the slots that get a key.
 const EVERY: usize = 512;
 /// The database that is used in addition to the first one.
@@ -24,16 +24,16 @@ async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
     let mut open = Vec::new();
     for primary in cluster.primaries().await? {
         let at = *addresses.get(&primary).with_context(|| format!("{primary} has no address"))?;
-        open.push(Connection::open(&access, at, ASK + access.slack).await?);
+        open.push(Connection::open(&access, at, REPLY).await?);
     }
     Ok(open)
 }
 
 /// Sends a command to every primary.
 async fn call_all_primaries(cluster: &Cluster, command: &[&str]) -> Result<Vec<Reply>> {
-    let (mut answers, limit) = (Vec::new(), ASK + cluster.open_access().slack);
+    let mut answers = Vec::new();
     for mut primary in connections(cluster).await? {
-        answers.push(primary.call(command, limit).await?);
+        answers.push(primary.call(command, REPLY).await?);
     }
     Ok(answers)
 }
@@ -54,12 +54,11 @@ pub(crate) async fn function_is_everywhere(cluster: &Cluster) -> Result<()> {
 
 /// Writes keys into the other database, spread over the slots, and returns their number.
 pub(crate) async fn write_aside(cluster: &Cluster) -> Result<i64> {
-    let limit = ASK + cluster.open_access().slack;
     for mut primary in connections(cluster).await? {
-        primary.call(&["SELECT", DATABASE], limit).await?;
+        primary.call(&["SELECT", DATABASE], REPLY).await?;
         for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(EVERY) {
             // Keys in slots of other primaries are refused.
-            primary.call(&["SET", &format!("{{{}}}aside", tag_for(slot)), "x"], limit).await?;
+            primary.call(&["SET", &format!("{{{}}}aside", tag_for(slot)), "x"], REPLY).await?;
         }
     }
     keys_in_other_database(cluster).await
@@ -67,24 +66,24 @@ pub(crate) async fn write_aside(cluster: &Cluster) -> Result<i64> {
 
 /// Returns the number of keys in the other database.
 pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
-    let (mut keys, limit) = (0, ASK + cluster.open_access().slack);
+    let mut keys = 0;
     for mut primary in connections(cluster).await? {
-        primary.call(&["SELECT", DATABASE], limit).await?;
-        keys += primary.call(&["DBSIZE"], limit).await?.number().context("DBSIZE is a number")?;
+        primary.call(&["SELECT", DATABASE], REPLY).await?;
+        keys += primary.call(&["DBSIZE"], REPLY).await?.number().context("DBSIZE is a number")?;
     }
     Ok(keys)
 }
 
 /// Adds to sets in many slots and counts them, without end. `PFCOUNT` stores its result in the key.
 pub(crate) async fn keep_counting(cluster: &Cluster) -> Result<()> {
-    let limit = ASK + cluster.open_access().slack;
+    let patience = PATIENCE + cluster.open_access().slack;
     for number in 0_u64.. {
         for mut primary in connections(cluster).await? {
             for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(EVERY) {
                 let (set, element) = (format!("{{{}}}set", tag_for(slot)), number.to_string());
                 let commands: [&[&str]; 2] = [&["PFADD", &set, &element], &["PFCOUNT", &set]];
                 // A primary that is being removed may not reply.
-                if primary.pipeline(&commands, limit).await.is_err() {
+                if primary.pipeline(&commands, patience).await.is_err() {
                     break;
                 }
             }

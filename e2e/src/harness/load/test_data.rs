@@ -51,7 +51,7 @@ pub(crate) async fn application_access(cluster: &Cluster) -> Result<Access> {
 
 /// Returns each primary with its slots.
 async fn slot_owners(cluster: &Cluster) -> Result<Vec<(SocketAddr, Vec<u16>)>> {
-    let check = cluster.check().await?;
+    let check = cluster.check_with_primaries().await?;
     let leads = check.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty());
     let owned = leads.map(|(addr, _, me)| (addr, me.slots.iter().flat_map(|(a, b)| *a..=*b).collect()));
     Ok(owned.collect())
@@ -84,7 +84,7 @@ fn key(n: usize) -> String {
 pub(crate) async fn count_keys(cluster: &Cluster) -> Result<i64> {
     let access = application_access(cluster).await?;
     let primaries: Vec<SocketAddr> =
-        cluster.check().await?.shards().iter().filter_map(|s| s.primary_addr).collect();
+        cluster.check_with_primaries().await?.shards().iter().filter_map(|s| s.primary_addr).collect();
     ensure!(!primaries.is_empty(), "there is no primary");
     let mut sum = 0;
     for addr in primaries {

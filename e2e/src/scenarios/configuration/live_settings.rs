@@ -19,7 +19,7 @@ use crate::harness::context::TestContext;
 use crate::harness::load::test_data::write_keys;
 use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::eventually;
+use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -31,7 +31,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 /// Limit from the change until the last server shows the value.
 const APPLIED: Duration = Duration::from_secs(3);
-const ASK: Duration = Duration::from_secs(1);
 /// Limit from the change until the status names the settings that servers refuse.
 const REPORTED: Duration = Duration::from_secs(5);
 
@@ -153,9 +152,8 @@ async fn setting_on_every_node(cluster: &Cluster, key: &str) -> Result<BTreeMap<
     let access = cluster.access().await?;
     let mut all = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
-        let limit = ASK + access.slack;
-        let mut node = Connection::open(&access, addr, limit).await?;
-        let reply = node.call(&["CONFIG", "GET", key], limit).await?;
+        let mut node = Connection::open(&access, addr, REPLY).await?;
+        let reply = node.call(&["CONFIG", "GET", key], REPLY).await?;
         let value = reply.items().and_then(|items| items.get(1)).and_then(Reply::text).unwrap_or_default();
         all.insert(pod, value.to_owned());
     }

@@ -10,7 +10,7 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::resp::{Connection, Reply};
+use ledger::resp::{Connection, Fault, Reply};
 use serde_json::json;
 use valkey_cluster_operator::api::annotations;
 use valkey_cluster_operator::resources::system_users::{EXPORTER_USER, OPERATOR_USER, REPLICATION_USER};
@@ -21,7 +21,7 @@ use crate::harness::denied_commands;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::eventually;
+use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::operator::secrets;
 use crate::scenarios::scenario::Scenario;
 
@@ -34,7 +34,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 /// Limit from the request until the last node accepts only the new password.
 const ROTATED: Duration = Duration::from_secs(3);
-const ASK: Duration = Duration::from_secs(1);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
@@ -123,7 +122,7 @@ async fn wait_for_new_password(
         ensure!(now.former.is_none(), "the Secret still holds the former password");
         for (pod, addr) in cluster.addresses().await? {
             let access = cluster.access_as(OPERATOR_USER, &now.operator);
-            let opened = Connection::open(&access, addr, ASK + access.slack).await;
+            let opened = Connection::open(&access, addr, REPLY).await;
             ensure!(opened.is_ok(), "{pod} does not take the new password: {:?}", opened.err());
         }
         Ok(now)
@@ -141,8 +140,12 @@ async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Re
     for (user, password) in each {
         let access = cluster.access_as(user, password);
         for (pod, addr) in cluster.addresses().await? {
-            let opened = Connection::open(&access, addr, ASK + access.slack).await;
-            ensure!(opened.is_err(), "{pod} takes an old password of {user}");
+            let opened = Connection::open(&access, addr, REPLY).await;
+            let fault = opened.err();
+            ensure!(
+                matches!(fault, Some(Fault::Denied(_))),
+                "{pod} does not refuse an old password of {user}: {fault:?}"
+            );
         }
     }
     Ok(())
@@ -155,9 +158,8 @@ async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>>
     let access = cluster.open_access();
     let mut all = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
-        let limit = ASK + access.slack;
-        let mut node = Connection::open(&access, addr, limit).await?;
-        let info = node.call(&["INFO", "stats", "replication"], limit).await?;
+        let mut node = Connection::open(&access, addr, REPLY).await?;
+        let info = node.call(&["INFO", "stats", "replication"], REPLY).await?;
         let text = info.text().unwrap_or_default().to_owned();
         let of = |line: &&str| counters.iter().any(|c| line.starts_with(&format!("{c}:")));
         all.insert(pod, text.lines().filter(of).map(str::to_owned).collect());
@@ -169,14 +171,13 @@ async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>>
 /// sync.
 async fn check_reconnection(cluster: &Cluster) -> Result<()> {
     let access = cluster.open_access();
-    let limit = ASK + access.slack;
     let full = |all: &BTreeMap<String, Vec<String>>| -> Vec<String> {
         all.values().flatten().filter(|line| line.starts_with("sync_full")).cloned().collect()
     };
     let before = full(&sync_counts(cluster).await?);
     for addr in cluster.addresses().await?.into_values() {
-        let mut node = Connection::open(&access, addr, limit).await?;
-        let killed = node.call(&["CLIENT", "KILL", "TYPE", "REPLICA"], limit).await?;
+        let mut node = Connection::open(&access, addr, REPLY).await?;
+        let killed = node.call(&["CLIENT", "KILL", "TYPE", "REPLICA"], REPLY).await?;
         ensure!(matches!(killed, Reply::Integer(_)), "CLIENT KILL answers {killed:?}");
     }
     cluster.whole(3, 1, LIMIT).await?;

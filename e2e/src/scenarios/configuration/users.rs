@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::resp::{Access, Connection, Reply};
+use ledger::resp::{Access, Connection, Fault, Reply};
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 
@@ -18,7 +18,7 @@ use crate::harness::context::TestContext;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::eventually;
+use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::operator::secrets;
 use crate::scenarios::scenario::Scenario;
 
@@ -31,7 +31,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 /// Limit from a change of the spec or of the Secret until the last node has it.
 const APPLIED: Duration = Duration::from_secs(2);
-const ASK: Duration = Duration::from_secs(1);
 /// The passwords of the application, in the order of their use.
 const ONE: &str = "first-password-4rXq8Lw2";
 const TWO: &str = "second-password-7hTn3Vz9";
@@ -194,9 +193,9 @@ async fn fill(cluster: &Cluster) -> Result<()> {
     let access = cluster.access_as("app", "any");
     let primary = cluster.primary_of(0).await?;
     let addr = cluster.address(&primary).await?;
-    let mut node = Connection::open(&access, addr, ASK + access.slack).await?;
+    let mut node = Connection::open(&access, addr, REPLY).await?;
     for i in 0..KEYS {
-        let reply = node.call(&["SET", &format!("key:{i}"), "v"], ASK + access.slack).await?;
+        let reply = node.call(&["SET", &format!("key:{i}"), "v"], REPLY).await?;
         ensure!(reply.text() == Some("OK"), "SET answers {reply:?}");
     }
     Ok(())
@@ -219,8 +218,13 @@ async fn wait_for_password(
     let access = cluster.access_as("app", password);
     eventually("every node to know the user", context.bound(APPLIED), async || {
         for (pod, addr) in cluster.addresses().await? {
-            let opened = Connection::open(&access, addr, ASK + access.slack).await;
-            ensure!(opened.is_ok() == let_in, "{pod}: {:?}", opened.err());
+            let opened = Connection::open(&access, addr, REPLY).await;
+            let is_let_in = match opened {
+                Ok(_) => true,
+                Err(Fault::Denied(_)) => false,
+                Err(fault) => bail!("{pod}: {fault}"),
+            };
+            ensure!(is_let_in == let_in, "{pod} accepts the password: {is_let_in}");
         }
         Ok(began.elapsed())
     })
@@ -244,9 +248,8 @@ async fn call_every_node(
 ) -> Result<BTreeMap<String, String>> {
     let mut all = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
-        let limit = ASK + access.slack;
-        let answer = match Connection::open(access, addr, limit).await {
-            Ok(mut node) => match node.call(command, limit).await {
+        let answer = match Connection::open(access, addr, REPLY).await {
+            Ok(mut node) => match node.call(command, REPLY).await {
                 Ok(Reply::Integer(n)) => n.to_string(),
                 Ok(reply) => format!("{reply:?}"),
                 Err(fault) => format!("{fault:?}"),

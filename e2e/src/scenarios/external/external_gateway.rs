@@ -18,7 +18,7 @@ use crate::harness::context::TestContext;
 use crate::harness::environment::worker_connector;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
-use crate::harness::wait::eventually;
+use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -145,7 +145,7 @@ async fn add_services_of_pods(exposed: &mut ExposedCluster<'_>) -> Result<()> {
         let opened = eventually("the Service of a Pod to answer", LIMIT, async || {
             Ok(Connection::open(&access, service, PATIENCE).await?)
         });
-        let found = opened.await?.call(&["CLUSTER", "MYID"], PATIENCE).await?;
+        let found = opened.await?.call(&["CLUSTER", "MYID"], REPLY).await?;
         let wanted = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
         ensure!(found == wanted, "the Service of {pod} leads to another Pod");
     }

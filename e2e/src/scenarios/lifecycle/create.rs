@@ -19,7 +19,7 @@ use valkey_cluster_operator::resources::labels;
 use crate::harness::context::TestContext;
 use crate::harness::load::outage_report;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{TICK, eventually};
+use crate::harness::wait::{REPLY, TICK, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -34,8 +34,6 @@ const SHAPES: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (3, 2), (6, 1)];
 const FORMED: Duration = Duration::from_secs(3);
 /// Limit until the Service lists a ready member, and until labels are corrected.
 const LISTED: Duration = Duration::from_secs(5);
-/// Limit for one reply.
-const ASK: Duration = Duration::from_secs(2);
 /// Limit for clusters of these sizes, whatever else the machine does.
 const LIMIT: Duration = Duration::from_mins(2);
 
@@ -81,7 +79,8 @@ pub(crate) async fn create_and_check(context: &TestContext, shards: usize, repli
     let (times, ready) =
         tokio::try_join!(watch(&cluster, shards, replicas), kubectl_wait(context, &cluster))?;
     // `kubectl wait` has returned: this must be true now, not soon.
-    let check = cluster.check().await?;
+    let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
+    let check = cluster.look_once(&nodes).await?;
     let problems = check.problems_against(&expected(shards, replicas));
     ensure!(problems.is_empty(), "kubectl wait returned, and: {}", problems.join("; "));
     ensure!(check.covered() == usize::from(ledger::resp::SLOTS), "{} slots are covered", check.covered());
@@ -155,11 +154,10 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Time
 /// that the time is up to one second too early.
 async fn last_start(cluster: &Cluster) -> Result<Duration> {
     let access = cluster.access().await?;
-    let limit = ASK + access.slack;
     let mut last = Duration::ZERO;
     for (pod, addr) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, addr, limit).await?;
-        let info = node.call(&["INFO", "server"], limit).await?;
+        let mut node = Connection::open(&access, addr, REPLY).await?;
+        let info = node.call(&["INFO", "server"], REPLY).await?;
         let age = age(info.text().unwrap_or_default()).with_context(|| format!("{pod} tells no age"))?;
         last = last.max(cluster.applied.elapsed().saturating_sub(age));
     }

@@ -188,7 +188,7 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     next.ready(next.applied, LIMIT).await?;
     let mine = controlled_by(&next).await?;
-    let check = next.look(&mine).await?;
+    let check = next.look_once(&mine).await?;
     ensure!(check.problems().is_empty(), "the new cluster: {}", check.problems().join("; "));
     let known = check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone()));
     let met: Vec<String> = known.filter(|id| before.contains(id)).collect();

@@ -16,7 +16,7 @@ use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::test_data::application_access;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::eventually;
+use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::scenario::Scenario;
 use ledger::cluster_check::ClusterCheck;
 use ledger::resp::{Connection, Credentials};
@@ -29,7 +29,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-const ASK: Duration = Duration::from_secs(5);
 /// The longest wait of a write while every replica of two clusters is replaced eight times.
 const GAP: Duration = Duration::from_millis(500);
 /// The pause between two checks of the separation, each of which lists the Pods and connects to
@@ -222,9 +221,9 @@ async fn write(cluster: &Cluster) -> Result<()> {
         (0..100).map(|n| ["SET".to_owned(), format!("{name}:{n}"), name.clone()]).collect();
     let (access, mut taken) = (application_access(cluster).await?, 0);
     for at in cluster.addresses().await?.into_values() {
-        let mut node = Connection::open(&access, at, ASK).await?;
+        let mut node = Connection::open(&access, at, REPLY).await?;
         for set in &sets {
-            taken += usize::from(node.call(set, ASK).await?.error().is_none());
+            taken += usize::from(node.call(set, REPLY).await?.error().is_none());
         }
     }
     ensure!(taken == sets.len(), "{taken} of {} keys were taken", sets.len());
@@ -239,8 +238,8 @@ async fn own_keys(cluster: &Cluster, run: &str) -> Result<()> {
     let (own, checker) = (format!("{}:", cluster.namespace), format!("valkey-ledger:{run}:"));
     let (access, mut found) = (application_access(cluster).await?, 0);
     for (pod, at) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, at, ASK).await?;
-        let keys = node.call(&["KEYS", "*"], ASK).await?;
+        let mut node = Connection::open(&access, at, REPLY).await?;
+        let keys = node.call(&["KEYS", "*"], REPLY).await?;
         for key in keys.items().with_context(|| format!("{pod}: {keys:?}"))? {
             let key = key.text().unwrap_or_default();
             let mine = key.starts_with(&own);

@@ -16,7 +16,7 @@ use valkey_cluster_operator::resources::labels;
 use crate::harness::context::TestContext;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::eventually;
+use crate::harness::wait::{REPLY, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -30,7 +30,6 @@ const LIMIT: Duration = Duration::from_mins(4);
 const SMALL: &str = "1Gi";
 const LARGE: &str = "2Gi";
 const FOR_DATA: u64 = 65;
-const ASK: Duration = Duration::from_secs(2);
 /// The label with the zone of a worker.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
@@ -111,8 +110,8 @@ async fn check_metadata_change(context: &TestContext, cluster: &Cluster) -> Resu
 async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
     let access = cluster.access().await?;
     for (pod, addr) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, addr, ASK + access.slack).await?;
-        let reply = node.call(&["CONFIG", "GET", "maxmemory"], ASK + access.slack).await?;
+        let mut node = Connection::open(&access, addr, REPLY).await?;
+        let reply = node.call(&["CONFIG", "GET", "maxmemory"], REPLY).await?;
         let shown = reply.items().and_then(|pair| pair.last()?.text()?.parse::<u64>().ok());
         ensure!(shown == Some(limit * FOR_DATA / 100), "{pod} has maxmemory {shown:?} of {limit} bytes");
     }

@@ -18,7 +18,7 @@ use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{TICK, eventually};
+use crate::harness::wait::{REPLY, TICK, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -28,8 +28,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(5);
-/// Limit for a reply.
-const ASK: Duration = Duration::from_secs(1);
 /// How long failing replacements are counted.
 const WATCHED: Duration = Duration::from_secs(15);
 
@@ -216,11 +214,11 @@ async fn no_way_back(context: &TestContext) -> Result<()> {
     let primary = cluster.primary_of(0).await?;
     let at = *cluster.addresses().await?.get(&primary).context("it has an address")?;
     let access = cluster.open_access();
-    let mut node = Connection::open(&access, at, ASK + access.slack).await?;
+    let mut node = Connection::open(&access, at, REPLY).await?;
     for words in
         [["HSET", "new", "field", "1"].as_slice(), &["HEXPIRE", "new", "3600", "FIELDS", "1", "field"]]
     {
-        let answer = node.call(words, ASK + access.slack).await?;
+        let answer = node.call(words, REPLY).await?;
         ensure!(answer.error().is_none(), "{words:?}: {answer:?}");
     }
     cluster.change(spec(size, 1, old)).await?;

@@ -99,7 +99,8 @@ struct State {
 }
 
 async fn state(cluster: &Cluster) -> Result<State> {
-    let check = cluster.check().await?;
+    let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
+    let check = cluster.look_once(&nodes).await?;
     Ok(State {
         pods: cluster.uids().await?,
         slots: check.answered().map(|(at, _, me)| (at, me.slots.clone())).collect(),
