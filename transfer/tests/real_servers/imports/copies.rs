@@ -54,11 +54,13 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
     let [source, target] = clusters([source, target]);
     fill(&source);
     let (rounds, task) = (AtomicU64::new(0), target.task());
+    let (is_writing, has_stopped) = (AtomicBool::new(true), AtomicBool::new(false));
     let write = |goes_on: &dyn Fn() -> bool| {
         let mut client = source.client();
-        while goes_on() {
+        while goes_on() && is_writing.load(SeqCst) {
             write_round(&mut client, rounds.fetch_add(1, SeqCst));
         }
+        has_stopped.store(true, SeqCst);
         Instant::now()
     };
     let wait_for_writes = || {
@@ -74,14 +76,14 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
         }
         wait_for_writes();
     };
-    let is_writing = AtomicBool::new(true);
     let run = || {
         follow(&task, &source_at(&source.primaries[0]), |_| {
             cut_twice();
             is_writing.store(false, SeqCst);
+            wait_until("the last round is written", || has_stopped.load(SeqCst));
         })
     };
-    let (last_write, loaded) = beside(|goes_on| write(&|| goes_on() && is_writing.load(SeqCst)), run);
+    let (last_write, loaded) = beside(write, run);
     println!("| import from {name} | {:.2} s without writes |", last_write.elapsed().as_secs_f64());
     let loaded = loaded.unwrap();
     assert!(loaded.warning.is_none() && source.primaries.iter().all(|p| count(p, "sync_full") == 1));

@@ -40,10 +40,12 @@ fn with_writer(source: &Cluster, foreground: impl FnOnce()) {
 fn a_forgotten_writer_holds_up_the_cut_over_and_expiring_keys_do_not() {
     let [source, target] = redis_and_target(0);
     let meanwhile = |import: &Import| {
-        with_writer(&source, || import.expect_refusal("still being written to"));
-        // One expires every 100 ms, for longer than the test waits.
-        let script = "for at = 1, 900 do redis.call('SET', 'brief:' .. at, 1, 'PX', at * 100) end";
-        source.client().call(&["EVAL", script, "0"]);
+        with_writer(&source, || {
+            import.expect_refusal("still being written to");
+            // One expires every 100 ms, for longer than the test waits.
+            let script = "for at = 1, 900 do redis.call('SET', 'brief:' .. at, 1, 'PX', at * 100) end";
+            source.client().call(&["EVAL", script, "0"]);
+        });
     };
     let loaded =
         follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE, meanwhile).unwrap();
@@ -182,8 +184,11 @@ fn a_missing_key_and_another_value_each_hold_up_the_cut_over() {
     let tamper = |import: &Import| {
         target.client().run("SET extra 1");
         import.expect_refusal("2 keys at the source, 3 in the cluster");
-        target.client().run("HSET h f 2; DEL extra");
+        // A comparison that spans both changes could see neither fault.
+        target.client().run("HSET h f 2");
         import.expect_refusal("1 of the sampled keys differ, such as \"h\"");
+        target.client().run("DEL extra");
+        import.expect_refusal("2 in the cluster; 1 of the sampled keys differ");
         target.client().run("HSET h f 1");
     };
     let loaded = follow(&target.task(), &source_at(&source.primaries[0]), tamper).unwrap();
@@ -212,7 +217,12 @@ fn a_sentinel_leads_to_the_primary_also_after_a_failover() {
     let sentinel = start_sentinel(&source.primaries[0]);
     let fail_over = |_: &Import| {
         wait_until("it fails over", || connect(sentinel.addr()).call(&["SENTINEL", "FAILOVER", "m"]).is_ok());
-        wait_until("it is promoted", || call(&source.replicas[0], "ROLE").items()[0].text() == "master");
+        // The promotion disconnects the clients of the replica, so the test asks the former primary.
+        wait_until("it is promoted", || {
+            !call(&source.primaries[0], "INFO replication")
+                .text()
+                .contains(&format!("ip={},port={PORT}", source.replicas[0].ip))
+        });
         call(&source.replicas[0], "SET order:3 paid");
     };
     let loaded = follow(&target.task(), &source_at(&sentinel), fail_over).unwrap();
