@@ -15,18 +15,23 @@ use std::time::Duration;
 
 use common::processes::{Processes, node_config};
 use common::shape::Shape;
-use common::{THREE, all_versions, call_node, formed_cluster, run_alone, wait_until};
+use common::{REPLY, THREE, all_versions, call_node, formed_cluster, run_alone, wait_until};
 use ledger::cluster_check::{ClusterCheck, Expected, Sampler};
 use ledger::resp::{Access, Credentials};
 
 const WHOLE: Expected = Expected { shards: Some(3), replicas: Some(1), node_timeout_ms: Some(2000) };
+
+/// Returns access that waits for a late node. One that has ended still refuses at once.
+fn patient() -> Access {
+    Access { slack: REPLY, ..Access::default() }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_formed_cluster_of_every_version_is_whole_and_a_lone_node_is_not() {
     let _alone = run_alone().await;
     for root in all_versions() {
         let mut processes = Processes::cluster(root, THREE, "").await;
-        let access = Access::default();
+        let access = patient();
         let check = ClusterCheck::run(&access, &processes.addrs()).await;
         assert_eq!(check.problems_against(&WHOLE), Vec::<String>::new(), "Valkey {}", root.version);
         let shards = check.shards();
@@ -48,7 +53,7 @@ async fn a_formed_cluster_of_every_version_is_whole_and_a_lone_node_is_not() {
 async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
     let _alone = run_alone().await;
     let mut processes = formed_cluster(THREE).await;
-    let access = Access::default();
+    let access = patient();
     let sampler = Sampler::start(
         access.clone(),
         vec![processes.addr(0)],
@@ -70,8 +75,9 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
     let whole = || sampler.latest().formed() && sampler.latest().shards().len() == 3;
     wait_until("the sampler sees three shards again", async || whole()).await;
     let steady = sampler.latest().shards();
+    let alive = sampler.elapsed();
     processes.server(THREE.replica(1, 0)).kill();
-    let killed = sampler.elapsed();
+    let dead = sampler.elapsed();
     let hit = steady.iter().find(|shard| shard.primary_addr == Some(processes.addr(1))).unwrap().id.clone();
     wait_until("the sampler sees the loss", async || {
         sampler.latest().shards().iter().any(|shard| shard.id == hit && shard.copies() == 1)
@@ -82,9 +88,9 @@ async fn the_sampler_states_redundancy_through_a_failover_and_a_death() {
 
     let below = history.below(2);
     let stated = below[&hit];
-    let real = history.end.saturating_sub(killed);
-    assert!(stated <= real + Duration::from_millis(200), "{stated:?} below two copies, dead for {real:?}");
-    assert!(stated + Duration::from_secs(1) > real, "{stated:?} below two copies, dead for {real:?}");
+    let (most, least) = (history.end.saturating_sub(alive), history.end.saturating_sub(dead));
+    assert!(stated <= most + Duration::from_millis(200), "{stated:?} below two copies, dead for {most:?}");
+    assert!(stated + Duration::from_secs(1) > least, "{stated:?} below two copies, dead for {least:?}");
     assert_eq!(steady.len(), 3);
     // The replies of one observation are not simultaneous. During the failover, both nodes may list
     // the slots, or neither.
@@ -99,11 +105,11 @@ async fn a_node_that_asks_for_a_login_is_read_with_one() {
     let acl = "user default off\nuser judge on >open ~* &* +@all\n";
     let config = node_config().with_acl(acl);
     let processes = Processes::start(common::newest_version(), 1, config);
-    let silent = ClusterCheck::run(&Access::default(), &processes.addrs()).await.problems();
+    let silent = ClusterCheck::run(&patient(), &processes.addrs()).await.problems();
     assert!(silent[0].contains("NOAUTH"), "{silent:?}");
     let login = |password: &str| {
         let credentials = Credentials { user: Some("judge".into()), password: Some(password.into()) };
-        Access::default().with_login(credentials)
+        patient().with_login(credentials)
     };
     let refused = ClusterCheck::run(&login("wrong"), &processes.addrs()).await.problems();
     assert!(refused[0].contains("login refused: WRONGPASS"), "{refused:?}");
@@ -118,7 +124,7 @@ async fn one_shard_without_replicas_is_a_whole_cluster_too() {
     let shape = Shape { shards: 1, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
     let expected = Expected { shards: Some(1), replicas: Some(0), node_timeout_ms: Some(2000) };
-    let access = Access::default();
+    let access = patient();
     let check = ClusterCheck::run(&access, &processes.addrs()).await;
     assert_eq!(check.problems_against(&expected), Vec::<String>::new());
     processes.restart_empty(0);

@@ -30,7 +30,7 @@ use valkey_cluster_operator::valkey::{
 
 use common::processes::{Processes, node_config};
 use common::shape::Shape;
-use common::{all_versions, call_node, run_alone, wait_until};
+use common::{REPLY, all_versions, call_node, run_alone, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(1);
 const PASSWORD: &str = "0123456789abcdef";
@@ -149,10 +149,10 @@ const WITHHELD: [&[&str]; 2] = [&["CONFIG", "GET", "*"], &["SLOWLOG", "GET", "1"
 /// Returns which of these commands are refused to the exporter's user.
 async fn scraped(at: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
     let login = Credentials { user: Some(EXPORTER_USER.to_owned()), password: Some(PASSWORD.to_owned()) };
-    let mut open = Connection::open(&Login::default().with_login(login), at, LIMIT).await.unwrap();
+    let mut open = Connection::open(&Login::default().with_login(login), at, REPLY).await.unwrap();
     let mut refused = Vec::new();
     for command in commands {
-        let reply = open.call(command, LIMIT).await.unwrap();
+        let reply = open.call(command, REPLY).await.unwrap();
         let words = command.iter().take(2).map(|w| w.to_ascii_lowercase()).collect::<Vec<_>>();
         match reply.error() {
             Some(why) if why.starts_with("NOPERM") => refused.push(words.join("|")),
@@ -265,7 +265,7 @@ impl Shuttle {
                 return state;
             }
             // Other tests check whether the writes are accepted or redirected.
-            let mut client = Connection::open(&Login::default(), from, LIMIT).await.unwrap();
+            let mut client = Connection::open(&Login::default(), from, REPLY).await.unwrap();
             let said: &[&str] = &["PUBLISH", "news", "x"];
             // `PFCOUNT` stores its result in the set, if something was added since.
             let count: [&[&str]; 2] = [&["PFADD", &set, &unique()], &["PFCOUNT", &set]];

@@ -10,29 +10,31 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use tokio::time::{Instant, sleep};
 
+use super::REPLY;
 use super::shape::Shape;
 use ledger::cluster_check::{ClusterCheck, Expected};
 use ledger::resp::{Access, Connection, Reply};
 
-/// Limit for one command.
-const ANSWER: Duration = Duration::from_secs(2);
 /// Limit for the whole formation: half a second on an idle machine, plus the 2 s that Valkey waits
 /// after a start.
 const WHOLE: Duration = Duration::from_secs(30);
 /// A low node timeout shortens the time until a new primary serves; Valkey waits 500 ms at least.
 const FORMING_TIMEOUT: &str = "500";
+/// The setting that keeps a replica from starting an election.
+const NO_FAILOVER: &str = "cluster-replica-no-failover";
 
 /// Forms the nodes into a cluster of this shape, and restores `cluster-node-timeout`.
 pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<()> {
     let access = Access::default();
     let mut links = Vec::new();
     for addr in nodes {
-        links.push(Link { addr: *addr, connection: Connection::open(&access, *addr, ANSWER).await? });
+        links.push(Link { addr: *addr, connection: Connection::open(&access, *addr, REPLY).await? });
     }
     let mut real = Vec::new();
     for (number, link) in links.iter_mut().enumerate() {
         real.push(link.config("cluster-node-timeout").await?);
-        link.ok(&["CONFIG", "SET", "cluster-node-timeout", FORMING_TIMEOUT]).await?;
+        // With so short a timeout, a primary that stalls would lose its role.
+        link.ok(&["CONFIG", "SET", NO_FAILOVER, "yes", "cluster-node-timeout", FORMING_TIMEOUT]).await?;
         if number < shape.shards {
             let (first, last) = shape.slots(number);
             link.ok(&["CLUSTER", "ADDSLOTSRANGE", &first.to_string(), &last.to_string()]).await?;
@@ -56,7 +58,7 @@ pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<(
         Expected { shards: Some(shape.shards), replicas: Some(shape.replicas), node_timeout_ms: None };
     ClusterCheck::wait(&access, nodes, &expected, WHOLE).await?;
     for (link, value) in links.iter_mut().zip(&real) {
-        link.ok(&["CONFIG", "SET", "cluster-node-timeout", value]).await?;
+        link.ok(&["CONFIG", "SET", "cluster-node-timeout", value, NO_FAILOVER, "no"]).await?;
     }
     Ok(())
 }
@@ -68,7 +70,7 @@ struct Link {
 
 impl Link {
     async fn call(&mut self, command: &[&str]) -> Result<Reply> {
-        let reply = self.connection.call(command, ANSWER).await;
+        let reply = self.connection.call(command, REPLY).await;
         reply.with_context(|| format!("{} did not answer {}", self.addr, command.join(" ")))
     }
 

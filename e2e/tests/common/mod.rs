@@ -30,6 +30,9 @@ use self::shape::Shape;
 /// Three shards with a replica each.
 pub(crate) const THREE: Shape = Shape { shards: 3, replicas: 1 };
 
+/// Limit for a reply whose time is not judged.
+pub(crate) const REPLY: Duration = Duration::from_secs(30);
+
 /// Runs one test at a time. Tests of one program run in parallel, but measured times are only valid
 /// on an idle machine.
 static ALONE: Mutex<()> = Mutex::const_new(());
@@ -56,9 +59,8 @@ pub(crate) async fn formed_cluster(shape: Shape) -> Processes {
 
 /// Sends one command to one node; an error reply fails the test.
 pub(crate) async fn call_node(addr: SocketAddr, command: &[&str]) -> Reply {
-    let limit = Duration::from_secs(5);
-    let mut connection = Connection::open(&Access::default(), addr, limit).await.unwrap();
-    let reply = connection.call(command, limit).await.unwrap();
+    let mut connection = Connection::open(&Access::default(), addr, REPLY).await.unwrap();
+    let reply = connection.call(command, REPLY).await.unwrap();
     assert_eq!(reply.error(), None, "{addr}: {}", command.join(" "));
     reply
 }
@@ -66,9 +68,8 @@ pub(crate) async fn call_node(addr: SocketAddr, command: &[&str]) -> Reply {
 /// Returns the sum of all counters in a key of the write checker on exactly this node, even if it
 /// is a replica.
 pub(crate) async fn counter_sum(addr: SocketAddr, key: &str) -> u64 {
-    let limit = Duration::from_secs(5);
-    let mut connection = Connection::open(&Access::default(), addr, limit).await.unwrap();
-    let replies = connection.pipeline(&[&["READONLY"], &["HVALS", key]], limit).await.unwrap();
+    let mut connection = Connection::open(&Access::default(), addr, REPLY).await.unwrap();
+    let replies = connection.pipeline(&[&["READONLY"], &["HVALS", key]], REPLY).await.unwrap();
     let values = replies[1].items().unwrap_or_else(|| panic!("{addr}: HVALS {key}: {:?}", replies[1]));
     values.iter().map(|value| u64::try_from(value.number().unwrap()).unwrap()).sum()
 }
