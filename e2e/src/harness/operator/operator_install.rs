@@ -223,6 +223,18 @@ pub(crate) async fn leader_pod(client: &Client) -> Result<String> {
     Ok(holder)
 }
 
+/// Releases the lease of an operator that was killed, so that the next one does not wait for it to
+/// expire.
+///
+/// # Errors
+/// If the API server refuses the request.
+pub(crate) async fn release_lease(client: &Client) -> Result<()> {
+    let api: Api<Lease> = Api::namespaced(client.clone(), NAMESPACE);
+    let body = json!({ "spec": { "holderIdentity": "" } });
+    api.patch(LEASE, &PatchParams::default(), &Patch::Merge(&body)).await?;
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -66,6 +66,7 @@ pub(crate) async fn with_victim(
     let seed = context.seed()?;
     operator_install::scale_operator(&context.client, 0).await?;
     let result = async { scenario(&mut RestartingOperator::start(sandbox, seed)?).await }.await;
+    operator_install::release_lease(&context.client).await?;
     operator_install::scale_operator(&context.client, 2).await?;
     result
 }
