@@ -14,13 +14,12 @@ use valkey_cluster_operator::util::mutex::lock;
 
 use crate::harness::certificates::Pki;
 use crate::harness::outside::zone::Zone;
-use crate::harness::wait::REPLY;
 
 /// The write checker knows nodes by socket addresses, but behind a gateway all have the same one.
 /// So it gets this address, with the number of an endpoint as the port. Nothing connects to it.
 const NUMBERED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
-/// Limit of the write checker for a connection and for a reply. It includes a handshake and a query of the gateway.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Limit for a connection and for a reply, where another attempt follows. It includes a handshake and a query of the gateway.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The client. All clones share what it has noticed.
 #[derive(Clone)]
@@ -57,11 +56,16 @@ impl OutsideClient {
         Ok(())
     }
 
-    /// Connects to an endpoint with this login.
-    pub(crate) async fn open(&self, endpoint: &Endpoint, login: Credentials) -> Result<Connection> {
+    /// Connects to an endpoint with this login, within `limit`.
+    pub(crate) async fn open(
+        &self,
+        endpoint: &Endpoint,
+        login: Credentials,
+        limit: Duration,
+    ) -> Result<Connection> {
         let number = self.number_of(endpoint).context("there are too many endpoints")?;
         let access = Access::through(self.connector()).with_login(login);
-        Connection::open(&access, number, REPLY).await.with_context(|| format!("connect to {endpoint}"))
+        Connection::open(&access, number, limit).await.with_context(|| format!("connect to {endpoint}"))
     }
 
     /// Starts a write checker that knows only this endpoint, with this many writes a second on each

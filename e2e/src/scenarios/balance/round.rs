@@ -4,12 +4,12 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use futures::StreamExt as _;
+use futures::{Stream, StreamExt as _};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::ResourceExt as _;
 use kube::runtime::{WatchStreamExt as _, watcher};
-use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::model::balance::{Measure, part_of};
 use valkey_cluster_operator::valkey::protocol::Info;
@@ -106,19 +106,13 @@ impl<'c> Balanced<'c> {
     /// Other scenarios on the machine can make a node miss an observation, whatever the round does.
     /// The write load judges such a time instead, by its gaps and by the copies in sync.
     async fn until_not_ready(&self) -> String {
-        let api = Api::<ValkeyCluster>::namespaced(self.context.client.clone(), &self.cluster.namespace);
-        let mut changes = pin!(watcher(api, watcher::Config::default()).default_backoff().applied_objects());
+        let mut changes = pin!(self.changes());
         let mut has_missed_a_node = false;
         loop {
-            // After an error the watcher continues where it was.
             let Some(Ok(cr)) = changes.next().await else { continue };
             match condition(&cr, "Ready").filter(|ready| ready.status != "True") {
                 None => has_missed_a_node = false,
-                Some(ready)
-                    if self.context.shares_machine && SILENT_NODE.contains(&ready.reason.as_str()) =>
-                {
-                    has_missed_a_node = true;
-                }
+                Some(ready) if self.is_missed_node(ready) => has_missed_a_node = true,
                 Some(_) if has_missed_a_node => {}
                 Some(ready) => return format!("{}: {}", ready.reason, ready.message),
             }
@@ -140,15 +134,41 @@ impl<'c> Balanced<'c> {
         self.cluster.says("writers to be free", LIMIT, |cr| condition(cr, "WritesSlowed").is_none()).await?;
         let before = self.cluster.get().await?;
         ensure!(condition(&before, "Unbalanced").is_none(), "the cluster is still unbalanced");
-        sleep(WINDOW * if self.context.suite == Suite::Full { 13 } else { 1 }).await;
-        let now = self.cluster.get().await?;
-        ensure!(
-            now.resource_version() == before.resource_version(),
-            "the status has changed from {} to {}",
-            json!(before.status),
-            json!(now.status)
-        );
-        Ok(())
+        let watched = WINDOW * if self.context.suite == Suite::Full { 13 } else { 1 };
+        match timeout(watched, self.until_status_changes(&before)).await {
+            Ok(now) => bail!("the status has changed from {} to {}", json!(before.status), json!(now.status)),
+            Err(_elapsed) => Ok(()),
+        }
+    }
+
+    /// Watches the cluster, and returns it once it was written. After a missed observation, as in
+    /// [`Balanced::until_not_ready`], only what concerns the balance counts.
+    async fn until_status_changes(&self, before: &ValkeyCluster) -> ValkeyCluster {
+        let record = |cr: &ValkeyCluster| cr.status.as_ref().and_then(|status| status.balance.clone());
+        let mut changes = pin!(self.changes());
+        let mut has_missed_a_node = false;
+        loop {
+            let Some(Ok(cr)) = changes.next().await else { continue };
+            has_missed_a_node |= condition(&cr, "Ready").is_some_and(|ready| self.is_missed_node(ready));
+            let has_changed = if has_missed_a_node {
+                record(&cr) != record(before) || condition(&cr, "Unbalanced").is_some()
+            } else {
+                cr.resource_version() != before.resource_version()
+            };
+            if has_changed {
+                return cr;
+            }
+        }
+    }
+
+    /// Returns the cluster now and after each change. After an error it continues where it was.
+    fn changes(&self) -> impl Stream<Item = watcher::Result<ValkeyCluster>> + use<> {
+        watcher(self.cluster.api(), watcher::Config::default()).default_backoff().applied_objects()
+    }
+
+    /// Whether the condition `Ready` reports a node that other scenarios may have delayed.
+    fn is_missed_node(&self, ready: &Condition) -> bool {
+        self.context.shares_machine && SILENT_NODE.contains(&ready.reason.as_str())
     }
 
     /// Returns the load of the busiest primary in percent of the mean, over half a window.

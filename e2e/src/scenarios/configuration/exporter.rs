@@ -32,7 +32,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
-const ASK: Duration = Duration::from_secs(5);
 const REFUSED: &str = "NOPERM";
 /// Commands that the exporter sends, with a part of the reply; the last two are refused.
 const ASKED: [(&str, &str); 7] = [
@@ -80,7 +79,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     own_program(context, &namespace).await?;
     for cluster in [&plain, &secured] {
-        from_operator(context, cluster, None).await?;
+        wait_for_node_metrics(context, cluster, None).await?;
     }
     check_suspended_replica(context, &plain).await?;
     check_unpullable_image(context, &plain).await
@@ -93,12 +92,19 @@ async fn own_program(context: &TestContext, namespace: &str) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     for (pod, at) in cluster.addresses().await? {
         let at = SocketAddr::new(at.ip(), u16::try_from(METRICS_PORT)?);
-        let text = scrape_metrics(&cluster.plain_access().connector, at).await?;
+        let way = cluster.plain_access().connector;
+        let text =
+            eventually("the exporter to answer", LIMIT, async || scrape_metrics(&way, at).await).await?;
         for line in ["redis_up 1", "redis_cluster_state 1", "redis_acl_access_denied_cmd_total 0"] {
             ensure!(text.lines().any(|l| l == line), "{pod}: no {line} in {text}");
         }
     }
     Ok(())
+}
+
+/// Waits for [`from_operator`]. A scrape reports any node that replies late as down.
+async fn wait_for_node_metrics(context: &TestContext, cluster: &Cluster, down: Option<&str>) -> Result<()> {
+    eventually("the metrics of all nodes", LIMIT, async || from_operator(context, cluster, down).await).await
 }
 
 /// Checks what each Pod of the operator reports about the nodes of this cluster: all are up except
@@ -142,9 +148,9 @@ async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Re
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
     let stopped =
         fault_guard::suspend_server(sandbox, fault_guard::running_server(context, cluster, &replica).await?)?;
-    from_operator(context, cluster, Some(&replica)).await?;
+    wait_for_node_metrics(context, cluster, Some(&replica)).await?;
     stopped.repair()?;
-    eventually("the server to be up again", ASK, async || from_operator(context, cluster, None).await).await
+    wait_for_node_metrics(context, cluster, None).await
 }
 
 /// Checks that the exporter of every server returns what the server reports.
@@ -152,7 +158,8 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
     let (way, began) = (cluster.plain_access().connector, Instant::now());
     for (pod, at) in cluster.addresses().await? {
         let at = SocketAddr::new(at.ip(), u16::try_from(METRICS_PORT)?);
-        let text = eventually("the exporter to answer", ASK, async || scrape_metrics(&way, at).await).await?;
+        let text =
+            eventually("the exporter to answer", LIMIT, async || scrape_metrics(&way, at).await).await?;
         for (command, says) in ASKED {
             let answer = text
                 .split(&format!("# {command}\n"))

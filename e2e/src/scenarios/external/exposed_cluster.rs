@@ -19,7 +19,7 @@ use super::sample::{DOMAIN, NAME, sample_spec};
 use crate::harness::backup_storage::write_secret;
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
-use crate::harness::outside::client::OutsideClient;
+use crate::harness::outside::client::{OutsideClient, PATIENCE};
 use crate::harness::outside::zone::Zone;
 use crate::harness::results::Skipped;
 use crate::harness::server::Server;
@@ -134,7 +134,7 @@ impl<'a> ExposedCluster<'a> {
         let (pods, first) = (self.cluster.addresses().await?, self.first_contact().await?);
         // `CLUSTER SLOTS` leaves out a replica until gossip has brought an offset above 0 for it.
         let listed = eventually("the first contact to list every member", ANSWER, async || {
-            let mut node = self.client.open(&first, self.cluster.login.clone()).await?;
+            let mut node = self.client.open(&first, self.cluster.login.clone(), PATIENCE).await?;
             let slots = node.call(&["CLUSTER", "SLOTS"], ANSWER).await?;
             let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
             ensure!(listed.len() == pods.len(), "{first} lists {listed:?}, and there are {:?}", pods.keys());
@@ -155,10 +155,10 @@ impl<'a> ExposedCluster<'a> {
 
     async fn ensure_leads_to(&self, endpoint: &Endpoint, pod: SocketAddr) -> Result<()> {
         let wanted = Server::at(&self.cluster, pod).await?.call(&["CLUSTER", "MYID"]).await?;
-        let mut node = self.client.open(endpoint, self.cluster.login.clone()).await?;
+        let mut node = self.client.open(endpoint, self.cluster.login.clone(), ANSWER).await?;
         let found = node.call(&["CLUSTER", "MYID"], ANSWER).await?;
         ensure!(found == wanted, "{endpoint} leads to the node {found:?} instead of {wanted:?}");
-        let mut stranger = self.client.open(endpoint, Credentials::default()).await?;
+        let mut stranger = self.client.open(endpoint, Credentials::default(), ANSWER).await?;
         let reply = stranger.call(&["PING"], ANSWER).await?;
         ensure!(
             reply.error().is_some_and(|e| e.starts_with("NOAUTH")),

@@ -110,7 +110,7 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
 async fn ensure_other_names_end_at_the_gateway(exposed: &ExposedCluster<'_>) -> Result<()> {
     for label in ["other", "valkey-open-0-0", "valkey-edge-9-9"] {
         let endpoint = Endpoint { host: format!("{label}.{DOMAIN}"), port: CLIENT_PORT };
-        let opened = exposed.client.open(&endpoint, exposed.cluster.login.clone()).await;
+        let opened = exposed.client.open(&endpoint, exposed.cluster.login.clone(), PATIENCE).await;
         ensure!(opened.is_err(), "the gateway passes {endpoint} to a node");
     }
     Ok(())

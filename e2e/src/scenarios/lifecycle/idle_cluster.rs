@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::Api;
+use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use crate::harness::context::Suite;
@@ -14,6 +17,7 @@ use crate::harness::operator::operator_install;
 use crate::harness::operator::operator_metrics::pages_by_pod;
 use crate::harness::operator::operator_usage::cpu_seconds;
 use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
 use crate::scenarios::installation::permissions::ACCOUNT;
 use crate::scenarios::scenario::Scenario;
 use sandbox::Sandbox;
@@ -39,21 +43,36 @@ async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("reads the audit log and the kernel's account of processor time")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
+    wait_for_budgets(context, &cluster).await?;
     tokio::time::sleep(QUIET).await;
     let (versions, used) = (resource_versions(context, &cluster).await?, cpu_seconds(context).await?);
     let from = std::fs::metadata(sandbox.audit_log_path())?.len();
     tokio::time::sleep(WATCHED).await;
+    let shares = cpu_shares(context, &used).await?;
     let now = self::resource_versions(context, &cluster).await?;
     let changed: Vec<_> = now.iter().filter(|(k, v)| versions.get(*k) != Some(*v)).collect();
     ensure!(now.len() == versions.len() && changed.is_empty(), "changed while settled: {changed:?}");
     let writes = operator_writes(sandbox, from, &cluster)?;
     ensure!(writes.is_empty(), "the operator wrote while settled: {}", writes.join("; "));
     let limit = if context.suite == Suite::Full { CPU } else { 2.0 * CPU };
-    for (pod, share) in cpu_shares(context, &used).await? {
+    for (pod, share) in shares {
         context.say(format_args!("{pod}: {:.2} % of a core, no write", share * 100.0));
         ensure!(share < limit, "{pod} used {:.2} % of a core", share * 100.0);
     }
     if context.suite == Suite::Full { measure_many_clusters(context, &cluster).await } else { Ok(()) }
+}
+
+/// Waits until the disruption budgets count every Pod as healthy. The kubelets and the disruption
+/// controller write that some time after the cluster is Ready.
+async fn wait_for_budgets(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let budgets: Api<PodDisruptionBudget> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    eventually("the disruption budgets to count all Pods", Duration::from_mins(2), async || {
+        let all = budgets.list(&ListParams::default()).await?;
+        let healthy: i32 = all.iter().filter_map(|b| b.status.as_ref()).map(|s| s.current_healthy).sum();
+        ensure!(usize::try_from(healthy)? == cluster.pods().await?.len(), "{healthy} Pods are healthy");
+        Ok(())
+    })
+    .await
 }
 
 /// Measures the operator with many clusters, idle and while Prometheus reads the metrics of all

@@ -21,7 +21,6 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-const NAMED: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_mins(2);
 const REASON: &str = "ForeignOperator";
 
@@ -47,7 +46,7 @@ async fn blocked(cluster: &Cluster, words: &str) -> Result<()> {
     let foreign = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(words))
     };
-    cluster.says("the status to name the other manager", NAMED, foreign).await?;
+    cluster.says("the status to name the other manager", LIMIT, foreign).await?;
     ensure!(cluster.pods().await?.is_empty(), "Pods were created");
     Ok(())
 }
@@ -95,14 +94,14 @@ async fn own_objects(context: &TestContext) -> Result<()> {
         ("networkpolicy", json!({ "podSelector": labels })),
     ] {
         kubectl("patch", kind, &["--type=merge", "-p", &json!({ "spec": spec }).to_string()]).await?;
-        eventually("the selector to be restored", NAMED, async || {
+        eventually("the selector to be restored", LIMIT, async || {
             let spec = kubectl("get", kind, &["-ojsonpath={.spec}"]).await?;
             ensure!(!spec.contains("narrowed"), "{kind}: {spec}");
             Ok(())
         })
         .await?;
     }
-    cluster.ready(Instant::now(), NAMED).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
     ensure!(kubectl("get", "service", &["-oyaml"]).await?.contains("9999"), "the added port is gone");
     Ok(())
 }

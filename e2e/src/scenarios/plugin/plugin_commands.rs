@@ -17,6 +17,7 @@ use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
+use crate::scenarios::clients::changes::settled;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -56,6 +57,8 @@ async fn run_all(context: &TestContext) -> Result<()> {
         with_its_rights(&plugin, context, command, more, code).await.with_context(|| command)?;
     }
     context.say(format_args!("{} commands in {:.1} s", COMMANDS.len(), began.elapsed().as_secs_f64()));
+    // Pods from before the restart must not count as the cost of a later change.
+    settled(&cluster).await?;
     wrong_names(&plugin)?;
     like_kubectl(&plugin)?;
     flushed(context, &plugin)?;
@@ -101,6 +104,11 @@ async fn with_its_rights(
     });
     let result = result.await;
     roles.delete(ACCOUNT, &DeleteParams::default()).await?;
+    eventually("the API server to forget the Role", LIMIT, async || {
+        ensure!(plugin.visit(&["status", "demo"])?.status.code() == Some(UNREADABLE), "it still applies");
+        Ok(())
+    })
+    .await?;
     result
 }
 

@@ -56,6 +56,9 @@ async fn two_at_once(context: &TestContext, cluster: &Cluster, all: &[String]) -
     ensure!(!rest.is_empty(), "no worker would be left");
     let load = Load::start(context, cluster).await?;
     let began = Instant::now();
+    // A drain does not wait for a Pod that reaches its worker later, as a replacement for the other
+    // worker could.
+    context.kubectl(&["cordon", first, second]).await?;
     let drain = async |worker: &str| {
         context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await
     };

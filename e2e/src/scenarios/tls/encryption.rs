@@ -236,10 +236,11 @@ async fn clients_need_a_certificate(
     served(true).await.context("with a certificate")?;
     let lived = replace_primary(context, cluster, load).await;
     cluster.change(with_client_auth(pki, "Optional")?).await?;
+    // Until then, a connection of the load that is opened again still needs its certificate.
+    cluster.ready(Instant::now(), LIMIT).await?;
     pki.clients_show_none()?;
     lived.context("while clients need a certificate")?;
     served(true).await.context("without a certificate again")?;
-    cluster.ready(Instant::now(), LIMIT).await?;
     context.say("clientAuth Required refuses clients without a certificate, and is taken back live");
     Ok(())
 }

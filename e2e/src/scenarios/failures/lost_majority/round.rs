@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use ledger::{WriteChecker, WriteCheckerHandle};
 use serde_json::{Value, json};
+use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::status::DataLoss;
 
 use crate::harness::context::TestContext;
@@ -150,6 +151,11 @@ impl Round {
                 .with_context(|| format!("{shape}"))?;
             cluster.ready(Instant::now(), LIMIT).await?;
             let findings = both_sides.finish(cluster).await?;
+            if self.loss == WorkerLoss::Cable && findings.lost > 0 {
+                // The operator reports a loss one pass after it has found it.
+                let has_loss = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.last_loss.is_some());
+                cluster.says("the status to report the lost writes", LIMIT, has_loss).await?;
+            }
             let reported = cluster.get().await?.status.and_then(|status| status.last_loss);
             outcomes.push(Outcome { shape: *shape, gap, findings, reported });
         }
