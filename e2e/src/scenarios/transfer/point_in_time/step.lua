@@ -16,8 +16,9 @@ redis.register_function('step', function(keys, arguments)
   redis.call('XADD', stream, n .. '-2', 'field', n)
   redis.call('XREADGROUP', 'GROUP', 'group', 'consumer' .. n % 2, 'STREAMS', stream, '>')
   redis.call('XACK', stream, 'group', n .. '-1')
+  -- No key may be deleted, as by RENAME: on a migrating slot, Valkey aborts a script that creates it again.
+  redis.call('COPY', session, former, 'REPLACE')
   -- A sliding expiry, whose first time has passed long before the restore.
-  redis.pcall('RENAME', session, former)
   redis.call('SET', session, n, 'PXAT', soon)
   redis.call('PEXPIREAT', session, late)
   -- MIGRATE can shift a time by a millisecond, which the model would not have.
