@@ -358,13 +358,21 @@ impl Cluster {
             .with_context(|| format!("no node says that it is the primary of shard {shard}"))
     }
 
+    /// Returns the addresses of the primaries, as the nodes report them.
+    ///
+    /// # Errors
+    /// If a primary does not reply in time.
+    pub(crate) async fn primary_addresses(&self) -> Result<Vec<SocketAddr>> {
+        let shards = self.check_with_primaries().await?.shards();
+        Ok(shards.iter().filter_map(|shard| shard.primary_addr).collect())
+    }
+
     /// Returns the Pods that are primaries now, as the nodes report it.
     ///
     /// # Errors
     /// If a primary does not reply in time.
     pub async fn primaries(&self) -> Result<Vec<String>> {
-        let leaders: Vec<SocketAddr> =
-            self.check_with_primaries().await?.shards().iter().filter_map(|s| s.primary_addr).collect();
+        let leaders = self.primary_addresses().await?;
         let all = self.addresses().await?;
         Ok(all.into_iter().filter(|(_, at)| leaders.contains(at)).map(|(name, _)| name).collect())
     }

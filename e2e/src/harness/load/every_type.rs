@@ -50,8 +50,7 @@ fn succeed(replies: &[Reply]) -> Result<()> {
 impl Contents {
     /// Reads all keys of a cluster.
     pub(crate) async fn of(cluster: &Cluster) -> Result<Self> {
-        let shards = cluster.check_with_primaries().await?.shards();
-        Self::at(&cluster.open_access(), shards.iter().filter_map(|shard| shard.primary_addr)).await
+        Self::at(&cluster.open_access(), cluster.primary_addresses().await?).await
     }
 
     /// Reads all keys of the replicas of a cluster.

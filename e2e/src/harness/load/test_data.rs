@@ -83,8 +83,7 @@ fn key(n: usize) -> String {
 /// If a primary cannot be reached.
 pub(crate) async fn count_keys(cluster: &Cluster) -> Result<i64> {
     let access = application_access(cluster).await?;
-    let primaries: Vec<SocketAddr> =
-        cluster.check_with_primaries().await?.shards().iter().filter_map(|s| s.primary_addr).collect();
+    let primaries = cluster.primary_addresses().await?;
     ensure!(!primaries.is_empty(), "there is no primary");
     let mut sum = 0;
     for addr in primaries {

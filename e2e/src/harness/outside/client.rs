@@ -18,7 +18,8 @@ use crate::harness::outside::zone::Zone;
 /// The write checker knows nodes by socket addresses, but behind a gateway all have the same one.
 /// So it gets this address, with the number of an endpoint as the port. Nothing connects to it.
 const NUMBERED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
-/// Limit for a connection and for a reply, where another attempt follows. It includes a handshake and a query of the gateway.
+/// Limit for a connection and for a reply, where another attempt follows. It includes a handshake and a
+/// query of the gateway.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The client. All clones share what it has noticed.

@@ -91,10 +91,7 @@ async fn own_program(context: &TestContext, namespace: &str) -> Result<()> {
     let cluster = context.apply_tls(namespace, "own", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     for (pod, at) in cluster.addresses().await? {
-        let at = SocketAddr::new(at.ip(), u16::try_from(METRICS_PORT)?);
-        let way = cluster.plain_access().connector;
-        let text =
-            eventually("the exporter to answer", LIMIT, async || scrape_metrics(&way, at).await).await?;
+        let text = scrape_exporter(&cluster, at).await?;
         for line in ["redis_up 1", "redis_cluster_state 1", "redis_acl_access_denied_cmd_total 0"] {
             ensure!(text.lines().any(|l| l == line), "{pod}: no {line} in {text}");
         }
@@ -155,11 +152,9 @@ async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Re
 
 /// Checks that the exporter of every server returns what the server reports.
 async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
-    let (way, began) = (cluster.plain_access().connector, Instant::now());
+    let began = Instant::now();
     for (pod, at) in cluster.addresses().await? {
-        let at = SocketAddr::new(at.ip(), u16::try_from(METRICS_PORT)?);
-        let text =
-            eventually("the exporter to answer", LIMIT, async || scrape_metrics(&way, at).await).await?;
+        let text = scrape_exporter(cluster, at).await?;
         for (command, says) in ASKED {
             let answer = text
                 .split(&format!("# {command}\n"))
@@ -173,6 +168,13 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
         }
     }
     Ok(began.elapsed())
+}
+
+/// Waits until the exporter beside the server at this address replies, and returns its metrics.
+async fn scrape_exporter(cluster: &Cluster, server: SocketAddr) -> Result<String> {
+    let way = cluster.plain_access().connector;
+    let at = SocketAddr::new(server.ip(), u16::try_from(METRICS_PORT)?);
+    eventually("the exporter to answer", LIMIT, async || scrape_metrics(&way, at).await).await
 }
 
 /// Returns the metrics that a program serves at this address.

@@ -7,7 +7,6 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Api;
-use ledger::resp::Connection;
 use sandbox::images;
 use serde_json::{Value, json};
 use valkey_cluster_operator::model::Shard;
@@ -17,8 +16,9 @@ use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report;
 use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, TICK, eventually};
+use crate::harness::wait::{TICK, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -211,16 +211,9 @@ async fn no_way_back(context: &TestContext) -> Result<()> {
         cluster.whole(1, 1, LIMIT).await?;
         context.say(format_args!("to {image}: {:.1} s", began.elapsed().as_secs_f64()));
     }
-    let primary = cluster.primary_of(0).await?;
-    let at = *cluster.addresses().await?.get(&primary).context("it has an address")?;
-    let access = cluster.open_access();
-    let mut node = Connection::open(&access, at, REPLY).await?;
-    for words in
-        [["HSET", "new", "field", "1"].as_slice(), &["HEXPIRE", "new", "3600", "FIELDS", "1", "field"]]
-    {
-        let answer = node.call(words, REPLY).await?;
-        ensure!(answer.error().is_none(), "{words:?}: {answer:?}");
-    }
+    let mut primary = Server::primary(&cluster, 0).await?;
+    primary.call(&["HSET", "new", "field", "1"]).await?;
+    primary.call(&["HEXPIRE", "new", "3600", "FIELDS", "1", "field"]).await?;
     cluster.change(spec(size, 1, old)).await?;
     let named = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason == "NoWayBack" && s.message.contains("HEXPIRE"))

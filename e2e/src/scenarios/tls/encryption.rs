@@ -234,12 +234,11 @@ async fn clients_need_a_certificate(
     served(false).await.context("without a certificate")?;
     pki.clients_show(pki.second())?;
     served(true).await.context("with a certificate")?;
-    let lived = replace_primary(context, cluster, load).await;
+    replace_primary(context, cluster, load).await.context("while clients need a certificate")?;
     cluster.change(with_client_auth(pki, "Optional")?).await?;
     // Until then, a connection of the load that is opened again still needs its certificate.
     cluster.ready(Instant::now(), LIMIT).await?;
     pki.clients_show_none()?;
-    lived.context("while clients need a certificate")?;
     served(true).await.context("without a certificate again")?;
     context.say("clientAuth Required refuses clients without a certificate, and is taken back live");
     Ok(())

@@ -111,13 +111,7 @@ async fn valkey(context: &TestContext) -> Result<Source> {
         name: "Valkey 8.1",
         access: cluster.open_access(),
         nodes: cluster.addresses().await?.into_values().collect(),
-        primaries: cluster
-            .check_with_primaries()
-            .await?
-            .shards()
-            .iter()
-            .filter_map(|shard| shard.primary_addr)
-            .collect(),
+        primaries: cluster.primary_addresses().await?,
         writer: Pipelines::new(&cluster, LIMIT).await?,
         servers: Vec::new(),
     })
