@@ -15,7 +15,7 @@ jobs:
       image: ${{ steps.names.outputs.image }}
       version: ${{ steps.names.outputs.version }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: tools/release/notes "$GITHUB_REF_NAME"
@@ -38,10 +38,10 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: docker/setup-buildx-action@v3
+      - uses: docker/setup-buildx-action@v4
       # Two builds without a shared cache must give identical programs.
       - run: |
           for n in 1 2; do
@@ -49,12 +49,12 @@ jobs:
             docker buildx build --output "type=local,dest=$RUNNER_TEMP/$n" .
           done
           cmp "$RUNNER_TEMP"/{1,2}/valkey-cluster-operator
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ secrets.GITHUB_TOKEN }}
-      - uses: docker/build-push-action@v6
+      - uses: docker/build-push-action@v7
         env:
           DOCKER_BUILD_RECORD_UPLOAD: "false"
         with:
@@ -77,7 +77,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - if: runner.os == 'Linux'
@@ -89,7 +89,7 @@ jobs:
           TARGET: ${{ matrix.target }}
       - run: rustup toolchain install
       - run: tools/release/plugin ${{ matrix.target }} ${{ matrix.platform }} dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: plugin-${{ matrix.platform }}
           path: dist
@@ -106,15 +106,15 @@ jobs:
       IMAGE: ${{ needs.names.outputs.image }}
       VERSION: ${{ needs.names.outputs.version }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: plugin-*
           merge-multiple: true
           path: dist
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -124,12 +124,15 @@ jobs:
           docker buildx imagetools create --tag "$IMAGE:$VERSION" --tag "$IMAGE:v$VERSION" "$IMAGE:$VERSION"-{amd64,arm64}
           digest="$(docker buildx imagetools inspect "$IMAGE:$VERSION" --format '{{json .Manifest}}' | jq --raw-output .digest)"
           echo "digest=$digest" >> "$GITHUB_OUTPUT"
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v4
         with:
           subject-name: ${{ env.IMAGE }}
           subject-digest: ${{ steps.image.outputs.digest }}
           push-to-registry: true
-      - uses: sigstore/cosign-installer@v3
+      # cosign 2 finds no signature of cosign 3, while cosign 3 verifies both.
+      - uses: sigstore/cosign-installer@v4.1.2
+        with:
+          cosign-release: v2.6.3
       - run: cosign sign --yes "$IMAGE@$DIGEST"
         env:
           DIGEST: ${{ steps.image.outputs.digest }}
