@@ -13,8 +13,9 @@ use std::str::FromStr;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, Parser, Subcommand, ValueEnum};
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 
-use crate::installation::parse_namespaces;
+use crate::installation::{parse_default_clients, parse_namespaces};
 use crate::kubernetes::watch::Namespaces;
 use crate::telemetry::logs::{Format, Level};
 use crate::valkey::protocol::node_metrics::Detail;
@@ -28,6 +29,9 @@ Exit codes:
 - 3: Another process holds the Lease that this one held.
 - 4: The API server refuses the token of this Pod. Delete the Pod, so that a new one gets a valid token.";
 
+/// A list that is one value of an option. clap would read a `Vec` as an option that is repeated.
+type Peers = Vec<NetworkPolicyPeer>;
+
 /// Runs Valkey Cluster on Kubernetes: watches ValkeyClusters and reconciles them.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "valkey-cluster-operator", version, after_help = EXIT_CODES)]
@@ -36,6 +40,12 @@ pub struct Flags {
     /// namespaces, which needs a ClusterRole.
     #[arg(long, env = "VALKEY_OPERATOR_NAMESPACES", default_value = "", value_parser = watched_namespaces, hide_default_value = true)]
     pub namespaces: Namespaces,
+
+    /// The clients of a cluster without `spec.networking.allowedClients`, as a JSON list of the peers
+    /// of a NetworkPolicy. With `[]`, only your own policies admit clients. Without this option, all
+    /// may connect.
+    #[arg(long, env = "VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS", value_name = "JSON", value_parser = parse_default_clients)]
+    pub default_allowed_clients: Option<Peers>,
 
     /// The format of the log.
     #[arg(long, env = "VALKEY_OPERATOR_LOG_FORMAT", value_enum, default_value = "json")]

@@ -20,6 +20,7 @@ use valkey_cluster_operator::installation::TOKEN_REFUSED;
 use valkey_cluster_operator::kubernetes::client::{self, Timeouts};
 use valkey_cluster_operator::kubernetes::leader_election::{Election, Ended, Leadership, LeaseSettings};
 use valkey_cluster_operator::kubernetes::watch;
+use valkey_cluster_operator::model::NetworkDefaults;
 use valkey_cluster_operator::node_metrics::exporter;
 use valkey_cluster_operator::node_metrics::inventory::OperatorInventory;
 use valkey_cluster_operator::node_metrics::pages::NodePages;
@@ -137,7 +138,12 @@ async fn run_operator(flags: &Flags) -> anyhow::Result<ExitCode> {
     let identity = flags.identity()?;
     let lease = Api::namespaced(clients.lease.clone(), &lease_namespace);
     let (leadership, election) = start_election(flags, lease, &identity, &metrics);
-    let ctx = Arc::new(Ctx::new(clients, (stores, wakes), metrics, leadership, identity));
+    let network_defaults = flags
+        .default_allowed_clients
+        .clone()
+        .map(|clients| NetworkDefaults { clients, operator_namespace: lease_namespace });
+    let ctx = Ctx::new(clients, (stores, wakes), metrics, leadership, identity);
+    let ctx = Arc::new(Ctx { network_defaults, ..ctx });
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
     node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
     let code = supervise_controllers(flags, ctx, election, watching, &mut signals).await;

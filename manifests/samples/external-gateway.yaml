@@ -146,7 +146,8 @@ kind: Service
 metadata:
   name: edge-gateway
   annotations:
-    # Without external-dns, create this record yourself.
+    # Without external-dns, create this record yourself. Versions before 0.22 read the second key.
+    external-dns.kubernetes.io/hostname: "*.valkey.example.com"
     external-dns.alpha.kubernetes.io/hostname: "*.valkey.example.com"
 spec:
   # Most clouds give it a public address. Ask yours for an internal one by an annotation, or list

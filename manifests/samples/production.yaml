@@ -41,6 +41,7 @@ spec:
     - name: admin
       commands: {allow: ["@all"]}
       keys: {readWrite: ["*"]}
+      channels: {patterns: ["*"]}
       passwordSecret: {name: shop-users, keys: [admin]}
     # Without this entry, clients need no password.
     - {name: default, enabled: false}

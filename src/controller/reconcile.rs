@@ -51,6 +51,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
         }
     };
     spec.deleting |= memory.is_namespace_deleted;
+    spec.network_defaults.clone_from(&ctx.network_defaults);
 
     // Observe: read Kubernetes and all Valkey nodes into one snapshot. Large futures are boxed.
     let mut timer = ctx.metrics.part_timer();

@@ -26,7 +26,7 @@ use crate::kubernetes::urgency::Urgency;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::kubernetes::watch::{ReconcileTriggers, SecretMeta, Stores};
 use crate::model::backoff::doubled_delay;
-use crate::model::{ClusterKey, Moment, PodUid, WorkerName};
+use crate::model::{ClusterKey, Moment, NetworkDefaults, PodUid, WorkerName};
 use crate::resources::PodIds;
 use crate::telemetry::Metrics;
 use crate::util::clock::Clock;
@@ -65,6 +65,8 @@ pub struct Ctx {
     pub memory: OperatorMemory,
     /// Ports of the Valkey nodes.
     pub ports: Ports,
+    /// The defaults for the network policies of all clusters.
+    pub network_defaults: Option<NetworkDefaults>,
     /// Cluster size from which observations are sampled.
     pub sampling: Sampling,
     /// Clock of every pass.
@@ -105,6 +107,7 @@ impl Ctx {
             monitors,
             memory: OperatorMemory::default(),
             ports: Ports::default(),
+            network_defaults: None,
             sampling: Sampling::default(),
             clock: Clock::default(),
             crd_outdated: Mutex::default(),

@@ -21,9 +21,19 @@ impl Secret<'_> {
 
     pub(crate) fn bytes(&self, key: &str) -> Result<&[u8]> {
         let entry = self.entries.get(key).filter(|bytes| !bytes.trim_ascii().is_empty());
-        entry.map(Vec::as_slice).ok_or_else(|| {
-            Error::Refused(format!("the Secret {} does not exist or has no key {key}; create it", self.name))
-        })
+        entry.map(Vec::as_slice).ok_or_else(|| Error::Refused(self.describe_missing(key)))
+    }
+
+    fn describe_missing(&self, key: &str) -> String {
+        let name = self.name;
+        if self.entries.is_empty() {
+            return format!("the Secret {name} does not exist or is empty; create it with the key {key}");
+        }
+        if self.entries.contains_key(key) {
+            return format!("the key {key} of the Secret {name} is empty; set it");
+        }
+        let present: Vec<&str> = self.entries.keys().map(String::as_str).collect();
+        format!("the Secret {name} has no key {key}, only {}; add it", present.join(", "))
     }
 
     /// Returns an entry without the newline that editors and `echo` add.

@@ -88,6 +88,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         host_names: host_names(&networking),
         access: desired_access(&networking, spec.shards)?,
         allowed_clients: networking.allowed_clients,
+        network_defaults: None,
         egress: desired_egress(networking.egress),
         rotation: cr.annotations().get(annotations::ROTATE).cloned(),
         failover: failover::desired_failover(spec.failover_policy.unwrap_or_default())?,

@@ -123,7 +123,7 @@ pub(super) const CLASS_STAYS: (&str, &str) = (
     "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again",
 );
 /// Message about a domain that is none.
-pub(super) const DOMAIN: &str = "networking.external.domain is a DNS domain in lower case, without * and without a dot at its end, such as valkey.example.com";
+pub(super) const DOMAIN: &str = "networking.external.domain is a DNS domain and no IP address, in lower case, without * and without a dot at its end, such as valkey.example.com";
 
 /// CEL rule at `spec` and its message: a cluster without TLS has passwords. With TLS the operator
 /// decides, because CEL cannot read `clientAuth`, which is a word or an object.

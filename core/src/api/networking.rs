@@ -25,8 +25,9 @@ pub struct NetworkingSpec {
     pub tls: Option<TlsSpec>,
 
     /// The peers that may connect as clients, as in a NetworkPolicy (`namespaceSelector`,
-    /// `podSelector`, `ipBlock`). By default all may connect. The field has an effect only on a
-    /// network that enforces NetworkPolicies. A change is applied live.
+    /// `podSelector`, `ipBlock`). Without this field all may connect, unless the operator was
+    /// installed with another default. The field has an effect only on a network that enforces
+    /// NetworkPolicies. A change is applied live.
     ///
     /// The Pods of the cluster and of the operator may always connect. If the operator runs outside
     /// the Kubernetes cluster, list its `ipBlock` here.

@@ -54,7 +54,7 @@ macro_rules! reasons {
                     Self::Other(_) => (
                         Severity::Failure,
                         "Kubernetes does not start a Pod.",
-                        "correct what the message names; the events have more: `kubectl get events -n NAMESPACE`",
+                        "create or correct the Secret, volume or image that the Pod waits for; see `kubectl get events -n NAMESPACE`",
                     ),
                 }
             }
@@ -64,9 +64,10 @@ macro_rules! reasons {
 
 reasons! {
     Failure {
-        PrimaryLost: "No primary responds in a shard, so its keys cannot be read or written. A replica takes over.", "";
+        PrimaryLost: "No primary responds in a shard, so its keys cannot be read or written. A replica takes over.",
+            "wait a few seconds for the failover; if this lasts, check the workers and the network of the shard, and run `kubectl valkey check NAME -n NAMESPACE`";
         Unproven: "A slot owner is unreachable and not proven dead, and no replica can take over safely.",
-            "repair its worker or the network; only if it has stopped for good, run the command of the message";
+            "repair the worker or the network of that node; declare it dead only if it has stopped for good";
         MemoryFull: "The data fills `maxmemory` and cannot be evicted. Writes fail, and reads work.",
             "add memory or shards, delete keys, or set a `maxmemory-policy` that evicts keys";
         TooFewReplicas: "A primary refuses writes, because fewer replicas follow it than `min-replicas-to-write` asks for.",
@@ -74,17 +75,17 @@ reasons! {
         PersistenceFailed: "A primary refuses writes, because it was asked to write files and cannot.",
             "stop setting `save` or `appendonly`; the operator switches them off unless the cluster is paused";
         WritesPaused: "A client has paused the writes of a primary.",
-            "wait for the end of the pause, or run the command of the message";
+            "wait for the end of the pause, or run `CLIENT UNPAUSE` on that primary";
         TooManyClients: "A node has reached `maxclients`, and refuses new connections, also those of the operator.",
             "raise `maxclients` in `spec.config`, and close some clients so that the operator can connect and apply it";
         WouldNotFit: "The data does not fit into a shard or under a new memory limit, or a primary has no room for a fork.",
-            "add memory, delete keys, or set the field back, as the message says";
+            "raise `spec.resources.limits.memory` or `spec.shards`, or set the changed field back";
         SlotsStuck: "A key is too large to move key by key, or four slot migrations have failed in a row.",
-            "remove the cause that the message names; for a large key, split it or raise `cluster-node-timeout`";
+            "for a large key, split it or raise `cluster-node-timeout`; otherwise check port 6379 between the Pods, and their logs: `kubectl valkey logs NAME -n NAMESPACE`";
         SyncFails: "Full syncs of a shard fail again and again. The operator keeps trying.",
-            "remove the cause that the message names";
+            "raise `spec.resources.limits.memory` if a buffer overflows, and read the logs of both Pods: `kubectl valkey logs NAME -n NAMESPACE`";
         NotEmpty: "A node outside of the cluster holds keys or slots, so it is not joined.",
-            "delete the Pod if its data can be dropped";
+            "copy the keys that you need from that node; then delete its Pod, which drops them";
         AddressInUse: "The address of a new Pod is still listed for a removed node.", "";
         NoWayBack: "A replica cannot copy from a primary of a newer version, for example after `HEXPIRE`.",
             "set `spec.image` to the newer version again, or delete the keys that need it";
@@ -104,14 +105,15 @@ reasons! {
         NodeClusterDown: "A node has returned `CLUSTERDOWN` for 10 s, because it has no link to most primaries.",
             "open port 16379 between the Pods";
         Unseen: "A running Pod does not respond while the cluster forms.",
-            "delete the Pod, or read its log: `kubectl valkey logs NAME -n NAMESPACE`";
+            "check the network to the Pod, and read its log: `kubectl valkey logs NAME -n NAMESPACE`";
         CrashLoop: "New Pods fail again and again. The message has their last log line.",
-            "correct the spec, which is tried at once";
+            "correct `spec.image`, `spec.modules` or `spec.config`, which is tried at once; the whole log is in `kubectl valkey logs NAME -n NAMESPACE`";
         NoWorker: "No worker may take a member, or a member breaks a `Required` rule. The members keep serving.",
-            "add or uncordon a worker, or correct the field of the message";
+            "add or uncordon a worker, or relax `spec.scheduling`";
         PrimariesUneven: "`spread.primaries` is `Required`, and no hand-over can satisfy it.",
             "add replicas, or set `spread.primaries` to `Preferred`";
-        PodUnschedulable: "The scheduler finds no worker for a Pod.", "add a worker, or correct the fields of the message";
+        PodUnschedulable: "The scheduler finds no worker for a Pod.",
+            "add a worker, lower `spec.resources.requests`, or relax `spec.scheduling`";
         ImagePullBackOff: "An image cannot be pulled, which may be that of an exporter.",
             "correct the image or the pull secret";
         PodNotStarted: "A Pod has not started after 10 s, and Kubernetes gives no reason.",
@@ -123,26 +125,27 @@ reasons! {
         PodDeleteFailed: "The API server refuses to delete a Pod.", "correct the policy or webhook that refuses the deletion";
         ApplyFailed: "The API server refuses the Service or another object of the cluster.",
             "correct the quota, policy or webhook that refuses the object";
-        StatusFailed: "The API server refuses the status.", "correct the right, policy or webhook that the message names";
+        StatusFailed: "The API server refuses the status.",
+            "allow the operator to patch `valkeyclusters/status`, in its role and in any policy or webhook";
         PasswordsFailed: "The API server refuses the passwords of the system users.",
-            "correct the right, policy or webhook that the message names";
+            "allow the operator to write Secrets in this namespace, in its role and in any quota, policy or webhook";
         SwitchFailed: "The nodes did not change between plain text and TLS. The operator tries again.", "";
         CertificateRefused: "The TLS Secret is missing or unusable. The cluster stays Ready while its nodes have a former certificate.",
-            "correct the Secret with the certificate, as the message says";
+            "put a valid certificate with all required DNS names into the TLS Secret, under `tls.crt`, `tls.key` and `ca.crt`";
         CredentialsLost: "The Secret of the system users is gone, and the operator does not know its contents.",
             "restore the Secret, or delete the Pods and with them the data";
         ForeignOperator: "An object with a name that the cluster needs was not made by this operator. It is neither changed nor deleted.",
-            "delete the object of the message, or give the cluster another name";
+            "give the cluster another name, or delete the conflicting object if nothing else uses it";
         Refilling: "A shard that has lost all copies is loaded from the newest backup and the journal. Its clients get `NOPERM` meanwhile.",
-            "wait, or set `spec.backup.onShardLoss` to `StartEmpty` to open it as it is";
+            "wait until the shard is loaded: `kubectl valkey status NAME -n NAMESPACE -w`";
         RestoreFailed: "A restore, import or refill has failed. The shards stay closed, and the operator tries again.",
-            "remove the cause that the message names; to open the shards as they are, remove `spec.restore` or set `spec.backup.onShardLoss` to `StartEmpty`";
+            "correct the source, the Secret or the size in the spec; the operator then tries again by itself, and the shards stay closed until they have their data";
         StepFails: "A step has failed again and again for 15 s. The operator keeps trying.",
-            "remove the cause that the message names";
+            "read why in the log of the operator: `kubectl valkey logs NAME -n NAMESPACE --operator`";
         NoProgress: "The operator has waited for longer than that stage should take.",
-            "do what the message says; the logs have more: `kubectl valkey logs NAME -n NAMESPACE --operator`";
+            "look for the cause with `kubectl valkey check NAME -n NAMESPACE`, and in `kubectl get events -n NAMESPACE`";
         InvalidSpec: "The spec cannot be used. The Pods stay as they are, and the state is `Failed`.",
-            "correct the field that the message names";
+            "correct that field: `kubectl edit vkc NAME -n NAMESPACE`";
     }
     Mistake {
         NodeSlow: "Most responses of a node take 250 ms or more.", "check the load of the worker, and long-running commands";
@@ -151,27 +154,28 @@ reasons! {
         SettingRefused: "Valkey does not accept a setting. The former value stays.", "correct `spec.config`";
         UserRefused: "A user cannot be set as the spec asks. The message says why.", "correct the user or its Secret";
         ExternalRefused: "`spec.networking.external` would expose an open cluster, or needs a newer Valkey. The nodes keep their names, and an exposed cluster stays closed.",
-            "set passwords or require client certificates, or set `spec.image` to Valkey 9.0 or newer, as the message says";
+            "give every user a password or require client certificates; for a port other than 6379, set `spec.image` to Valkey 9.0 or newer";
         AddressUnusable: "A Service for clients cannot be created, or does not lead to its node. That node announces the address of its Pod instead.",
-            "correct what the message names, or set `spec.networking.addresses` to `Pod`";
+            "allow the Services in the quota or policy of the namespace, or set `spec.networking.addresses` to `Pod`";
         UsersACLError: "The name of `UserRefused` in the condition `UsersReady`.", "correct the user or its Secret";
     }
     Notice {
         KnownFault: "The running version of Valkey has a known fault, or the change to `spec.image` has.",
-            "do what the message says";
+            "set `spec.image` to a release that has the fix";
         FunctionsDiffer: "Primaries have different states of a function library.",
             "load the right function library on all primaries, or delete it on all";
         MemoryOvercommitted: "With `spec.config`, a node may exceed its memory limit.",
-            "lower the settings of the message, or raise the memory limit";
+            "raise `spec.resources.limits.memory`, or remove the memory settings from `spec.config`";
         GracePeriodTooShort: "A full sync takes longer than a terminating Pod serves.",
             "raise `spec.terminationGracePeriodSeconds`";
         DrainBlocked: "A member on a cordoned worker cannot be evicted, because its shard has no copy to spare and no replacement can start.",
-            "add a worker, raise the quota or resume the cluster, as the message says";
+            "make room for a replacement: add a worker, raise the quota, or resume the cluster if it is paused";
         WritesSlowed: "The operator delays the writers of a full or very busy node.",
             "wait for the copy; if this lasts, add memory or shards";
         ModulesNotLoaded: "The image is `valkey-bundle`, and the spec loads none of its modules.",
             "list the modules in `spec.modules`, or use the image `valkey`";
-        ModuleLimited: "A module may keep replicas from syncing, or searches only one shard.", "do what the message says";
+        ModuleLimited: "A module may keep replicas from syncing, or searches only one shard.",
+            "use a version of the module that declares `handle-io-errors`, or add `--use-coordinator` to the `args` of search";
         RestoreIgnored: "`spec.restore` was added to a cluster that existed already, and has no effect.",
             "create a new cluster with this field, or remove it";
         BackupHeld: "The last backup from before a loss, a purge, an incomplete restore or an empty start is kept. A restore of `latest` stops meanwhile.",
@@ -179,9 +183,9 @@ reasons! {
         BackupFolderShared: "Another cluster has written backups into the same folder. A restore of `latest` stops meanwhile.",
             "give each cluster its own `storage.path`, and then run `kubectl valkey backup release NAME -n NAMESPACE BACKUP`";
         BackupWarning: "Backups succeed, but one is damaged, unreadable or from the future, a pinned one is missing, or Valkey is newer than the operator knows.",
-            "remove the cause that the message names, and run `kubectl valkey backup now NAME -n NAMESPACE`";
+            "check the files in the storage, and make a new backup: `kubectl valkey backup now NAME -n NAMESPACE`";
         Unbalanced: "With `spec.balance`, a shard stays above the tolerance, or the load cannot be measured. The condition has the reason `HotSlot`, `NoRoom`, `ReportOnly`, `Waiting` or `NoStatistics`.",
-            "do what the message says; `kubectl valkey top NAME -n NAMESPACE --slots` shows the load";
+            "see the load of each shard and the hottest slots: `kubectl valkey top NAME -n NAMESPACE --slots`";
     }
     Loss {
         ShardLost: "Every copy of some slots was lost, and they continue empty.",
@@ -200,17 +204,18 @@ reasons! {
         PasswordEndsWithNewline: "A password ends with a newline. It works with and without it.",
             "write the password without the newline";
         SettingFailed: "A node has refused a setting.", "correct `spec.config`";
-        UserFailed: "A node has refused a rule of a user.", "correct the rule that the message names";
+        UserFailed: "A node has refused a rule of a user.",
+            "correct that rule in `spec.users`";
         BackupFailed: "A backup has failed, or the next one will. This is also a reason of the condition `BackupReady`. The operator tries again.",
-            "remove the cause that the message names, and run `kubectl valkey backup now NAME -n NAMESPACE`";
+            "correct `spec.backup`, its Secrets or the storage, and try again: `kubectl valkey backup now NAME -n NAMESPACE`";
         JournalInterrupted: "The continuous backup does not store the writes of some shard, or has a gap that only the next backup closes. `WAITAOF` times out meanwhile. This is also a reason of the condition `ContinuousBackupReady`.",
-            "remove the cause that the message names; the operator then makes a backup if the journal needs one";
+            "make sure that the Pod of the journal runs and reaches the storage; the operator then makes a backup if the journal needs one";
         RetentionFailed: "A backup is complete, but older ones could not be deleted.",
             "allow the deletion of objects in the storage";
         BackupDamaged: "A verification has found that a file of a backup is missing or was changed.",
             "run `kubectl valkey backup now NAME -n NAMESPACE`, and find out what has changed the storage";
         VerificationFailed: "A backup could not be checked, so that nothing is known about it.",
-            "remove the cause that the message names, and run `kubectl valkey backup verify NAME -n NAMESPACE BACKUP` again";
+            "make sure that the storage can be read, and run `kubectl valkey backup verify NAME -n NAMESPACE BACKUP` again";
         OlderBackupRestored: "`spec.restore.backup.name` has named a backup although the folder has newer ones.",
             "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
         RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, without its search indexes, without the last writes of its journal, or from an older backup because the newest is damaged.",
@@ -269,6 +274,18 @@ impl fmt::Display for StatusReason {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_remedy_stands_by_itself_and_does_not_begin_by_giving_up_data() {
+        for reason in StatusReason::ALL.iter().chain([&StatusReason::from("FailedMount")]) {
+            let remedy = reason.remedy().unwrap_or_default();
+            assert!(!remedy.contains("message"), "{reason}: {remedy}");
+            let first = remedy.split([',', ';']).next().unwrap();
+            for loss in ["delete", "StartEmpty", "declare", "remove `spec.restore`"] {
+                assert!(!first.contains(loss), "{reason}: {remedy}");
+            }
+        }
+    }
 
     #[test]
     fn a_name_leads_back_to_its_reason_and_a_command_can_be_pasted() {

@@ -1,9 +1,11 @@
 //! What the operator and the plugin know about the installation of the operator: its names, its
 //! port and its permissions. The crate `xtask` generates the manifests from them.
 
+mod clients;
 mod namespaces;
 pub mod rbac;
 
+pub use clients::parse_default_clients;
 pub use namespaces::parse_namespaces;
 
 /// Namespace of the operator.

@@ -45,8 +45,10 @@ pub struct Desired {
     pub purge: bool,
     /// `spec.users`, by name.
     pub users: BTreeMap<String, User>,
-    /// Peers that may connect as clients. Empty: no restriction.
+    /// Peers that may connect as clients. If it is empty, `network_defaults` decides.
     pub allowed_clients: Vec<NetworkPolicyPeer>,
+    /// What the operator was started with; `None` leaves a cluster without `allowed_clients` open.
+    pub network_defaults: Option<NetworkDefaults>,
     /// `spec.networking.egress`; `None` if the policies are to say nothing about egress.
     pub egress: Option<Egress>,
     /// DNS domain of the Kubernetes cluster if clients are to connect to host names; `None`: to
@@ -74,6 +76,15 @@ pub struct Desired {
     /// Size of the largest node in bytes, as `resources::pod::memory_limit::node_size` gives it; 0
     /// while it is not known.
     pub node_size: u64,
+}
+
+/// What a platform team has set for the network policies of all clusters.
+#[derive(Clone, PartialEq, Debug)]
+pub struct NetworkDefaults {
+    /// The clients of a cluster whose spec names none. If it is empty, only other policies admit any.
+    pub clients: Vec<NetworkPolicyPeer>,
+    /// The only namespace in which the label of the operator admits a Pod.
+    pub operator_namespace: String,
 }
 
 /// Connections that the Pods may open, besides those to members and to the DNS.

@@ -121,6 +121,12 @@ impl Moment {
     pub fn plus_ms(self, ms: i64) -> Moment {
         Moment(self.0.saturating_add(ms))
     }
+
+    /// Returns it for a message, such as `14:05:00 UTC on 2026-12-31`.
+    pub fn time_of_day(self) -> String {
+        let time = jiff::Timestamp::from_millisecond(self.0).unwrap_or(jiff::Timestamp::MAX);
+        time.strftime("%H:%M:%S UTC on %Y-%m-%d").to_string()
+    }
 }
 
 /// A Valkey version as the node reports it (`valkey_version` in `INFO server`).

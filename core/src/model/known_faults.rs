@@ -5,6 +5,7 @@
 //! know. Therefore each bug causes a warning and blocks no change.
 
 use super::ids::Version;
+use super::modules::BUNDLE;
 
 /// A bug that can occur when a cluster changes from one version to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -93,7 +94,19 @@ pub fn running_version_warning<'a>(
     let found = RUNNING_FAULTS.iter().filter(is_on).filter(|fault| mended(fault).is_some());
     let effects: Vec<&str> = found.map(|fault| fault.effect).collect();
     let newest = RUNNING_FAULTS.iter().filter_map(mended).max().filter(|_| !effects.is_empty())?;
-    Some(format!("Valkey {version} {}: set spec.image to {newest} or newer", effects.join(", and ")))
+    let effects = effects.join(", and ");
+    Some(format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest} or newer"))
+}
+
+/// valkey-search 1.2.1 as `INFO modules` shows it: one byte for each number (`ValkeyVersion` in its sources).
+const SEARCH_WITH_DEADLOCK: u32 = 0x01_02_01;
+
+/// Returns a warning about the bugs of this version of valkey-search (its issue 1260).
+pub fn search_warning(version: u32) -> Option<&'static str> {
+    (version == SEARCH_WITH_DEADLOCK).then_some(
+        "valkey-search 1.2.1 can hang for good if FT.SEARCH arrives during a full sync or backup, after indexed \
+         writes in MULTI or Lua: set spec.image to an image with valkey-search 1.3.0 or newer",
+    )
 }
 
 /// The bugs of a change of the version.
@@ -126,7 +139,8 @@ pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item 
 }
 
 /// Returns the version in the tag of an image, such as `9.1.2-alpine`. `9.1` stands for its newest
-/// patch release. `None` for a digest or any other tag.
+/// patch release, and so does every tag of `valkey-bundle`, which counts its patch releases apart
+/// (bundle 9.0.3 has Valkey 9.0.4). `None` for a digest or any other tag.
 pub fn version_of_image(image: &str) -> Option<Version> {
     version_of_tag(image, u16::MAX - 1)
 }
@@ -139,8 +153,10 @@ pub fn oldest_version_of_image(image: &str) -> Option<Version> {
 /// `missing` stands for each number that the tag leaves out.
 fn version_of_tag(image: &str, missing: u16) -> Option<Version> {
     let name = image.split('@').next()?.rsplit('/').next()?;
-    let tag = name.split_once(':')?.1.trim_start_matches('v');
-    let mut numbers = tag.split(['-', '+']).next()?.split('.').map(str::parse::<u16>);
+    let (repository, tag) = name.split_once(':')?;
+    let meaningful = if repository == BUNDLE { 2 } else { 3 };
+    let version = tag.trim_start_matches('v').split(['-', '+']).next()?;
+    let mut numbers = version.split('.').take(meaningful).map(str::parse::<u16>);
     let major = numbers.next()?.ok()?;
     let mut next = || numbers.next().map_or(Some(missing), Result::ok);
     Some(Version::new(major, next()?, next()?))
@@ -159,6 +175,7 @@ mod tests {
             ("valkey:9.1-alpine", Some((9, 1, newest))),
             ("valkey:9", Some((9, newest, newest))),
             ("valkey:9.1.2@sha256:0123", Some((9, 1, 2))),
+            ("valkey/valkey-bundle:9.0.3", Some((9, 0, newest))),
             ("registry:5000/valkey", None),
             ("valkey:latest", None),
             ("valkey:9.x", None),
@@ -191,7 +208,7 @@ mod tests {
             assert_eq!(warning(mended, ""), "");
             assert!(warning(mended, "maxmemory-clients").contains("CVE-2026-130822"), "{mended}");
         }
-        assert!(warning("9.1.2", "").ends_with("set spec.image to 9.1.4 or newer"));
+        assert!(warning("9.1.2", "").ends_with("an image with Valkey 9.1.4 or newer"));
         assert_eq!([warning("9.1.4", "maxmemory-clients"), warning("9.2.1", "maxmemory-clients")], ["", ""]);
         assert!(warning("8.0.1", "cluster-slot-stats-enabled").contains("after a failover"));
         assert!(!warning("8.0.3", "cluster-slot-stats-enabled").contains("after a failover"));

@@ -50,7 +50,8 @@ pub mod writes;
 pub use certificates::{CertificateSet, Certificates, PublishedCertificates};
 pub use data_layout::DataLayout;
 pub use desired::{
-    ClientAuth, Desired, Egress, Exporter, Metadata, Scheduling, Spread, SpreadMode, Template, TlsSettings,
+    ClientAuth, Desired, Egress, Exporter, Metadata, NetworkDefaults, Scheduling, Spread, SpreadMode,
+    Template, TlsSettings,
 };
 pub use full_sync::FullSyncs;
 pub use functions::Functions;

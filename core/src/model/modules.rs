@@ -9,6 +9,9 @@ pub const ON_WRITE_ERROR: &str = "propagation-error-behavior";
 /// as in sync (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
 pub const REPLICA_ENDS: &str = "panic-on-replicas";
 
+/// Name of the image that has Valkey with its official modules.
+pub const BUNDLE: &str = "valkey-bundle";
+
 /// Name of the module for search.
 pub const SEARCH: &str = "search";
 
@@ -54,6 +57,10 @@ pub struct LoadedModules {
     pub options: BTreeMap<String, ModuleOptions>,
     /// Number of the indexes of [`SEARCH`]; 0 without that module.
     pub search_indexes: u64,
+    /// Whether [`SEARCH`] is still filling an index from the keys, so that queries miss some.
+    pub is_indexing: bool,
+    /// The version of [`SEARCH`] as the module encodes it; 0 without that module.
+    pub search_version: u32,
 }
 
 impl LoadedModules {

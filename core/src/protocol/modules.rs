@@ -1,7 +1,7 @@
 //! Reads the modules of a node from `INFO modules`.
 
 use super::info::{Info, MODULE, parse_field};
-use crate::model::modules::{LoadedModules, ModuleOptions};
+use crate::model::modules::{LoadedModules, ModuleOptions, SEARCH};
 
 /// The engine for Lua, which Valkey 9.1 lists as a module on every node.
 const BUILT_IN: &str = "lua";
@@ -9,13 +9,20 @@ const BUILT_IN: &str = "lua";
 impl Info {
     /// Returns the modules (section `modules`, which includes the sections of the modules).
     pub fn modules(&self) -> LoadedModules {
-        let lines = self.fields().filter(|(name, _)| name.starts_with(MODULE));
-        let modules = lines.filter_map(|(_, line)| parse_module(line));
+        let lines = || self.fields().filter(|(name, _)| name.starts_with(MODULE)).map(|(_, line)| line);
+        let modules = lines().filter_map(parse_module);
         LoadedModules {
             options: modules.filter(|(name, _)| name != BUILT_IN).collect(),
             search_indexes: self.count("search_number_of_indexes"),
+            is_indexing: self.get("search_background_indexing_status") == Some("IN_PROGRESS"),
+            search_version: lines().find_map(search_version).unwrap_or(0),
         }
     }
+}
+
+fn search_version(line: &str) -> Option<u32> {
+    let name = parse_field::<String>("module", line, "name").ok()?;
+    if name == SEARCH { parse_field("module", line, "ver").ok() } else { None }
 }
 
 /// Parses a line such as `name=json,ver=10002,options=[handle-io-errors|handle-repl-async-load]`.
@@ -39,8 +46,8 @@ mod tests {
         let text = "# Modules\r\n\
             module:name=note,ver=1,api=1,filters=0,usedby=[],using=[],options=[handle-io-errors]\r\n\
             module:name=lua,ver=1,api=1,filters=0,usedby=[],using=[],options=[handle-repl-async-load]\r\n\
-            module:name=search,ver=1,api=1,filters=0,usedby=[],using=[note],options=[handle-repl-async-load|handle-io-errors]\r\n\
-            # search_index_stats\r\nsearch_number_of_indexes:2\r\n";
+            module:name=search,ver=66049,api=1,filters=0,usedby=[],using=[note],options=[handle-repl-async-load|handle-io-errors]\r\n\
+            # search_index_stats\r\nsearch_number_of_indexes:2\r\nsearch_background_indexing_status:IN_PROGRESS\r\n";
         let modules = Info::parse(text).unwrap().modules();
         let declared: Vec<_> = modules
             .options
@@ -48,7 +55,10 @@ mod tests {
             .map(|(n, o)| (n.as_str(), o.handles_io_errors, o.handles_async_load))
             .collect();
         assert_eq!(declared, [("note", true, false), ("search", true, true)]);
-        assert_eq!(modules.search_indexes, 2);
+        assert_eq!(
+            (modules.search_indexes, modules.is_indexing, modules.search_version),
+            (2, true, 0x01_02_01)
+        );
         assert_eq!(Info::parse("# Modules\r\n").unwrap().modules(), LoadedModules::default());
     }
 }

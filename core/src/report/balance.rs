@@ -9,7 +9,7 @@ use crate::api::balance::{BalanceStatus, PlannedFor};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::Shard;
 use crate::model::balance::{
-    BalanceRecord, Layout, LayoutPurpose, LoadFacts, covers_all_slots_once, part_of,
+    BalanceRecord, Layout, LayoutPurpose, LoadFacts, Measure, covers_all_slots_once, part_of,
 };
 use crate::model::event::EventNote;
 use crate::plan::algorithms::load_balance::{
@@ -86,22 +86,18 @@ pub(super) fn unbalanced(
     let excess = format!("Shard {shard} has more {} than spec.balance tolerates", facts.settings.by);
     let (reason, rest) = match remedy {
         Remedy::HotSlot => {
+            let text = |slot| hot_slot_text(facts.settings.by, slot);
             // Of slots with a similar load, the one that was named stays so.
-            let named = |slot: &u16| before.is_some_and(|c| c.message.ends_with(&hot_slot_text(*slot)));
+            let named = |slot: &u16| before.is_some_and(|c| c.message.ends_with(&text(*slot)));
             let slots = hottest_slots(facts, shard);
-            (HOT_SLOT, hot_slot_text(slots.iter().copied().find(named).or(slots.first().copied())?))
+            (HOT_SLOT, text(slots.iter().copied().find(named).or(slots.first().copied())?))
         }
         Remedy::NoRoom => (
             NO_ROOM,
             ", and the other shards have no room for its slots; raise the memory limits, or add shards"
                 .to_owned(),
         ),
-        Remedy::Round(_) if facts.settings.is_automatic => (
-            "Waiting",
-            "; a round starts when the cluster has no other work, and twelve windows have passed since \
-             status.balance.reachedAt"
-                .to_owned(),
-        ),
+        Remedy::Round(_) if facts.settings.is_automatic => ("Waiting", next_round_text(health, facts)),
         Remedy::Round(_) => (REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned()),
     };
     Some((reason.to_owned(), excess + &rest))
@@ -125,11 +121,20 @@ fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
     loads.into_iter().filter(|(_, load)| *load >= least).map(|(shard, _)| shard).filter(is_above).collect()
 }
 
-fn hot_slot_text(slot: u16) -> String {
+fn hot_slot_text(by: Measure, slot: u16) -> String {
+    let excess = by.excess_of_slot();
     format!(
-        ", and no move helps, because slot {slot} is too hot or too large; spread its keys over more names or hash \
-         tags, or give the nodes more resources"
+        ", and no move helps, because slot {slot} is {excess}; list its keys with CLUSTER GETKEYSINSLOT {slot} 10, and \
+         spread them over more names or hash tags, or give the nodes more resources"
     )
+}
+
+fn next_round_text(health: &Health<'_, '_>, facts: &LoadFacts) -> String {
+    let text = "; a round starts when the cluster has no other work";
+    match newest_record(health).and_then(|record| record.reached_at) {
+        Some(at) => format!("{text}, but not before {}", at.plus_ms(facts.settings.pause_ms()).time_of_day()),
+        None => text.to_owned(),
+    }
 }
 
 /// Returns the slots of a shard with at least half the load of its hottest one, that one first.

@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use super::types::{Problem, short_list};
 use crate::api::{State, StatusReason, ValkeyClusterStatus};
 use crate::model::{NodeStep, Outcome, Snapshot, Step, StepResult, Target, acl};
+use crate::view::ClusterView;
 
 /// Returns the warnings of a pass.
 pub(super) fn undone_changes(
-    s: &Snapshot,
+    v: &ClusterView<'_>,
     status: &ValkeyClusterStatus,
     done: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Problem> {
     let steps = || done.iter().filter(|result| result.outcome == Outcome::Done).map(|d| &d.proposal.step);
-    let mut all = removed_passwords(s, steps());
+    let mut all = removed_passwords(v.snapshot, steps());
     all.extend(steps().filter_map(restored_slots));
-    all.extend(previous.and_then(|previous| moved_slots(s, status, previous)));
+    all.extend(previous.and_then(|previous| moved_slots(v, status, previous)));
     all
 }
 
@@ -65,26 +66,36 @@ fn restored_slots(step: &Step) -> Option<Problem> {
     Some(Problem::new(StatusReason::SlotsRestored, message))
 }
 
-/// Returns a warning if slots have to move in a cluster that was Ready and has the same spec.
+/// Returns a warning if slots have left their shard in a cluster that was Ready and has the same spec,
+/// and have to move back.
 fn moved_slots(
-    s: &Snapshot,
+    v: &ClusterView<'_>,
     status: &ValkeyClusterStatus,
     previous: &ValkeyClusterStatus,
 ) -> Option<Problem> {
     let was_settled =
         previous.state == Some(State::Ready) && previous.observed_generation == status.observed_generation;
     let is_planned = status.balance.as_ref().is_some_and(|record| record.reached_at.is_none());
-    let key = &s.desired.key;
+    let moves_back = status.waiting.iter().any(|step| step.reason == "MovingSlots");
+    if !was_settled || is_planned || !moves_back || !have_slots_changed_shards(v) {
+        return None;
+    }
+    let key = &v.snapshot.desired.key;
     let repair =
         if status.balance.is_some() { "return to status.balance.layout" } else { "are spread evenly again" };
-    (was_settled && !is_planned && status.waiting.iter().any(|step| step.reason == "MovingSlots")).then(
-        || {
-            let message = format!(
-                "Slots were moved by hand, and {repair}; to keep another layout, first run: kubectl valkey \
-             pause {} -n {}",
-                key.name, key.namespace
-            );
-            Problem::new(StatusReason::SlotsMovedByHand, message)
-        },
-    )
+    let message = format!(
+        "Slots were moved by hand, and {repair}; to keep another layout, first run: kubectl valkey pause {} -n {}",
+        key.name, key.namespace
+    );
+    Some(Problem::new(StatusReason::SlotsMovedByHand, message))
+}
+
+/// Whether a node itself reports a slot migration, or slots that the status lists for another shard.
+/// A wait alone proves nothing: the plan also waits while primaries are silent.
+fn have_slots_changed_shards(v: &ClusterView<'_>) -> bool {
+    let listed = &v.snapshot.recorded.slots;
+    v.responding().any(|(member, node)| {
+        let mut others = listed.iter().filter(|(shard, _)| **shard != member.pod.shard);
+        node.is_moving_slots() || others.any(|(_, slots)| slots.overlaps(node.slots()))
+    })
 }

@@ -208,11 +208,18 @@ fn capitalize_first(text: &str) -> String {
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
+/// How many problems the condition `Degraded` names.
+const NAMED_PROBLEMS: usize = 3;
+
 fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let worst = health.problems.first()?;
-    let more: Vec<&str> = health.problems.iter().skip(1).take(2).map(|t| t.message.as_str()).collect();
-    let message = [&[worst.message.as_str()][..], &more].concat().join("; ");
-    Some(draft_condition("Degraded", true, worst.reason.as_str(), message))
+    let mut messages: Vec<&str> = Vec::new();
+    for problem in &health.problems {
+        if messages.len() < NAMED_PROBLEMS && !messages.contains(&problem.message.as_str()) {
+            messages.push(&problem.message);
+        }
+    }
+    Some(draft_condition("Degraded", true, worst.reason.as_str(), messages.join("; ")))
 }
 
 fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {

@@ -16,18 +16,20 @@ use crate::model::{
     ApiStep, NodeStep, Object, Outcome, PodName, PodRef, Proposal, Reason, Snapshot, Step, StepFailure,
     StepResult, Target, TlsMode,
 };
+use crate::view::ClusterView;
 
 /// Maximum length of a list in a note, in bytes, so that the whole note fits into an event.
 const LISTED: usize = 900;
 
 /// Returns the events of a pass, in the order in which things happened.
 pub(super) fn pass_events(
-    s: &Snapshot,
+    v: &ClusterView<'_>,
     status: &ValkeyClusterStatus,
     done: &[StepResult],
     losses: &[Loss],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<EventNote> {
+    let s = v.snapshot;
     let mut all = step_events(done, previous);
     all.extend(formation_events(done, previous));
     all.extend(
@@ -35,7 +37,7 @@ pub(super) fn pass_events(
     );
     all.extend(done.iter().filter_map(failure_event));
     all.extend(
-        by_hand::undone_changes(s, status, done, previous)
+        by_hand::undone_changes(v, status, done, previous)
             .into_iter()
             .map(|p| warning_event(&p.reason, p.message)),
     );

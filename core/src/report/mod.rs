@@ -101,7 +101,7 @@ pub fn report(
         topology: topology::cluster_topology(&health, previous),
         conditions,
     };
-    let mut events = events::pass_events(snapshot, &status, done, &losses, previous);
+    let mut events = events::pass_events(health.view, &status, done, &losses, previous);
     events.extend(balance::round_event(&health, &status, previous));
     events.extend(verification::verification_event(&status, previous));
     events.extend(journal::journal_event(&status, previous));

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use crate::model::Desired;
-use crate::model::modules::{SEARCH, USE_COORDINATOR, uses_coordinator};
+use crate::model::modules::{BUNDLE, SEARCH, USE_COORDINATOR, uses_coordinator};
 use crate::view::ClusterView;
 
 /// Returns a message if the image is the bundle, whose entry point would have loaded its modules.
 pub(super) fn modules_not_loaded(desired: &Desired) -> Option<String> {
     let name = desired.template.image.rsplit('/').next()?.split([':', '@']).next()?;
-    (name == "valkey-bundle" && desired.template.modules.is_empty()).then(|| {
+    (name == BUNDLE && desired.template.modules.is_empty()).then(|| {
         "The image valkey-bundle runs without its modules; list those that you need in spec.modules, such as \
          {path: /usr/lib/valkey/libjson.so}"
             .to_owned()

@@ -13,6 +13,8 @@ const FAILING_MS: i64 = 15_000;
 const USUAL_S: i64 = 60;
 /// The same for stages that wait for a kubelet or for DNS caches, which take up to two minutes.
 const SLOW_S: i64 = 180;
+/// The same while a node fills its search indexes, which does not depend on the size of the data alone.
+const INDEXING_S: i64 = 3600;
 /// Slowest copy of data that counts as normal, in bytes per second: a twentieth of what small
 /// values reach on two cores.
 const SLOWEST_COPY: u64 = 2_000_000;
@@ -47,7 +49,9 @@ fn patience_s(health: &Health<'_, '_>) -> i64 {
     let v = health.view;
     let largest = v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
     let copy_s = i64::try_from(largest.unwrap_or(0) / SLOWEST_COPY).unwrap_or(i64::MAX);
+    let is_indexing = v.responding().any(|(_, node)| node.modules.is_indexing);
     let of_stage = |stage| match stage {
+        Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_S,
         Stage::Syncing | Stage::MovingSlots => copy_s.saturating_add(2 * USUAL_S),
         Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_S,
         // Its Pod has time limits of its own, and an import waits for its cut-over.
@@ -115,14 +119,14 @@ fn stage_advice(stage: Stage) -> &'static str {
             "check that the Pods reach each other on port 6379; delete the Pod of a replica that stays behind"
         }
         Stage::AssigningSlots | Stage::MovingSlots | Stage::DroppingKeys => {
-            "undo changes of slots that were made by hand, and check that the Pods reach each other on port 6379"
+            "check that the Pods reach each other on port 6379, and that no other tool moves slots"
         }
         Stage::LoadingCertificates | Stage::SwitchingTls => {
             "check that the kubelets update the Secret in the Pods"
         }
         Stage::RemovingPods => "check the workers and the finalizers of the terminating Pods",
         Stage::SwitchingEndpoints => {
-            "check that the host names of the Pods resolve, and read the events of the Services"
+            "read the events of the Services: a load balancer gets no address without a controller for its class"
         }
         Stage::Restoring => "read the log of the Pod that loads the data",
     }

@@ -8,6 +8,7 @@ pub mod endpoint_slices;
 pub mod exposure;
 pub mod labels;
 pub mod metadata;
+pub mod needs;
 pub mod network_policy;
 pub mod node_services;
 pub mod objects;

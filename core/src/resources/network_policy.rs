@@ -1,7 +1,10 @@
 //! Allowed connections of the Pods of a cluster, for networks that enforce them. Pure.
 //!
-//! - Client port: open to all clients, or to those that the spec lists. Members of the cluster, its
-//!   backups and restores, and the operator may always connect.
+//! - Client port: open to the clients of the spec, or else to those of the operator's default, or
+//!   else to all. Members of the cluster, its backups and restores, and the operator may always
+//!   connect.
+//! - Metrics port: only with a sidecar. It is open to all, or to the clients if the operator has a
+//!   default for them: policies add up, so a rule for all would undo a default-deny policy.
 //! - Cluster bus port: open only to members of the cluster, because a single `MEET` message merges
 //!   two clusters.
 //! - Port of the search module: open only to members, and only with modules. It has no login.
@@ -21,7 +24,7 @@ use super::labels::{
     CLUSTER_UID, TRANSFER_OF, common_name, deployment_selector, object_metadata, operator_selector, owned_by,
     transfer_policy_name,
 };
-use super::pod::sidecars::METRICS_PORT;
+use super::pod::sidecars::{METRICS_PORT, sidecar_containers};
 use super::pod::transfer::STATUS_PORT;
 use super::valkey_conf::{BUS_PORT, CLIENT_PORT};
 use crate::model::Desired;
@@ -38,10 +41,13 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     let mut ingress = vec![
         ingress_rule(CLIENT_PORT, clients.clone()),
         // Nodes listen on this port only while the cluster is switched to TLS or back.
-        ingress_rule(i32::from(SEPARATE_TLS_PORT), clients),
+        ingress_rule(i32::from(SEPARATE_TLS_PORT), clients.clone()),
         ingress_rule(BUS_PORT, members()),
-        ingress_rule(METRICS_PORT, None),
     ];
+    if !sidecar_containers(desired).is_empty() {
+        let scrapers = if desired.network_defaults.is_some() { clients } else { None };
+        ingress.push(ingress_rule(METRICS_PORT, scrapers));
+    }
     let mut ports = vec![CLIENT_PORT, i32::from(SEPARATE_TLS_PORT), BUS_PORT];
     if !desired.template.modules.is_empty() {
         ingress.push(ingress_rule(COORDINATOR_PORT, members()));
@@ -51,13 +57,17 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     policy(desired, common_name(&desired.key.name), CLUSTER_UID, ingress, egress)
 }
 
-/// Returns the policy of the Pods of backups and restores, if the spec has rules for egress.
+/// Returns the policy of the Pods of backups and restores, if the spec has rules for egress or the
+/// platform denies ingress by default. The operator reads their progress.
 pub fn build_transfer_policy(desired: &Desired) -> Option<NetworkPolicy> {
     let ports = [CLIENT_PORT, i32::from(SEPARATE_TLS_PORT)];
-    let egress = egress_rules(desired, &ports, &desired.egress.as_ref()?.transfers);
+    let egress = desired.egress.as_ref().map(|more| egress_rules(desired, &ports, &more.transfers));
+    if egress.is_none() && !(desired.network_defaults.is_some() && has_transfers(desired)) {
+        return None;
+    }
     // An operator outside of Kubernetes is one of the clients.
     let ingress = vec![ingress_rule(i32::from(STATUS_PORT), client_peers(desired))];
-    Some(policy(desired, transfer_policy_name(&desired.key.name), TRANSFER_OF, ingress, Some(egress)))
+    Some(policy(desired, transfer_policy_name(&desired.key.name), TRANSFER_OF, ingress, egress))
 }
 
 /// Returns a policy for the Pods that have the UID of the cluster in this label.
@@ -83,15 +93,30 @@ fn policy(
     }
 }
 
+fn has_transfers(desired: &Desired) -> bool {
+    desired.backup.is_some() || desired.restore.is_some()
+}
+
 /// Returns who may connect as a client; `None` if all may.
 fn client_peers(desired: &Desired) -> Option<Vec<NetworkPolicyPeer>> {
+    let named = match (desired.allowed_clients.as_slice(), &desired.network_defaults) {
+        ([], None) => return None,
+        ([], Some(defaults)) => &defaults.clients,
+        (named, _) => named,
+    };
     let members = [own_pods(desired, CLUSTER_UID)];
-    let transfers =
-        (desired.backup.is_some() || desired.restore.is_some()).then(|| own_pods(desired, TRANSFER_OF));
-    match desired.allowed_clients.as_slice() {
-        [] => None,
-        named => Some([&members, operator_peers().as_slice(), transfers.as_slice(), named].concat()),
-    }
+    let transfers = has_transfers(desired).then(|| own_pods(desired, TRANSFER_OF));
+    Some([&members, operator_peers(desired).as_slice(), transfers.as_slice(), named].concat())
+}
+
+/// Whether the operator adds this peer by itself, so that it admits no application.
+pub fn is_own_peer(peer: &NetworkPolicyPeer) -> bool {
+    let labels = peer.pod_selector.as_ref().and_then(|selector| selector.match_labels.as_ref());
+    labels.is_some_and(|labels| {
+        labels.contains_key(CLUSTER_UID)
+            || labels.contains_key(TRANSFER_OF)
+            || [operator_selector(), deployment_selector()].contains(labels)
+    })
 }
 
 /// Returns the rules for these ports of the members and for the DNS, followed by those of the spec.
@@ -104,7 +129,7 @@ fn egress_rules(
     let members =
         rule(own_pods(desired, CLUSTER_UID), ports.iter().map(|port| policy_port("TCP", *port)).collect());
     let dns = DNS.map(|(namespace, port)| {
-        let peer = policy_peer(Some(label_selector([("kubernetes.io/metadata.name", namespace)])), None);
+        let peer = policy_peer(Some(namespace_selector(namespace)), None);
         rule(peer, vec![policy_port("UDP", port), policy_port("TCP", port)])
     });
     [&[members], dns.as_slice(), more].concat()
@@ -115,14 +140,22 @@ fn own_pods(desired: &Desired, label: &str) -> NetworkPolicyPeer {
     policy_peer(None, Some(label_selector([(label, desired.key.uid.as_str())])))
 }
 
-/// Returns the operator's Pods as peers, in any namespace. Pods of earlier versions have only the
-/// labels that their Deployment selects. Any other Pod can use the same labels, but that opens only
-/// the client port, which requires a password.
-fn operator_peers() -> [NetworkPolicyPeer; 2] {
+/// Returns the operator's Pods as peers. Pods of earlier versions have only the labels that their
+/// Deployment selects. Any other Pod can use the same labels, so a platform with defaults admits them
+/// only in the operator's namespace.
+fn operator_peers(desired: &Desired) -> [NetworkPolicyPeer; 2] {
+    let namespaces = match &desired.network_defaults {
+        Some(defaults) => namespace_selector(&defaults.operator_namespace),
+        None => LabelSelector::default(),
+    };
     [operator_selector(), deployment_selector()].map(|labels| {
         let pods = LabelSelector { match_labels: Some(labels), match_expressions: None };
-        policy_peer(Some(LabelSelector::default()), Some(pods))
+        policy_peer(Some(namespaces.clone()), Some(pods))
     })
+}
+
+fn namespace_selector(name: &str) -> LabelSelector {
+    label_selector([("kubernetes.io/metadata.name", name)])
 }
 
 fn label_selector<const N: usize>(all: [(&str, &str); N]) -> LabelSelector {
@@ -158,7 +191,7 @@ mod tests {
         let deployment = objects.iter().find(|object| object["kind"] == "Deployment").unwrap();
         let template = deployment["spec"]["template"]["metadata"]["labels"].as_object().unwrap();
         let mut selected = Vec::new();
-        for peer in operator_peers() {
+        for peer in operator_peers(&Desired::default()) {
             assert_eq!(peer.namespace_selector, Some(LabelSelector::default()), "in any namespace");
             let labels = peer.pod_selector.unwrap().match_labels.unwrap();
             assert!(labels.iter().all(|(key, value)| template[key] == *value), "{labels:?}");

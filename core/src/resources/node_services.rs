@@ -2,6 +2,7 @@
 //! Pure.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -15,10 +16,12 @@ use super::metadata;
 use crate::model::addresses::{Holder, Route};
 use crate::model::external::{External, KnownAddress, PresentService, ServiceKind, ServiceTarget};
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
-use crate::model::{Desired, Metadata, NodeId};
+use crate::model::{Desired, Metadata, NodeId, Shard};
 
-/// Annotation from which external-dns makes a DNS record for a load balancer.
-pub const DNS_NAME: &str = "external-dns.alpha.kubernetes.io/hostname";
+/// Annotations from which external-dns makes a DNS record for a load balancer. By default it reads
+/// only the first one from version 0.22 on, and only the second one before (its pull request 6424).
+const DNS_NAMES: [&str; 2] =
+    ["external-dns.kubernetes.io/hostname", "external-dns.alpha.kubernetes.io/hostname"];
 
 /// Name of the client port, in the Pods and in the Services.
 const PORT_NAME: &str = "client";
@@ -50,6 +53,22 @@ pub fn outside_name(cluster: &str, target: ServiceTarget, domain: &str) -> Strin
             format!("{}.{domain}", service_name(cluster, target))
         }
     }
+}
+
+/// Returns the indexes of the copies of a shard and of one replacement.
+pub(crate) fn usual_indexes(desired: &Desired) -> RangeInclusive<u16> {
+    0..=desired.replicas.saturating_add(1)
+}
+
+/// Returns the Services of this type that exist for these shards, whichever Pods they have.
+pub(crate) fn usual_targets(
+    desired: &Desired,
+    shards: impl IntoIterator<Item = Shard>,
+    kind: ServiceKind,
+) -> impl Iterator<Item = ServiceTarget> {
+    let of_shard = |shard| usual_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
+    let first_contact = kind.is_outside().then_some(ServiceTarget::AnyMember);
+    shards.into_iter().flat_map(of_shard).chain(first_contact)
 }
 
 /// Returns a Service. `publish_all` is as for the Service for clients.
@@ -156,7 +175,8 @@ fn annotations(
 ) -> BTreeMap<String, String> {
     let mut all = external.service_annotations.clone();
     if is_balanced {
-        all.insert(DNS_NAME.to_owned(), outside_name(&desired.key.name, target, &external.domain));
+        let name = outside_name(&desired.key.name, target, &external.domain);
+        all.extend(DNS_NAMES.map(|key| (key.to_owned(), name.clone())));
     }
     all
 }
@@ -219,7 +239,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::Shard;
     use crate::model::external::ExternalMode;
 
     const MEMBER: ServiceTarget = ServiceTarget::Member(Shard(1), 2);
@@ -280,7 +299,9 @@ mod tests {
     fn what_is_removed_from_the_spec_makes_a_service_outdated() {
         let live = build_node_service(&balanced(), MEMBER, (ServiceKind::LoadBalancer, None), false);
         assert_eq!(live.spec.as_ref().unwrap().load_balancer_class.as_deref(), Some("example.com/internal"));
-        assert_eq!(live.metadata.annotations.as_ref().unwrap()[DNS_NAME], "valkey-c-1-2.example.com");
+        for key in ["external-dns.kubernetes.io/hostname", "external-dns.alpha.kubernetes.io/hostname"] {
+            assert_eq!(live.metadata.annotations.as_ref().unwrap()[key], "valkey-c-1-2.example.com");
+        }
         let is_current_after = |change: fn(&mut External)| {
             let mut desired = balanced();
             change(desired.access.external.as_mut().unwrap());

@@ -4,7 +4,8 @@ metadata:
   annotations:
     example.com/scheme: internal
     external-dns.alpha.kubernetes.io/hostname: valkey-c-1-2.valkey.example.com
-    valkey.io/given: "{\"annotations\":{\"example.com/scheme\":\"internal\",\"external-dns.alpha.kubernetes.io/hostname\":\"valkey-c-1-2.valkey.example.com\"},\"labels\":{}}"
+    external-dns.kubernetes.io/hostname: valkey-c-1-2.valkey.example.com
+    valkey.io/given: "{\"annotations\":{\"example.com/scheme\":\"internal\",\"external-dns.alpha.kubernetes.io/hostname\":\"valkey-c-1-2.valkey.example.com\",\"external-dns.kubernetes.io/hostname\":\"valkey-c-1-2.valkey.example.com\"},\"labels\":{}}"
   labels:
     app.kubernetes.io/component: node-service
     app.kubernetes.io/instance: c
@@ -44,7 +45,8 @@ metadata:
   annotations:
     example.com/scheme: internal
     external-dns.alpha.kubernetes.io/hostname: valkey-c.valkey.example.com
-    valkey.io/given: "{\"annotations\":{\"example.com/scheme\":\"internal\",\"external-dns.alpha.kubernetes.io/hostname\":\"valkey-c.valkey.example.com\"},\"labels\":{}}"
+    external-dns.kubernetes.io/hostname: valkey-c.valkey.example.com
+    valkey.io/given: "{\"annotations\":{\"example.com/scheme\":\"internal\",\"external-dns.alpha.kubernetes.io/hostname\":\"valkey-c.valkey.example.com\",\"external-dns.kubernetes.io/hostname\":\"valkey-c.valkey.example.com\"},\"labels\":{}}"
   labels:
     app.kubernetes.io/component: external
     app.kubernetes.io/instance: c

@@ -63,7 +63,7 @@ fn each_imbalance_has_its_reason_and_leaves_the_cluster_ready() {
         ),
         (&[TENANTS, FULL, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
         (&["balance mode=Report", TENANTS], "ReportOnly", "set spec.balance.mode to Automatic"),
-        (&[TENANTS, paused], "Waiting", "twelve windows"),
+        (&[TENANTS, paused], "Waiting", "no other work, but not before "),
     ];
     for (lines, reason, words) in cases {
         let mut c = cluster(lines);
@@ -288,4 +288,32 @@ fn nothing_stays_after_the_field_is_removed() {
     ]);
     assert!(c.status.balance.is_none());
     assert!(said(&c.snapshot, None).load.is_none());
+}
+
+/// Returns a cluster whose slots have reached the layout of a round.
+fn after_a_round() -> Passes {
+    let layout = "layout Load 0-199,201-299,301-5460 300,5461-10921 200,10922-16383 reached=1000";
+    let mut c = cluster(&[&[EVEN, layout][..], &MOVED].concat());
+    c.pass();
+    assert!(c.is_ready(), "{:?}", c.status);
+    c
+}
+
+#[test]
+fn silent_primaries_keep_their_slots_and_are_no_move_by_hand() {
+    let mut c = after_a_round();
+    c.change(&["node 0-0 silent=Timeout", "node 1-0 silent=Timeout"]);
+    let owners = said(&c.snapshot, Some(&c.status)).load.unwrap().owners;
+    assert_eq!(owners.values().map(ToString::to_string).collect::<Vec<_>>(), ROUND);
+    c.pass();
+    assert_eq!(c.count_events("SlotsMovedByHand"), 0);
+    assert!(c.status.waiting.iter().all(|step| step.reason != "MovingSlots"), "{:?}", c.status.waiting);
+}
+
+#[test]
+fn slots_on_another_shard_are_a_move_by_hand() {
+    let mut c = after_a_round();
+    c.change(&["node 0-0 primary=0-199,201-5460", "node 1-0 primary=5461-10921 known"]);
+    c.pass();
+    assert_eq!(c.count_events("SlotsMovedByHand"), 1);
 }

@@ -47,3 +47,16 @@ fn a_module_that_works_only_in_part_is_named() {
     assert!(limit(with_module("search", true, &[])).unwrap().contains("add --use-coordinator"));
     assert_eq!(limit(with_module("search", true, &["--use-coordinator"])), None);
 }
+
+#[test]
+fn the_search_module_with_a_deadlock_is_a_known_fault() {
+    let warns = |version: u32| {
+        let mut s = with_module("search", true, &["--use-coordinator"]);
+        change(&mut s, 0, 0, |n| n.modules.search_version = version);
+        let conditions = said(&s, Some(&healthy())).status.conditions;
+        conditions
+            .iter()
+            .any(|c| c.type_ == "KnownFault" && c.message.contains("valkey-search 1.2.1 can hang"))
+    };
+    assert_eq!([0x01_02_01, 0x01_03_00, 10_000].map(warns), [true, false, false]);
+}

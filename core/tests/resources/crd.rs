@@ -35,7 +35,7 @@ fn documents(path: &Path) -> (String, Vec<Value>) {
     (text, documents)
 }
 
-fn refusals(object: &Value) -> Vec<String> {
+pub(crate) fn refusals(object: &Value) -> Vec<String> {
     refusals_of_change(None, object)
 }
 

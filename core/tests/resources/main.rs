@@ -11,8 +11,10 @@
 mod crd;
 mod default_exporter;
 mod endpoint_slices;
+mod impossible_values;
 mod karpenter;
 mod modules;
+mod needs;
 mod pre_stop;
 mod rendered_objects;
 mod security;

@@ -39,6 +39,7 @@ fn minimal() -> Desired {
         users: BTreeMap::new(),
         rotation: None,
         allowed_clients: Vec::new(),
+        network_defaults: None,
         ..Desired::default()
     }
 }

@@ -8,10 +8,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{self, ValkeyCluster};
-use valkey_cluster_core::model::{Desired, Shard};
+use valkey_cluster_core::model::{Desired, NetworkDefaults, Shard};
 use valkey_cluster_core::resources::{self, PodPlan, labels};
 
-fn desired(spec: &Value) -> Desired {
+pub(crate) fn desired(spec: &Value) -> Desired {
     let object = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "name": "c", "namespace": "ns", "uid": "uid-1" }, "spec": spec });
     let cr: ValkeyCluster = serde_json::from_value(object).unwrap();
@@ -153,7 +153,7 @@ fn the_bus_is_for_members_alone_and_clients_are_those_that_the_spec_names() {
         ("operator", &OPERATOR, 16379, false, false),
         ("application", &APPLICATION, 6379, true, true),
         ("application", &APPLICATION, 16379, false, false),
-        ("application", &APPLICATION, 9121, true, true),
+        ("application", &APPLICATION, 9121, false, false),
         ("application", &APPLICATION, 22, false, false),
         ("namesake", &NAMESAKE, 6379, true, false),
         ("namesake", &NAMESAKE, 6380, true, false),
@@ -166,6 +166,34 @@ fn the_bus_is_for_members_alone_and_clients_are_those_that_the_spec_names() {
     let member = resources::build_pod(&desired(&json!({ "shards": 3 })), &"r".into(), &first_member());
     let selects = open.spec.unwrap().pod_selector.unwrap();
     assert!(matches(&selects, &member.metadata.labels.unwrap()), "the policy covers the members");
+}
+
+#[test]
+fn the_defaults_of_a_platform_leave_its_default_deny_policy_in_force() {
+    let spec = json!({ "shards": 1, "exporter": { "enabled": true },
+        "backup": { "storage": { "persistentVolumeClaim": { "claimName": "a" } } } });
+    let without = desired(&spec);
+    assert!(lets_in(&resources::build_network_policy(&without), &APPLICATION, 9121));
+    assert_eq!(resources::build_transfer_policy(&without), None);
+
+    let defaults = NetworkDefaults { clients: Vec::new(), operator_namespace: OPERATOR.namespace.to_owned() };
+    let mut with = Desired { network_defaults: Some(defaults), ..without };
+    let (members, transfers) =
+        (resources::build_network_policy(&with), resources::build_transfer_policy(&with).unwrap());
+    let impostor = From { pod_labels: OPERATOR.pod_labels, ..APPLICATION };
+    for (policy, port) in [(&members, 6379), (&members, 6380), (&members, 9121), (&transfers, 8080)] {
+        let admitted = [&MEMBER, &OPERATOR, &APPLICATION, &impostor].map(|from| lets_in(policy, from, port));
+        assert_eq!(admitted, [true, true, false, false], "port {port}");
+    }
+
+    let shop = json!([{ "namespaceSelector": { "matchLabels": { "team": "shop" } } }]);
+    with.network_defaults.as_mut().unwrap().clients = serde_json::from_value(shop).unwrap();
+    assert!(lets_in(&resources::build_network_policy(&with), &APPLICATION, 6379));
+    with.allowed_clients = serde_json::from_value(json!([{ "podSelector": {} }])).unwrap();
+    assert!(
+        !lets_in(&resources::build_network_policy(&with), &APPLICATION, 6379),
+        "the spec replaces the default"
+    );
 }
 
 #[test]

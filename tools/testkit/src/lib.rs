@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 
 pub mod cases;
 pub mod defaults;
+pub mod every_field;
 pub mod golden;
 pub mod large_cluster;
 pub mod moving_slots;

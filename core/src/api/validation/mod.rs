@@ -3,13 +3,15 @@
 //! Pure: CEL rules as data. The API server evaluates them, so an invalid spec never reaches the
 //! operator.
 
+mod names;
 mod rule;
+mod schedule;
 mod transfers;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 pub use self::rule::{MIN_MEMORY, Placed};
-use self::rule::{SPEC, memory_expressions, rule_at};
+use self::rule::{SPEC, memory_expressions, request_within_limit, rule_at};
 use super::config_keys::{MANAGED, ManagedClass};
 use super::{MAX_NAME, external, failover, modules, pod_template, unsupported_fields, users};
 
@@ -42,7 +44,8 @@ pub fn all() -> Vec<Placed> {
     rules.extend([acl_user_names(), acl_user_permissions(), acl_user_fields(), acl_user_databases()]);
     rules.extend([replicas_once(), users_once()]);
     rules.extend(AMOUNTS.iter().map(|(id, path)| quantities_rule(id, path)));
-    rules.extend([least_memory(), requests_within_limits()]);
+    rules.extend([least_memory(), requests_within_limits(), cpu_within_limit(), exporter_resources()]);
+    rules.extend(names::all());
     rules.extend(transfers::all());
     rules.extend(external_rules());
     rules
@@ -86,8 +89,8 @@ fn image_reference() -> Placed {
     rule_at(
         "image",
         IMAGE,
-        r"self.matches('^[^\\s]+$')",
-        "image must be one image reference without spaces, such as docker.io/valkey/valkey:9.1",
+        r"self.matches('^[^\\s]+$') && !self.contains('://')",
+        "image must be one image reference without spaces and without https://, such as docker.io/valkey/valkey:9.1",
     )
 }
 
@@ -100,10 +103,10 @@ fn max_disrupted() -> Placed {
     )
 }
 
-/// Returns the rule that a text is a DNS domain.
+/// Returns the rule that a text is a DNS domain. Its last label is no number, unlike that of an address.
 fn domain_rule() -> String {
     let label = "[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?";
-    format!("self.matches('^{label}([.]{label})*$')")
+    format!("self.matches('^{label}([.]{label})*$') && !self.matches('(^|[.])[0-9]+$')")
 }
 
 fn external_rules() -> [Placed; 10] {
@@ -190,14 +193,17 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
             message_expression: Some(format!("self.filter(k, {ours})[0] + \" {says_why}\"")),
             ..Default::default()
         };
-        let named = rule_at(
-            &format!("{id}-names"),
-            path,
-            "self.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))",
-            "keys of labels and annotations are letters, digits, '-', '_' and '.', at most 63, after a prefix such as example.com/ if you like",
-        );
-        [Placed { id: format!("{id}-reserved"), path, rule: reserved }, named]
+        [Placed { id: format!("{id}-reserved"), path, rule: reserved }, metadata_keys(id, path)]
     })
+}
+
+fn metadata_keys(id: &str, path: &'static [&'static str]) -> Placed {
+    rule_at(
+        &format!("{id}-names"),
+        path,
+        "self.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))",
+        "keys of labels and annotations are letters, digits, '-', '_' and '.', at most 63, after a prefix such as example.com/ if you like",
+    )
 }
 
 fn own_containers_fixed_fields() -> Placed {
@@ -414,13 +420,32 @@ fn least_memory() -> Placed {
     )
 }
 
+fn cpu_within_limit() -> Placed {
+    rule_at(
+        "cpu-within-limit",
+        RESOURCES,
+        &request_within_limit("cpu"),
+        "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit",
+    )
+}
+
+/// The bound is only against a wrong suffix, because the image of the exporter can be any.
+fn exporter_resources() -> Placed {
+    let (is_limited, limit) = memory_expressions("limits");
+    let within = ["memory", "cpu"].map(request_within_limit).join(" && ");
+    rule_at(
+        "exporter-resources",
+        &["spec", "exporter", "resources"],
+        &format!("(!({is_limited}) || {limit}.compareTo(quantity('1Mi')) >= 0) && {within}"),
+        "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit",
+    )
+}
+
 fn requests_within_limits() -> Placed {
-    let (limited, limit) = memory_expressions("limits");
-    let (requested, request) = memory_expressions("requests");
     rule_at(
         "requests-within-limits",
         RESOURCES,
-        &format!("!({limited} && {requested}) || {request}.compareTo({limit}) <= 0"),
+        &request_within_limit("memory"),
         "resources: requests.memory must not be above limits.memory; lower the request or raise the limit",
     )
 }

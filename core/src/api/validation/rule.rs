@@ -9,6 +9,12 @@ pub const MIN_MEMORY: &str = "32Mi";
 
 pub(super) const SPEC: &[&str] = &["spec"];
 
+/// Regular expression for the name of a Secret, a claim or a `ServiceAccount`.
+pub(super) const OBJECT_NAME: &str = "[a-z0-9]([-a-z0-9.]*[a-z0-9])?";
+/// Regular expression for a port from 1 to 65535.
+pub(super) const PORT: &str =
+    "0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])";
+
 /// A CEL rule and its place in the schema.
 #[derive(Clone, Debug)]
 pub struct Placed {
@@ -35,5 +41,22 @@ pub(super) fn memory_expressions(field: &str) -> (String, String) {
     (
         format!("has(self.{field}) && 'memory' in self.{field} && isQuantity({value})"),
         format!("quantity({value})"),
+    )
+}
+
+/// Returns the condition that the text at this path is absent, empty, or matches as a whole. The path
+/// begins with a variable, such as `self.s3.bucket`.
+pub(super) fn absent_or_matches(path: &str, pattern: &str) -> String {
+    let ends = path.match_indices('.').map(|(at, _)| at).skip(1).chain([path.len()]);
+    let absent: Vec<String> = ends.filter_map(|end| Some(format!("!has({})", path.get(..end)?))).collect();
+    format!("({} || {path}.matches('^({pattern})?$'))", absent.join(" || "))
+}
+
+/// Returns the condition that the request for this resource is not above its limit.
+pub(super) fn request_within_limit(resource: &str) -> String {
+    let [request, limit] = ["requests", "limits"].map(|field| format!("string(self.{field}['{resource}'])"));
+    format!(
+        "(!has(self.requests) || !has(self.limits) || !('{resource}' in self.requests) || !('{resource}' in self.limits) || \
+         !isQuantity({request}) || !isQuantity({limit}) || quantity({request}).compareTo(quantity({limit})) <= 0)"
     )
 }

@@ -1,6 +1,10 @@
 //! The validation rules of `spec.backup` and `spec.restore`.
 
-use super::rule::{MIN_MEMORY, Placed, SPEC, memory_expressions, rule_at};
+use super::rule::{
+    MIN_MEMORY, OBJECT_NAME, PORT, Placed, SPEC, absent_or_matches, memory_expressions, request_within_limit,
+    rule_at,
+};
+use super::schedule::schedule_values;
 use crate::api::{restore, storage};
 
 type Path = &'static [&'static str];
@@ -10,6 +14,19 @@ const STORAGES: [(&str, Path); 3] = [
     ("backup", &["spec", "backup", "storage"]),
     ("restore", &["spec", "restore", "backup", "storage"]),
     ("rdb", &["spec", "restore", "rdb", "storage"]),
+];
+
+/// The fields of a storage that name an object of Kubernetes.
+const NAMES: [(&str, &str); 9] = [
+    ("s3", "secretName"),
+    ("s3", "caSecretName"),
+    ("gcs", "secretName"),
+    ("gcs", "caSecretName"),
+    ("azure", "secretName"),
+    ("azure", "caSecretName"),
+    ("encryption", "secretName"),
+    ("proxy", "secretName"),
+    ("persistentVolumeClaim", "claimName"),
 ];
 
 /// Resources of the Pods of transfers: id and path.
@@ -24,18 +41,23 @@ pub(super) fn all() -> Vec<Placed> {
 
 /// Returns the rule that a field of an object of the storage matches a pattern, if both are given.
 fn matches(object: &str, field: &str, pattern: &str) -> String {
-    format!(
-        "(!has(self.{object}) || !has(self.{object}.{field}) || self.{object}.{field}.matches('^{pattern}$'))"
-    )
+    absent_or_matches(&format!("self.{object}.{field}"), pattern)
 }
 
-fn storage_rules(id: &str, path: Path) -> [Placed; 10] {
+fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
     let rule = |name: &str, rule: &str, sentence| rule_at(&format!("{id}-{name}"), path, rule, sentence);
-    let (folder, url) = ("[A-Za-z0-9_][-A-Za-z0-9_.]*", r"https?://[^@?#\\s]+");
+    let folder = "[A-Za-z0-9_][-A-Za-z0-9_.]*";
+    let url = &format!(r"https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:{PORT})?(/[^@?#\\s]*)?");
+    let names = NAMES.map(|(object, field)| matches(object, field, OBJECT_NAME));
     let places =
         ["s3", "gcs", "azure", "persistentVolumeClaim"].map(|place| format!("(has(self.{place}) ? 1 : 0)"));
     [
         rule("place", &format!("{} == 1", places.join(" + ")), storage::ONE_PLACE),
+        rule(
+            "object-names",
+            &names.join(" && "),
+            "secretName, caSecretName and claimName are the name of an object in the namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without a namespace",
+        ),
         rule(
             "path",
             &format!("!has(self.path) || self.path.matches('^{folder}(/{folder})*$')"),
@@ -44,7 +66,7 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 10] {
         rule(
             "endpoint",
             &["s3", "gcs", "azure"].map(|place| matches(place, "endpoint", url)).join(" && "),
-            "the endpoint of a storage is a URL without a login, such as https://s3.example; put the access key into a Secret",
+            "the endpoint of a storage is a URL without a login, with a port up to 65535, such as https://s3.example; put the access key into a Secret",
         ),
         rule(
             "bucket",
@@ -87,14 +109,6 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 10] {
 
 fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
     let (is_limited, limit) = memory_expressions("limits");
-    let within_limit = |resource: &str| {
-        let [request, limit] =
-            ["requests", "limits"].map(|field| format!("string(self.{field}['{resource}'])"));
-        format!(
-            "(!has(self.requests) || !has(self.limits) || !('{resource}' in self.requests) || !('{resource}' in self.limits) || \
-             !isQuantity({request}) || !isQuantity({limit}) || quantity({request}).compareTo(quantity({limit})) <= 0)"
-        )
-    };
     [
         rule_at(
             &format!("{id}-least-memory"),
@@ -107,7 +121,7 @@ fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
         rule_at(
             &format!("{id}-requests-within-limits"),
             path,
-            &["memory", "cpu"].map(within_limit).join(" && "),
+            &["memory", "cpu"].map(request_within_limit).join(" && "),
             &format!(
                 "{id}.resources: a request must not be above its limit; lower the request or raise the limit"
             ),
@@ -115,7 +129,7 @@ fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
     ]
 }
 
-fn backup_rules() -> [Placed; 5] {
+fn backup_rules() -> [Placed; 6] {
     let are_names = |list: &str| {
         format!(
             "(!has(self.{list}) || self.{list}.all(n, n.matches('^[0-9]{{8}}T[0-9]{{6}}Z-[-0-9A-Za-z]{{1,8}}$')))"
@@ -130,6 +144,7 @@ fn backup_rules() -> [Placed; 5] {
             r"self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every \\S+|\\s*\\S+(\\s+\\S+){4}\\s*)$')",
             "backup.schedule has five fields in UTC (minute, hour, day, month, weekday), such as \"0 */6 * * *\", or is like @hourly, @daily, @weekly or \"@every 90m\"",
         ),
+        schedule_values(),
         rule_at(
             "backup-identity",
             &["spec", "backup"],
@@ -206,8 +221,8 @@ fn restore_rules() -> [Placed; 7] {
         rule_at(
             "restore-address",
             &["spec", "restore", "server", "address"],
-            "self.matches('^[^@/ ]+:[0-9]{1,5}$')",
-            "restore.server.address is HOST:PORT without a scheme or a login, such as redis-master.old:6379; put the password into a Secret",
+            &format!(r"self.matches('^([-A-Za-z0-9_.]+|[\\[]?[0-9A-Fa-f:.]+[\\]]?):{PORT}$')"),
+            "restore.server.address is one HOST:PORT without a scheme or a login, with a port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret",
         ),
     ]
 }

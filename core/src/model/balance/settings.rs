@@ -28,6 +28,16 @@ impl Measure {
     }
 }
 
+impl Measure {
+    /// Returns what a slot is that alone has more of this than a shard should.
+    pub fn excess_of_slot(self) -> &'static str {
+        match self {
+            Self::Cpu | Self::Traffic => "too hot",
+            Self::Memory => "too large",
+        }
+    }
+}
+
 impl fmt::Display for Measure {
     /// Writes the noun for a sentence.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::import::Follow;
 use super::key_filter::KeyFilter;
-use super::storage::Storage;
+use super::storage::{SecretNeed, SecretUse, Storage, secret_keys};
 use crate::model::ids::Moment;
 
 /// The name that stands for the newest backup.
@@ -145,6 +145,14 @@ impl Work {
         }
     }
 
+    /// Returns the Secrets that its Pod mounts.
+    pub fn secrets(&self) -> Vec<SecretNeed<'_>> {
+        match self {
+            Self::Import(server) => server.secrets(),
+            other => other.storage().map(Storage::secrets).unwrap_or_default(),
+        }
+    }
+
     /// Returns the storage that it uses, if any.
     pub fn storage(&self) -> Option<&Storage> {
         match self {
@@ -249,4 +257,16 @@ pub struct Server {
     /// Which keys are loaded.
     #[serde(default, skip_serializing_if = "KeyFilter::takes_all")]
     pub filter: KeyFilter,
+}
+
+impl Server {
+    fn secrets(&self) -> Vec<SecretNeed<'_>> {
+        let all: [(_, _, &[&[&str]]); 2] = [
+            (&self.secret, SecretUse::Login, &[&["password", "sentinel-password"]]),
+            (&self.ca_secret, SecretUse::Authority, &[&[secret_keys::CA]]),
+        ];
+        all.into_iter()
+            .filter_map(|(name, purpose, keys)| Some(SecretNeed { name: name.as_deref()?, purpose, keys }))
+            .collect()
+    }
 }

@@ -75,15 +75,15 @@ pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, price: &s
     }
     let (pod, namespace) = (&member.pod.name, &v.snapshot.desired.key.namespace);
     format!(
-        "its worker is not lost, so the server may be paused, hang, or be cut off; if that is for good, end it{price}: \
-         kubectl delete pod {pod} -n {namespace}"
+        "its worker is not lost, so first check the network to the Pod, and whether the server is paused or hangs; \
+         only if it cannot come back, end it{price}: kubectl delete pod {pod} -n {namespace}"
     )
 }
 
 /// Returns how a user declares every process on a worker dead.
 pub(crate) fn taint_advice(worker: &WorkerName, price: &str) -> String {
     format!(
-        "if worker {worker} is permanently down, declare it dead{price}: kubectl taint node {worker} \
+        "bring worker {worker} or its network back; only if it is permanently down, declare it dead{price}: kubectl taint node {worker} \
          node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
     )
 }

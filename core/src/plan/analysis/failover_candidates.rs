@@ -19,8 +19,10 @@
 //! Valkey 9.1.2, with a replica that had been attached 0.2 s before).
 //!
 //! Nor is it a candidate while a node that refers clients to host names does not know its name,
-//! while clients cannot reach it at its address, or while it lacks users that the other members have.
+//! while clients cannot reach it at its address, while it lacks users that the other members have, or
+//! while it fills its search indexes.
 
+use super::modules::is_indexing;
 use super::settings::host_names;
 use super::slot_ownership::is_migrating_slots;
 use super::users::admits_clients;
@@ -33,12 +35,12 @@ use crate::view::{ClusterView, Member};
 /// workers with the fewest primaries.
 pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let mut found = last_resort_candidates(v, shard);
-    found.retain(|m| reach::can_take_clients(v, m));
+    found.retain(|m| reach::can_take_clients(v, m) && !is_indexing(m));
     found
 }
 
-/// Returns the same replicas, followed by those that clients cannot reach yet. For a
-/// primary that is about to end, one of them is better than none.
+/// Returns the same replicas, followed by those that clients cannot reach yet, or whose search
+/// indexes are incomplete. For a primary that is about to end, one of them is better than none.
 pub(crate) fn last_resort_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let Some((_, primary)) = v.primary(shard) else { return Vec::new() };
     // A hand-over would cancel a running slot migration, which would have to start again.
@@ -68,6 +70,7 @@ pub(crate) fn electable_replicas<'v, 'a>(
         let load = m.pod.worker.as_ref().map_or(0, |w| v.primaries_on(w));
         (
             !reach::can_take_clients(v, m),
+            is_indexing(m),
             v.replacement_reason(m).is_some(),
             addresses::is_at_spare(v, m),
             load,

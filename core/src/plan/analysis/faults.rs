@@ -11,10 +11,11 @@ pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<String> {
     let versions: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).collect();
     let setting =
         |key: &str| v.responding().filter_map(|(_, node)| node.config.get(key)).max().map(String::as_str);
-    versions
-        .into_iter()
-        .filter_map(|version| known_faults::running_version_warning(version, setting))
-        .collect()
+    let of_valkey =
+        versions.into_iter().filter_map(|version| known_faults::running_version_warning(version, setting));
+    let of_search =
+        v.responding().find_map(|(_, node)| known_faults::search_warning(node.modules.search_version));
+    of_valkey.chain(of_search.map(str::to_owned)).collect()
 }
 
 /// Returns the known faults between the versions that hold data and the version that takes it over.

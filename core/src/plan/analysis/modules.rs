@@ -24,6 +24,18 @@ pub(crate) fn can_all_replicate(v: &ClusterView<'_>, shard: Shard) -> bool {
     nodes.all(|node| !v.lacks_a_module(node) || node.ends_on_write_error())
 }
 
+/// Whether the member is still filling its search indexes. valkey-search 1.0 does that after each full
+/// sync, because it does not save tag and numeric indexes. Queries miss keys meanwhile.
+pub(crate) fn is_indexing(m: &Member<'_>) -> bool {
+    m.node().is_some_and(|node| node.modules.is_indexing)
+}
+
+/// Returns what a hand-over in this shard waits for, if a replica is filling its search indexes.
+pub(crate) fn indexing_wait(v: &ClusterView<'_>, shard: Shard) -> Option<String> {
+    let replica = v.synced_replicas(shard).iter().find(|m| is_indexing(m))?;
+    Some(format!("Waiting until {} has filled its search indexes", replica.pod.name))
+}
+
 /// Whether the target's shard has what the keys of the source need: its modules and, if it is new,
 /// its search indexes. Otherwise the plan gets the reason.
 pub(crate) fn check_target(

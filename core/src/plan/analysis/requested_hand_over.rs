@@ -2,7 +2,7 @@
 
 use crate::model::{HandOverRequest, PodName, Proposal, Reason, Shard};
 use crate::plan::analysis::failover_candidates::{failover_candidates, hand_over_step};
-use crate::plan::analysis::shards;
+use crate::plan::analysis::{modules, shards};
 use crate::view::{ClusterView, Member};
 
 /// The progress of a request.
@@ -55,9 +55,9 @@ pub(crate) fn progress_and_step(v: &ClusterView<'_>) -> Option<(HandOverProgress
     let mut candidates = failover_candidates(v, shard).into_iter();
     let Some(candidate) = candidates.find(|m| to.is_none_or(|to| m.pod.uid == to.pod.uid)) else {
         let replica = to.map_or_else(|| format!("a replica of shard {shard}"), |m| m.pod.name.to_string());
-        return alone(HandOverProgress::Pending(format!(
-            "Waiting until {replica} is in sync and known to all primaries"
-        )));
+        let message = modules::indexing_wait(v, shard)
+            .unwrap_or_else(|| format!("Waiting until {replica} is in sync and known to all primaries"));
+        return alone(HandOverProgress::Pending(message));
     };
     let message =
         format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, candidate.pod.name);

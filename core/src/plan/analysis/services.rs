@@ -1,13 +1,13 @@
 //! The Services of single nodes: which are wanted, and which Pod names they are ready for.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 use super::addresses;
 use super::outside::{self, OutsideNames};
 use crate::model::external::{ServiceKind, ServiceState, ServiceTarget};
-use crate::model::{Desired, Phase, Shard};
+use crate::model::{Phase, Shard};
 use crate::resources::exposure::has_outside_services;
+use crate::resources::node_services::usual_targets;
 use crate::view::ClusterView;
 
 /// How many Services a pass looks up, writes or deletes. A failover must not wait for thousands.
@@ -40,9 +40,7 @@ pub fn wanted_services(v: &ClusterView<'_>) -> Option<WantedServices> {
     let by_name = members().filter(|m| !is_stable || addresses::is_bound_to_name(v, m));
     let by_name = by_name.map(|m| ServiceTarget::Member(m.pod.shard, m.pod.index));
     let in_use = members().filter_map(|m| addresses::best_held(v, m)).map(|address| address.target());
-    let ahead = |shard| usual_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
-    let first_contact = kind.is_outside().then_some(ServiceTarget::AnyMember);
-    let targets = shards.into_iter().flat_map(ahead).chain(by_name).chain(in_use).chain(first_contact);
+    let targets = usual_targets(desired, shards, kind).chain(by_name).chain(in_use);
     Some(WantedServices { kind, targets: targets.collect(), is_frozen })
 }
 
@@ -61,11 +59,6 @@ fn outside_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
     }
     let is_exposed = || has_outside_services(&v.snapshot.kubernetes) || outside::is_in_use(v);
     external.mode.service_kind().filter(|_| is_exposed() || outside::exposure_obstacle(v, external).is_none())
-}
-
-/// Returns the indexes of the copies of a shard and of one replacement.
-pub(crate) fn usual_indexes(desired: &Desired) -> RangeInclusive<u16> {
-    0..=desired.replicas.saturating_add(1)
 }
 
 /// Whether clients from outside reach the nodes through the Services, or a gateway may.

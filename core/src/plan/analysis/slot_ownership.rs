@@ -25,8 +25,8 @@ pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
 
 /// Returns the slots of each shard when all running migrations have ended.
 ///
-/// A shard whose owner does not reply keeps the slots that no other node owns, and the others are
-/// balanced around it. The result is `None` while slots change their owner: the nodes are queried
+/// A shard whose owner does not reply keeps the slots that the status lists for it, and shares those
+/// that nobody is known to own. The others are balanced around it. The result is `None` while slots change their owner: the nodes are queried
 /// one after another, so that their reports do not match then.
 pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Shard, Slots>> {
     let mut out: BTreeMap<Shard, Slots> = BTreeMap::new();
@@ -50,6 +50,13 @@ pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Sha
             *mine = mine.minus(&goes);
             let theirs = out.entry(to).or_default();
             *theirs = theirs.or(&goes);
+        }
+    }
+    for shard in &unreachable {
+        if let Some(listed) = v.snapshot.recorded.slots.get(shard) {
+            let theirs = out.entry(*shard).or_default();
+            *theirs = theirs.or(&listed.and(&unknown));
+            unknown = unknown.minus(listed);
         }
     }
     for (i, shard) in unreachable.iter().enumerate() {

@@ -6,6 +6,7 @@ use crate::plan::analysis::{addresses, outside, services};
 use crate::plan::limits::replacement_backoff;
 use crate::resources::exposure::has_outside_services;
 use crate::resources::labels::pod_name;
+use crate::resources::node_services::usual_indexes;
 use crate::view::ClusterView;
 
 /// Returns the step for the `nth` new member of the shard in this pass. `placement::assign` chooses
@@ -70,7 +71,7 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Opt
         return unused.nth(nth);
     }
     let has_address = |index: &u16| services::has_address(v, ServiceTarget::Member(shard, *index));
-    let range = services::usual_indexes(&s.desired);
+    let range = usual_indexes(&s.desired);
     let mut usual: Vec<u16> = range.clone().filter(is_free).collect();
     usual.sort_by_key(|index| (!has_address(index), is_cached(index)));
     let mut may_exceed = true;

@@ -18,7 +18,7 @@ use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::failover_candidates::hand_over_step;
 use crate::plan::analysis::purge;
 use crate::plan::analysis::slot_ownership::has_unreadable_keys;
-use crate::plan::analysis::{members, prestarted, shards};
+use crate::plan::analysis::{members, modules, prestarted, shards};
 use crate::plan::limits::replacement_backoff;
 use crate::plan::members::new_member;
 use crate::plan::members::removal_order::{copies_without_replacement, successor_of_primary};
@@ -105,11 +105,10 @@ fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut P
 
     let (have, wanted) = (remaining_members(v, shard).count(), copies_without_replacement(v, shard));
     let unfit = remaining_members(v, shard).filter(|m| v.replacement_reason(m).is_some()).count();
-    plan.wait(
-        Some(shard),
-        if have > wanted { Stage::Syncing } else { Stage::AddingPods },
-        replacement_note(why, &format!("Replacing {unfit} of {have} members of shard {shard}")),
-    );
+    let what = modules::indexing_wait(v, shard)
+        .unwrap_or_else(|| format!("Replacing {unfit} of {have} members of shard {shard}"));
+    let stage = if have > wanted { Stage::Syncing } else { Stage::AddingPods };
+    plan.wait(Some(shard), stage, replacement_note(why, &what));
     // A shard that lacks a copy gets that first. After a failed replacement the next one is
     // delayed.
     let waits = || v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m));

@@ -46,7 +46,8 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
                 "its Pod no longer exists",
             )),
             Some(what) => {
-                plan.wait(None, Stage::Agreeing, format!("Waiting to forget node {}: {what}", short_id(id)));
+                let message = format!("Node {} stays in the cluster for now: {what}", short_id(id));
+                plan.wait(None, Stage::Agreeing, message);
             }
         }
     }

@@ -208,17 +208,10 @@ fn transfer_volumes(task: &Task) -> Vec<Volume> {
     let mut volumes = vec![task_volume(), access];
     volumes
         .extend(task.tls.then(|| secret_volume(folders::CERTIFICATES, &labels::certificates_name(cluster))));
-    if let Work::Import(server) = &task.work {
-        volumes.extend(server.secret.as_ref().map(|name| secret_volume(folders::LOGIN, name)));
-        volumes.extend(server.ca_secret.as_ref().map(|name| secret_volume(folders::AUTHORITY, name)));
+    if let Some(Place::Volume(claim)) = task.work.storage().map(|storage| &storage.place) {
+        volumes.push(claim_volume(claim));
     }
-    if let Some(storage) = task.work.storage() {
-        if let Place::Volume(claim) = &storage.place {
-            volumes.push(claim_volume(claim));
-        }
-        volumes
-            .extend(storage.secrets().iter().map(|need| secret_volume(folder_of(need.purpose), need.name)));
-    }
+    volumes.extend(task.work.secrets().iter().map(|need| secret_volume(folder_of(need.purpose), need.name)));
     volumes
 }
 

@@ -1,4 +1,4 @@
-# refused with: is HOST:PORT without a scheme
+# refused with: is one HOST:PORT without a scheme
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

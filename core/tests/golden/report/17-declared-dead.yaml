@@ -90,7 +90,7 @@ waiting:
   shard: 1
 - message: "Missing Pods: 1"
   reason: AddingPods
-- message: "Waiting to forget node 10101010: it owns slots until a replica is promoted"
+- message: "Node 10101010 stays in the cluster for now: it owns slots until a replica is promoted"
   reason: Agreeing
 - message: Waiting until all nodes agree on the topology
   reason: Agreeing

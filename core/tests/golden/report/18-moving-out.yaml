@@ -24,7 +24,7 @@ conditions:
   status: "True"
   type: SlotsAssigned
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Valkey 9.1.2 has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9): set spec.image to 9.1.4 or newer"
+  message: "Valkey 9.1.2 has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9): set spec.image to an image with Valkey 9.1.4 or newer"
   observedGeneration: 1
   reason: KnownFault
   status: "True"

@@ -26,7 +26,7 @@
 //! node 0-0 policy=allkeys        # or volatile:<percentage of the keys with a TTL>
 //! node 0-0 waiting=10.0.0.2      # for a full sync from it; forked, overflows=<n>, stale
 //! node 0-0 job=1-0:0-99          # <s>-<i>:<slots>[:failed]; also incoming=, out=, in=
-//! node 0-0 modules=json:io,search indexes=2  # and `pod 0-0 modules=/a.so`, `spec modules=/a.so`
+//! node 0-0 modules=json:io,search indexes=2 indexing  # and `pod 0-0 modules=/a.so`, `spec modules=/a.so`
 //! dead 1-0 Refused               # the process has ended: all others have lost the connection
 //! user app on nopass +get        # a user of the spec that every node has
 //! user app missing               # the Secret with its passwords does not exist

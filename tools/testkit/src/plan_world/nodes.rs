@@ -76,6 +76,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
         "speaks" => speaks(n, value)?,
         "modules" => load_modules(n, value)?,
         "indexes" => n.modules.search_indexes = parse(value)?,
+        "indexing" => n.modules.is_indexing = true,
         "keys" => n.keys = parse(value)?,
         "isolated" => n.peers.lines_mut().clear(),
         "admitted" => {

@@ -93,6 +93,7 @@ static long long max_length;
 static int limits_loads;
 static const char *label = "";
 static unsigned long long indexes;
+static int is_indexing;
 
 static Note *new_note(char *text, size_t length) {
     Note *note = Alloc(sizeof(Note));
@@ -180,9 +181,16 @@ static int create_index(Context *context, String **words, int count) {
     return ReplyWithSimpleString(context, "OK");
 }
 
+/* FT.BACKFILL begins or ends the filling of the indexes, on this node only. */
+static int toggle_indexing(Context *context, String **words, int count) {
+    is_indexing = !is_indexing;
+    return ReplyWithSimpleString(context, "OK");
+}
+
 static void report_indexes(Info *info, int is_crash) {
     InfoAddSection(info, "index_stats");
     InfoAddFieldLongLong(info, "number_of_indexes", indexes);
+    InfoAddFieldCString(info, "background_indexing_status", is_indexing ? "IN_PROGRESS" : "NO_ACTIVITY");
 }
 
 /* FT.CREATE only counts an index. The count reaches replicas and snapshots, but no other shard, so
@@ -195,6 +203,7 @@ static int load_search(Context *context) {
     SetModuleOptions(context, HANDLE_IO_ERRORS | HANDLE_ASYNC_LOAD);
     return !CreateDataType(context, "Vk-Search", 0, &callbacks) ||
            CreateCommand(context, "ft.create", create_index, "write", 0, 0, 0) ||
+           CreateCommand(context, "ft.backfill", toggle_indexing, "", 0, 0, 0) ||
            RegisterInfoFunc(context, report_indexes);
 }
 

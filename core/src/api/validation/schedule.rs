@@ -1,0 +1,40 @@
+//! Refuses schedules that have no time at all. The rule lists mistakes instead of describing the
+//! notation, so that it refuses nothing that the operator can follow.
+
+use super::rule::{Placed, rule_at};
+
+/// Regular expressions for the numbers that minute, hour, day, month and weekday cannot be.
+const OUT_OF_RANGE: [&str; 5] = [
+    "[6-9][0-9]|[1-9][0-9]{2,}",
+    "2[4-9]|[3-9][0-9]|[1-9][0-9]{2,}",
+    "0|3[2-9]|[4-9][0-9]|[1-9][0-9]{2,}",
+    "0|1[3-9]|[2-9][0-9]|[1-9][0-9]{2,}",
+    "[89]|[1-9][0-9]+",
+];
+
+/// Regular expressions for other mistakes, without regard to case.
+const MISTAKES: [&str; 5] = [
+    // A step of 0.
+    "/0+([^0-9]|$)",
+    // A name with more than three letters. `FRIL` is the last Friday.
+    "^[^@]*[a-z]{3}[a-km-z]",
+    // A letter in the minute or the hour.
+    r"^\\s*([^@\\s]+\\s+)?[^@\\s]*[a-z]",
+    // A day that the month does not have.
+    r"^\\s*(\\S+\\s+){2}(3[01]\\s+(0?2|feb)|31\\s+(0?[469]|11|apr|jun|sep|nov))\\s+[*?]\\s*$",
+    // An interval without a unit, or in days or weeks.
+    "^@every [0-9.]+([dw].*)?$",
+];
+
+pub(super) fn schedule_values() -> Placed {
+    let in_field =
+        |(before, numbers)| format!(r"^\\s*([^@\\s]+\\s+){{{before}}}(\\S*[,-])?0*({numbers})([^0-9]|$)");
+    let all = OUT_OF_RANGE.into_iter().enumerate().map(in_field).chain(MISTAKES.map(str::to_owned));
+    let absent: Vec<String> = all.map(|mistake| format!("!self.matches('(?i){mistake}')")).collect();
+    rule_at(
+        "backup-schedule-values",
+        &["spec", "backup", "schedule"],
+        &absent.join(" && "),
+        "backup.schedule names a time that never comes; write minutes 0-59, hours 0-23, a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or an interval in h, m and s",
+    )
+}

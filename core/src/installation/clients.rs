@@ -1,0 +1,38 @@
+//! Reads the default for `spec.networking.allowedClients`.
+
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use serde_json::Value;
+
+/// Parses a JSON list of the peers of a `NetworkPolicy`.
+///
+/// # Errors
+/// A sentence, if it is no such list. A misspelt field is an error too, because a selector without
+/// it would admit more Pods.
+pub fn parse_default_clients(text: &str) -> Result<Vec<NetworkPolicyPeer>, String> {
+    let advice = || {
+        r#"write a JSON list of the peers of a NetworkPolicy, such as [{"podSelector": {}}], or []"#
+            .to_owned()
+    };
+    let written: Value = serde_json::from_str(text).map_err(|_| advice())?;
+    let peers: Vec<NetworkPolicyPeer> = serde_json::from_value(written.clone()).map_err(|_| advice())?;
+    let is_understood = serde_json::to_value(&peers).is_ok_and(|read| read == written);
+    if !is_understood || peers.contains(&NetworkPolicyPeer::default()) {
+        return Err(format!("a peer is empty or has an unknown field; {}", advice()));
+    }
+    Ok(peers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_list_of_peers_without_unknown_fields_is_read() {
+        assert_eq!(parse_default_clients("[]"), Ok(Vec::new()));
+        let two = r#"[{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}]"#;
+        assert_eq!(parse_default_clients(two).unwrap().len(), 2);
+        for wrong in ["", "none", "{}", "[{}]", r#"[{"podSelector": {"matchLabel": {"a": "b"}}}]"#] {
+            assert!(parse_default_clients(wrong).unwrap_err().contains("write a JSON list"), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! What a cluster needs from its namespace: the objects that the operator will create, and those
+//! that they refer to. Pure.
+//!
+//! The objects come from the builders that the operator uses, and the references are read from the
+//! built Pods. `kubectl valkey check` and `plan` therefore learn of a new volume, variable or Service
+//! without a change of their own.
+
+mod references;
+mod usage;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+
+pub use self::references::{Reference, ReferenceKind};
+use self::references::{read_by_operator, references_of_pod, with_keys_of_transfer};
+pub use self::usage::Usage;
+use super::node_services::{build_node_service, usual_targets};
+use super::pod::sidecars::{wants_own_exporter, with_own_exporter};
+use super::pod::transfer::build_transfer_pod;
+use super::{
+    PodIds, PodPlan, build_network_policy, build_pod, build_services, build_transfer_policy, labels,
+    pod_revision,
+};
+use crate::model::external::{ServiceKind, ServiceTarget};
+use crate::model::transfer::{BackupSettings, Order, Origin, PodSettings, Task, Turn, Work};
+use crate::model::{Desired, PlacementConstraints, Shard, Slots};
+
+/// Index of a member that no cluster has.
+const UNUSED_INDEX: u16 = u16::MAX;
+
+/// What a Pod does.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Purpose {
+    /// It runs a node.
+    Member,
+    /// It makes a backup.
+    Backup,
+    /// It records the journal.
+    Journal,
+    /// It loads the data of `spec.restore`.
+    Restore,
+}
+
+/// A Pod that the operator will create.
+#[derive(Clone, PartialEq, Debug)]
+pub struct NeededPod {
+    /// What it does.
+    pub purpose: Purpose,
+    /// The Pod. That of a member has a name that no real one has.
+    pub pod: Pod,
+    /// The objects that somebody else has to provide for it.
+    pub references: Vec<Reference>,
+}
+
+/// Everything that a cluster needs.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Needs {
+    /// One Pod for each purpose.
+    pub pods: Vec<NeededPod>,
+    /// All its Services.
+    pub services: Vec<Service>,
+    /// Its network policies.
+    pub policies: Vec<NetworkPolicy>,
+}
+
+impl Needs {
+    /// Returns the needs of a cluster. `operator_image` is the image of exporters and transfers.
+    pub fn of(desired: &Desired, operator_image: &str, ids: PodIds) -> Self {
+        let mut pods = vec![member_pod(desired, operator_image, ids)];
+        for (purpose, work, settings) in transfers(desired) {
+            let task = sample_task(desired, work);
+            let pod = build_transfer_pod(desired, &task, settings, operator_image.to_owned(), ids);
+            let references = with_keys_of_transfer(references_of_pod(desired, &pod), &task.work);
+            pods.push(NeededPod { purpose, pod, references });
+        }
+        let policies = [build_network_policy(desired)].into_iter().chain(build_transfer_policy(desired));
+        Self { pods, services: services(desired), policies: policies.collect() }
+    }
+
+    /// Returns what the cluster takes of a `ResourceQuota` while no member is being replaced and no
+    /// backup or restore runs.
+    pub fn usage_at_rest(&self, desired: &Desired) -> Usage {
+        let mut usage = Usage::default();
+        for needed in &self.pods {
+            match needed.purpose {
+                Purpose::Member => usage.add_pods(&needed.pod, desired.members()),
+                Purpose::Journal => usage.add_pods(&needed.pod, 1),
+                Purpose::Backup | Purpose::Restore => {}
+            }
+        }
+        for service in &self.services {
+            usage.add_service(service);
+        }
+        usage.add_objects("count/networkpolicies.networking.k8s.io", self.policies.len());
+        if desired.budget {
+            usage.add_objects("count/poddisruptionbudgets.policy", desired.shards.into());
+        }
+        usage
+    }
+}
+
+fn member_pod(desired: &Desired, operator_image: &str, ids: PodIds) -> NeededPod {
+    let mut desired = desired.clone();
+    if wants_own_exporter(&desired) {
+        desired = with_own_exporter(desired, operator_image.to_owned());
+    }
+    let plan = PodPlan {
+        name: labels::pod_name(&desired.key.name, Shard(0), UNUSED_INDEX),
+        shard: Shard(0),
+        index: UNUSED_INDEX,
+        worker: None,
+        worker_hostname: None,
+        constraints: PlacementConstraints::default(),
+        ids,
+        failures: 0,
+    };
+    let pod = build_pod(&desired, &pod_revision(&desired), &plan);
+    let references = [references_of_pod(&desired, &pod), read_by_operator(&desired)].concat();
+    NeededPod { purpose: Purpose::Member, pod, references }
+}
+
+fn transfers(desired: &Desired) -> Vec<(Purpose, Work, &PodSettings)> {
+    let mut all = Vec::new();
+    if let Some(backup) = &desired.backup {
+        let BackupSettings { storage, keep, consistency, journal_interval_ms, .. } = backup.clone();
+        all.push((
+            Purpose::Backup,
+            Work::Backup { storage: storage.clone(), keep, consistency },
+            &backup.pod,
+        ));
+        if let Some(interval_ms) = journal_interval_ms {
+            all.push((Purpose::Journal, Work::Journal { storage, interval_ms, turn: Turn::A }, &backup.pod));
+        }
+    }
+    if let Some(restore) = &desired.restore {
+        all.push((Purpose::Restore, restore.work.clone(), &restore.pod));
+    }
+    all
+}
+
+/// Returns a task without what only a running cluster tells. None of that decides what its Pod needs.
+fn sample_task(desired: &Desired, work: Work) -> Task {
+    Task {
+        cluster: desired.key.clone(),
+        seeds: Vec::new(),
+        tls: desired.template.tls.is_some(),
+        memory: None,
+        slots: Slots::all(),
+        reshard_to: None,
+        origin: Origin::default(),
+        module_limits: BTreeMap::new(),
+        journal: None,
+        following: None,
+        work,
+        order: Order::default(),
+    }
+}
+
+fn services(desired: &Desired) -> Vec<Service> {
+    let access = &desired.access;
+    let outside = access.external.as_ref().and_then(|external| external.mode.service_kind());
+    let inside =
+        (access.has_stable_addresses() || access.has_node_services).then_some(ServiceKind::ClusterIp);
+    let build = |target, kind| build_node_service(desired, target, (kind, None), false);
+    let mut all = build_services(desired, false).to_vec();
+    if let Some(kind) = outside.or(inside) {
+        all.extend(usual_targets(desired, desired.shards(), kind).map(|target| build(target, kind)));
+    }
+    if access.has_primary_service {
+        all.push(build(ServiceTarget::Primary, ServiceKind::ClusterIp));
+    }
+    all
+}

@@ -1,0 +1,160 @@
+//! The objects that a cluster refers to, and that the operator does not create.
+
+use std::fmt;
+
+use k8s_openapi::api::core::v1::{Container, Pod, Volume};
+
+use crate::model::Desired;
+use crate::model::acl::Passwords;
+use crate::model::transfer::Work;
+use crate::resources::labels;
+
+/// The keys of the Secret with the certificate of the nodes.
+const TLS_KEYS: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
+
+/// The kind of an object that a cluster refers to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ReferenceKind {
+    /// A Secret.
+    Secret,
+    /// A `ConfigMap`.
+    ConfigMap,
+    /// A `PersistentVolumeClaim`.
+    Claim,
+    /// A `ServiceAccount`.
+    ServiceAccount,
+}
+
+impl fmt::Display for ReferenceKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Secret => "Secret",
+            Self::ConfigMap => "ConfigMap",
+            Self::Claim => "PersistentVolumeClaim",
+            Self::ServiceAccount => "ServiceAccount",
+        })
+    }
+}
+
+/// An object in the namespace of the cluster that has to exist.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Reference {
+    /// Its kind.
+    pub kind: ReferenceKind,
+    /// Its name.
+    pub name: String,
+    /// It needs one key of each of these lists.
+    pub keys: Vec<Vec<String>>,
+    /// The sentence for users if it does not exist.
+    pub absence: String,
+    /// Whether the Pod may start without it, as it does without a pull secret for a public image.
+    pub is_optional: bool,
+}
+
+impl Reference {
+    fn new(kind: ReferenceKind, name: &str) -> Self {
+        let absence = format!("the {kind} {name} does not exist; create it");
+        Self { kind, name: name.to_owned(), keys: Vec::new(), absence, is_optional: false }
+    }
+
+    fn with_keys(self, keys: &[impl AsRef<str>]) -> Self {
+        Self { keys: keys.iter().map(|key| vec![key.as_ref().to_owned()]).collect(), ..self }
+    }
+
+    fn optional_if(self, is_optional: Option<bool>) -> Self {
+        Self { is_optional: is_optional == Some(true), ..self }
+    }
+}
+
+/// Returns what a Pod of this cluster refers to, without the objects of the operator.
+pub(super) fn references_of_pod(desired: &Desired, pod: &Pod) -> Vec<Reference> {
+    let Some(spec) = &pod.spec else { return Vec::new() };
+    let mut all: Vec<Reference> = spec.volumes.iter().flatten().filter_map(reference_of_volume).collect();
+    for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
+        all.extend(references_of_variables(container));
+    }
+    for secret in spec.image_pull_secrets.iter().flatten().filter(|secret| !secret.name.is_empty()) {
+        all.push(Reference::new(ReferenceKind::Secret, &secret.name).optional_if(Some(true)));
+    }
+    if let Some(account) = spec.service_account_name.as_ref().filter(|name| !name.is_empty()) {
+        all.push(Reference::new(ReferenceKind::ServiceAccount, account));
+    }
+    all.retain(|reference| !is_of_operator(&desired.key.name, reference));
+    all
+}
+
+fn is_of_operator(cluster: &str, Reference { kind, name, .. }: &Reference) -> bool {
+    match kind {
+        ReferenceKind::Secret => {
+            [labels::secret_name(cluster), labels::certificates_name(cluster)].contains(name)
+        }
+        ReferenceKind::ConfigMap => *name == labels::common_name(cluster),
+        ReferenceKind::Claim | ReferenceKind::ServiceAccount => false,
+    }
+}
+
+/// Every volume counts as required. Those of transfers are optional only so that the Pod can name a
+/// missing Secret itself.
+fn reference_of_volume(volume: &Volume) -> Option<Reference> {
+    if let Some(claim) = &volume.persistent_volume_claim {
+        return Some(Reference::new(ReferenceKind::Claim, &claim.claim_name));
+    }
+    if let Some(map) = &volume.config_map {
+        return Some(Reference::new(ReferenceKind::ConfigMap, &map.name));
+    }
+    Some(Reference::new(ReferenceKind::Secret, volume.secret.as_ref()?.secret_name.as_ref()?))
+}
+
+fn references_of_variables(container: &Container) -> Vec<Reference> {
+    use ReferenceKind::{ConfigMap, Secret};
+    let mut all = Vec::new();
+    for source in container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()) {
+        if let Some(key) = &source.secret_key_ref {
+            all.push(Reference::new(Secret, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
+        }
+        if let Some(key) = &source.config_map_key_ref {
+            all.push(Reference::new(ConfigMap, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
+        }
+    }
+    for source in container.env_from.iter().flatten() {
+        if let Some(secret) = &source.secret_ref {
+            all.push(Reference::new(Secret, &secret.name).optional_if(secret.optional));
+        }
+        if let Some(map) = &source.config_map_ref {
+            all.push(Reference::new(ConfigMap, &map.name).optional_if(map.optional));
+        }
+    }
+    all
+}
+
+/// Adds the keys that the program of a transfer reads. Its Pod mounts whole Secrets.
+pub(super) fn with_keys_of_transfer(mut references: Vec<Reference>, work: &Work) -> Vec<Reference> {
+    for need in work.secrets() {
+        let is_same = |other: &&mut Reference| other.kind == ReferenceKind::Secret && other.name == need.name;
+        for reference in references.iter_mut().filter(is_same) {
+            reference.keys.extend(need.keys.iter().map(|any| any.iter().map(ToString::to_string).collect()));
+            if work.storage().is_some() {
+                reference.absence = need.absence();
+            }
+        }
+    }
+    references
+}
+
+/// Returns what the operator reads itself and passes on to the nodes: passwords and certificates.
+pub(super) fn read_by_operator(desired: &Desired) -> Vec<Reference> {
+    let mut all = Vec::new();
+    for user in desired.users.values() {
+        if let Passwords::In { secret, keys } = &user.passwords {
+            all.push(Reference::new(ReferenceKind::Secret, secret).with_keys(keys));
+        }
+    }
+    if let Some(secret) = desired.template.tls.as_ref().and_then(|tls| tls.secret.as_ref()) {
+        all.push(Reference::new(ReferenceKind::Secret, secret).with_keys(&TLS_KEYS));
+    }
+    for source in &desired.template.client_certificates.authorities {
+        let kind = if source.is_config_map { ReferenceKind::ConfigMap } else { ReferenceKind::Secret };
+        all.push(Reference::new(kind, &source.name).with_keys(&[&source.key]));
+    }
+    all
+}

@@ -1,0 +1,20 @@
+# refused with: a prefix length up to 32
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata: {name: a}
+spec:
+  shards: 3
+  users: [{name: default}]
+  networking:
+    discovery: {preferredEndpointType: Hostname}
+    external: {mode: LoadBalancer, domain: valkey.example.com, loadBalancerSourceRanges: ["2001:db8::/32", 192.0.2.0/24]}
+---
+apiVersion: valkey.io/v1alpha1
+kind: ValkeyCluster
+metadata: {name: a}
+spec:
+  shards: 3
+  users: [{name: default}]
+  networking:
+    discovery: {preferredEndpointType: Hostname}
+    external: {mode: LoadBalancer, domain: valkey.example.com, loadBalancerSourceRanges: ["2001:db8::/32", 192.0.2.0/33]}

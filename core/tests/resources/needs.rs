@@ -1,0 +1,78 @@
+//! Tests that the needs of a cluster follow from its spec, whichever fields it has.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use testkit::every_field::{egress_specs, fields_without_example, leaves, permitted_specs};
+use valkey_cluster_core::resources::PodIds;
+use valkey_cluster_core::resources::needs::Needs;
+
+use super::crd::refusals;
+use super::security::desired;
+
+/// Fields that cannot be in a valid spec, or that no valid Pod can use.
+const NEVER_VALID: [&str; 12] = [
+    "spec.acl.users[].enabled",
+    "spec.acl.users[].nopass",
+    "spec.acl.users[].passwordSecret",
+    "spec.acl.users[].resetpass",
+    "spec.containers[].restartPolicyRules",
+    "spec.containers[].volumeDevices",
+    "spec.containers[].volumeMounts",
+    "spec.exporter.resources.claims",
+    "spec.resources.claims",
+    "spec.restore.rdb.storage.encryption",
+    "spec.users[].password",
+    "spec.users[].state",
+];
+
+fn needs(spec: &Value) -> Needs {
+    Needs::of(&desired(spec), "operator", PodIds::default())
+}
+
+/// A new field fails here first. Its example then reaches the next test, and the scenario
+/// `shared_cluster`.
+#[test]
+fn every_field_has_a_valid_example() {
+    let mut missing = fields_without_example();
+    missing.retain(|field| !NEVER_VALID.contains(&field.as_str()));
+    assert!(missing.is_empty(), "add these to testkit::every_field: {missing:?}");
+    for spec in permitted_specs().into_iter().chain(egress_specs()) {
+        let object = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
+            "metadata": { "name": "c" }, "spec": spec });
+        assert_eq!(refusals(&object), Vec::<String>::new(), "{spec}");
+    }
+}
+
+#[test]
+fn exactly_the_objects_that_a_spec_names_are_needed() {
+    for spec in permitted_specs() {
+        let texts = leaves(&spec).into_iter().filter_map(|(_, value)| value.as_str());
+        // The dry run of the Pod finds a missing PriorityClass, which is in no namespace.
+        let named: BTreeSet<&str> =
+            texts.filter(|text| text.starts_with("valkey-") && *text != "valkey-priority").collect();
+        let needs = needs(&spec);
+        let references = needs.pods.iter().flat_map(|pod| &pod.references);
+        assert_eq!(references.map(|reference| reference.name.as_str()).collect::<BTreeSet<_>>(), named);
+    }
+}
+
+#[test]
+fn the_usage_is_that_which_a_quota_counts() {
+    let external = json!({ "mode": "NodePort", "domain": "valkey.example.com" });
+    let spec = json!({ "shards": 3, "replicas": 1,
+        "resources": { "limits": { "memory": "1Gi", "cpu": 1 }, "requests": { "cpu": "100m" } },
+        "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "external": external } });
+    let usage = needs(&spec).usage_at_rest(&desired(&spec));
+    for (resource, thousandths) in [
+        ("pods", 6000),
+        ("count/services", 12_000),
+        ("services.nodeports", 10_000),
+        ("services.loadbalancers", 0),
+        ("cpu", 600),
+        ("limits.cpu", 6000),
+        ("requests.memory", 6000 << 30),
+    ] {
+        assert_eq!(usage.of(resource), thousandths, "{resource}");
+    }
+}
