@@ -133,9 +133,10 @@ pub enum Command {
     /// Check the operator, and try what clients, a repair and a drain need.
     ///
     /// This command does not rely on the status. It reads the Deployment, the Lease and the rights
-    /// of the operator, and the endpoints of the Service. It asks for one more Pod and for an
-    /// eviction as dry runs, because the next repair and the next drain need them. On each primary,
-    /// it deletes a key that does not exist.
+    /// of the operator, and the endpoints of the Service. It reads the objects that the spec names,
+    /// and asks for one more Pod and for an eviction as dry runs. Like a client, it logs in, resolves
+    /// the announced names, connects and follows a redirect. On each primary, it deletes a key that does
+    /// not exist.
     ///
     /// It warns of a single copy, a missing memory limit and a missing password, and fails if
     /// `spec.deletionProtection` lacks its policy. What your rights do not allow is listed as
@@ -391,7 +392,7 @@ pub struct PlanArguments {
     /// commas.
     #[arg(long, value_name = "PATH=VALUE")]
     pub set: Vec<Assignments>,
-    /// The manifest that you would apply, or `-` for standard input.
+    /// The file or directory with the manifest that you would apply, or `-` for standard input.
     #[arg(short, long, value_name = "PATH")]
     pub filename: Option<PathBuf>,
     /// The format of the output.

@@ -18,6 +18,7 @@ use valkey_cluster_core::resources::labels;
 use crate::access::layers::{with_retries, with_time_limit};
 use crate::access::open_client;
 use crate::args::KubeSelection;
+use crate::failure::Failure;
 
 /// Pause between two reads if the cluster cannot be watched.
 const POLL: Duration = Duration::from_millis(500);
@@ -44,6 +45,7 @@ impl Connection {
     /// If the kubeconfig cannot be used.
     pub async fn open(selection: &KubeSelection) -> Result<Self> {
         let (once, limit) = (open_client(selection).await?, selection.request_limit());
+        check_name("namespace", once.default_namespace())?;
         Ok(Self {
             namespace: once.default_namespace().to_owned(),
             client: with_time_limit(with_retries(once.clone()), limit),
@@ -87,6 +89,7 @@ impl Connection {
     /// If there is none of this name, with similar names; if it belongs to another operator; or if
     /// a right is missing.
     pub async fn cluster(&self, name: &str) -> Result<ValkeyCluster> {
+        check_name("ValkeyCluster", name)?;
         match self.api().get(name).await {
             Ok(object) => parse_cluster(object),
             Err(kube::Error::Api(status)) if status.is_not_found() => {
@@ -197,6 +200,19 @@ impl Connection {
             near => anyhow!("{sentence}; similar names: {}", near.join(", ")),
         }
     }
+}
+
+/// Checks that a name can be part of the path of a request.
+///
+/// # Errors
+/// [`Failure::Usage`] with what such a name looks like.
+pub fn check_name(kind: &str, name: &str) -> Result<(), Failure> {
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+        return Err(Failure::Usage(format!(
+            "\"{name}\" is no name of a {kind}; write lower-case letters, digits and '-'"
+        )));
+    }
+    Ok(())
 }
 
 /// Whether a right is missing: `User "app" cannot patch resource "valkeyclusters" …`. Policies and

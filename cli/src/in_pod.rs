@@ -1,7 +1,6 @@
 //! Runs `valkey-cli` in the Pod of a member. A password travels as the first line of standard
 //! input, never as an argument, which other processes could read.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,17 +11,17 @@ use kube::api::{AttachParams, AttachedProcess};
 use kube::client::UpgradeConnectionError;
 use kube::{Api, ResourceExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use valkey_cluster_core::api::users::UserSpec;
-use valkey_cluster_core::api::{ValkeyCluster, valkey_io};
+use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Memory;
 use valkey_cluster_core::protocol::Info;
 use valkey_cluster_core::resources::Credentials;
 use valkey_cluster_core::resources::labels::secret_name;
 use valkey_cluster_core::resources::pod::plan::SERVER;
-use valkey_cluster_core::resources::system_users::EXPORTER_USER;
+use valkey_cluster_core::resources::system_users::{EXPORTER_USER, OPERATOR_USER};
 use valkey_cluster_core::resources::valkey_conf::SOCKET;
 
 use crate::connection::{Connection, describe_error};
+use crate::logins::{Login, spec_users};
 
 /// Script that reads the lines of [`first_lines`], reports by a control character that it has read
 /// them, and starts `valkey-cli`. What a terminal echoes before that character is not shown.
@@ -36,7 +35,7 @@ head -c "$length" | valkey-cli "$@""#;
 /// The character that the script writes after it has read the password.
 pub const STARTED: u8 = 0x1e;
 
-/// Limit for a command whose output is read.
+/// Usual limit for a command whose output is read.
 const LIMIT: Duration = Duration::from_secs(5);
 
 /// Time for the last output of a command whose connection has broken.
@@ -91,8 +90,19 @@ pub struct Nodes {
     pods: Api<Pod>,
     /// Whether the spec names the user `default`, which then may not do everything.
     is_restricted: bool,
-    /// Password of the exporter's user, if it is needed and can be read.
-    exporter_password: Option<String>,
+    /// A system user, if one is needed and its password can be read.
+    login: Login,
+    /// Limit for one command.
+    limit: Duration,
+}
+
+/// What `valkey-cli` has printed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Printed {
+    /// The replies of the server, including its errors.
+    pub replies: String,
+    /// Why it could not connect or log in.
+    pub errors: String,
 }
 
 /// Why a node has not replied.
@@ -100,8 +110,8 @@ pub struct Nodes {
 pub enum NoReply {
     /// The user lacks this right.
     Denied(String),
-    /// The time limit has passed.
-    TimedOut,
+    /// This time limit has passed.
+    TimedOut(Duration),
     /// The command could not be run, for this reason.
     Failed(String),
 }
@@ -110,7 +120,7 @@ impl std::fmt::Display for NoReply {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Denied(why) | Self::Failed(why) => f.write_str(why),
-            Self::TimedOut => write!(f, "no reply within {} s", LIMIT.as_secs()),
+            Self::TimedOut(limit) => write!(f, "no reply within {} s", limit.as_secs()),
         }
     }
 }
@@ -140,15 +150,34 @@ impl Nodes {
     /// Selects the user: `default`, or that of the exporter if the spec restricts `default`. For
     /// that one the Secret of the system users must be readable.
     pub async fn of(connection: &Connection, cluster: &ValkeyCluster) -> Self {
-        let pods = connection.pods();
-        if spec_users(cluster).iter().all(|user| user.name != "default") {
-            return Self { pods, is_restricted: false, exporter_password: None };
+        Self::with_system_user(connection, cluster, |known| Login::new(EXPORTER_USER, known.exporter)).await
+    }
+
+    /// Like [`Nodes::of`], with the user of the operator, which may also read the statistics of slots.
+    pub async fn as_operator(connection: &Connection, cluster: &ValkeyCluster) -> Self {
+        Self::with_system_user(connection, cluster, |known| Login::new(OPERATOR_USER, known.operator)).await
+    }
+
+    async fn with_system_user(
+        connection: &Connection,
+        cluster: &ValkeyCluster,
+        choose: fn(Credentials) -> Login,
+    ) -> Self {
+        let is_restricted = spec_users(cluster).iter().any(|user| user.name == "default");
+        let mut login = Login::default();
+        if is_restricted {
+            let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
+            if let Ok(secret) = secrets.get(&secret_name(&cluster.name_any())).await {
+                login = Credentials::from_secret(&secret).map(choose).unwrap_or_default();
+            }
         }
-        let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
-        let secret = secrets.get(&secret_name(&cluster.name_any())).await.ok();
-        let exporter_password =
-            secret.and_then(|secret| Some(Credentials::from_secret(&secret).ok()?.exporter));
-        Self { pods, is_restricted: true, exporter_password }
+        Self { pods: connection.pods(), is_restricted, login, limit: LIMIT }
+    }
+
+    /// Returns the same nodes with another time limit for a command.
+    #[must_use]
+    pub fn with_limit(&self, limit: Duration) -> Self {
+        Self { limit, ..self.clone() }
     }
 
     /// Whether the spec restricts the user `default`, so that only metrics can be read.
@@ -161,24 +190,32 @@ impl Nodes {
     /// # Errors
     /// If the right is missing, or the node does not reply in time.
     pub async fn reply(&self, pod: &str, words: &[&str]) -> Result<String, NoReply> {
-        let login = if self.exporter_password.is_some() { &["--user", EXPORTER_USER][..] } else { &[] };
-        let arguments = ["-s", SOCKET].iter().chain(login).chain(words);
-        let arguments: Vec<String> = arguments.map(|word| (*word).to_owned()).collect();
-        let input = first_lines(self.exporter_password.as_deref().unwrap_or_default(), None);
+        Ok(self.run(pod, &self.login, &[&["-s", SOCKET], words].concat()).await?.replies)
+    }
+
+    /// Runs `valkey-cli` with these arguments in a Pod.
+    ///
+    /// # Errors
+    /// If the permission is missing, or the program does not end in time.
+    pub async fn run(&self, pod: &str, login: &Login, arguments: &[&str]) -> Result<Printed, NoReply> {
+        let user = login.user.iter().flat_map(|user| ["--user", user]);
+        let arguments: Vec<String> = user.chain(arguments.iter().copied()).map(str::to_owned).collect();
+        let input = first_lines(&login.password, None);
         let answer = async {
             let mut process =
                 self.pods.exec(pod, valkey_cli_command(&arguments), &attach_params(false)).await?;
-            let mut text = String::new();
-            let streams = process.stdin().zip(process.stdout());
+            let (mut replies, mut errors) = (String::new(), String::new());
+            let streams = process.stdin().zip(process.stdout()).zip(process.stderr());
             let exchange = async {
-                let (mut stdin, mut stdout) = streams.ok_or(std::io::ErrorKind::BrokenPipe)?;
+                let ((mut stdin, mut stdout), mut stderr) = streams.ok_or(std::io::ErrorKind::BrokenPipe)?;
                 stdin.write_all(input.as_bytes()).await?;
-                stdout.read_to_string(&mut text).await.map(drop)
+                tokio::try_join!(stdout.read_to_string(&mut replies), stderr.read_to_string(&mut errors))
+                    .map(drop)
             };
             wait_for_exit(&mut process, exchange).await.map_err(|why| NoReply::Failed(format!("{why:#}")))?;
-            Ok(text.trim_start_matches(char::from(STARTED)).to_owned())
+            Ok(Printed { replies: replies.trim_start_matches(char::from(STARTED)).to_owned(), errors })
         };
-        tokio::time::timeout(LIMIT, answer).await.unwrap_or(Err(NoReply::TimedOut))
+        tokio::time::timeout(self.limit, answer).await.unwrap_or(Err(NoReply::TimedOut(self.limit)))
     }
 
     /// Runs a command on the node of a Pod, and returns its reply.
@@ -189,7 +226,7 @@ impl Nodes {
         let reply = self.reply(pod, words).await.with_context(|| pod.to_owned())?;
         if ["NOAUTH", "NOPERM", "ERR", "WRONGPASS"].iter().any(|error| reply.starts_with(error)) {
             let error = reply.lines().next().unwrap_or_default();
-            let why = match (self.is_restricted, &self.exporter_password) {
+            let why = match (self.is_restricted, &self.login.user) {
                 (true, Some(_)) => {
                     "; the user default is restricted, and that of the exporter may only read metrics"
                 }
@@ -222,41 +259,5 @@ impl Nodes {
             anyhow::Ok((pod, memory))
         });
         join_all(asked).await.into_iter().collect()
-    }
-}
-
-/// Returns the users of the spec, in either notation; none if they contradict each other, which the
-/// operator refuses.
-pub fn spec_users(cluster: &ValkeyCluster) -> Cow<'_, [UserSpec]> {
-    valkey_io::users(&cluster.spec.users, cluster.spec.acl.as_ref()).unwrap_or_default()
-}
-
-/// Returns the password of a user: that of the environment, or the first one in the user's Secret.
-///
-/// # Errors
-/// If there is no such user, or its Secret has no password in plain text.
-pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, user: &str) -> Result<String> {
-    if let Ok(password) = std::env::var("VALKEYCLI_AUTH") {
-        return Ok(password);
-    }
-    let name = cluster.metadata.name.as_deref().unwrap_or_default();
-    let users = spec_users(cluster);
-    let Some(found) = users.iter().find(|u| u.name == user) else {
-        let names: Vec<&str> = users.iter().map(|u| u.name.as_str()).collect();
-        bail!("the spec has no user {user}; it has: {}", names.join(", "));
-    };
-    let Some(secret) = found.secret(name) else { return Ok(String::new()) };
-    let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let right = "get secrets, or set VALKEYCLI_AUTH";
-    let data =
-        secrets.get(&secret).await.map_err(|e| connection.explain_error(&e, right))?.data.unwrap_or_default();
-    let key = found.password_secret.keys.first().map_or(user, String::as_str);
-    let text = data.get(key).map(|bytes| String::from_utf8_lossy(&bytes.0).trim_end_matches('\n').to_owned());
-    match text {
-        Some(hash) if hash.starts_with('#') => {
-            bail!("the Secret {secret} has only a hash: set VALKEYCLI_AUTH")
-        }
-        Some(password) => Ok(password),
-        None => bail!("the Secret {secret} has no key {key}"),
     }
 }

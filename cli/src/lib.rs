@@ -4,8 +4,10 @@
 //! lines, so that their outputs are tested as files. `commands` has the effects.
 
 pub mod access;
+pub mod advice;
 pub mod args;
 pub mod checks;
+pub mod client_path;
 pub mod commands;
 pub mod completion;
 pub mod connection;
@@ -14,11 +16,14 @@ pub mod forecast;
 pub mod in_pod;
 pub mod layouts;
 pub mod load;
+pub mod logins;
 pub mod member_addresses;
+pub mod needs;
+pub mod network_policies;
 pub mod operator;
 pub mod port_forward;
 pub mod render;
 pub mod rights;
-pub mod storage_trials;
+pub mod slot_sample;
 pub mod terminal;
 pub mod trials;

@@ -1,7 +1,7 @@
 //! The program `kubectl-valkey`, which kubectl runs as `kubectl valkey`.
 
 use clap::Parser as _;
-use kubectl_valkey::{args::Arguments, commands, completion, failure};
+use kubectl_valkey::{args::Arguments, commands, completion, failure, terminal};
 
 #[tokio::main(worker_threads = 2)]
 async fn main() {
@@ -13,7 +13,7 @@ async fn main() {
     }
     let result = Box::pin(commands::run(Arguments::parse())).await;
     if let Err(error) = &result {
-        eprintln!("error: {error:#}");
+        terminal::print_note(format_args!("error: {error:#}"));
     }
     // A return would wait for the next line of standard input, if a task reads it.
     std::process::exit(failure::exit_code(&result));

@@ -17,6 +17,10 @@ const FORWARD: Right = ("", "pods/portforward", &["create", "get"]);
 const EVENTS: Right = ("", "events", &["list"]);
 const SECRETS: Right = ("", "secrets", &["get"]);
 const CLAIMS: Right = ("", "persistentvolumeclaims", &["get"]);
+const REFERRED: Right = ("", "configmaps, serviceaccounts", &["get"]);
+const SERVICES: Right = ("", "services", &["list"]);
+const NEW_SERVICE: Right = ("", "services", &["create"]);
+const POLICIES: &str = "networking.k8s.io";
 const LIST: Right = (OURS, CLUSTERS, &["list"]);
 
 /// The rights of a command.
@@ -46,8 +50,13 @@ pub const COMMANDS: &[CommandRights] = &[
             ((OURS, CLUSTERS, &["create", "patch"]), "the API server checks the change (dry run)"),
             (NEW_POD, "one more Pod (dry run)"),
             (EXEC, "bytes that move, and names of settings"),
-            (SECRETS, "certificates, the keys for backups, and a login if the user default is restricted"),
+            (SECRETS, "the Secrets that the spec names, and a login if the user default is restricted"),
             (CLAIMS, "the volume for backups"),
+            (REFERRED, "the other objects that the spec names"),
+            (("", "resourcequotas", &["list"]), "room for the Pods and Services"),
+            (NEW_SERVICE, "a Service (dry run)"),
+            ((POLICIES, "networkpolicies", &["create"]), "the NetworkPolicy (dry run)"),
+            (PODS, "Pods"),
         ],
         outside: "list nodes, and with spec.balance those of top --slots",
         ..required_rights("plan", &[READ])
@@ -59,13 +68,18 @@ pub const COMMANDS: &[CommandRights] = &[
             (("discovery.k8s.io", "endpointslices", &["list"]), "endpoints of the Service"),
             (NEW_POD, "one more Pod (dry run)"),
             (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
-            (SECRETS, "expiry of certificates, and the keys for backups"),
+            (SECRETS, "the Secrets that the spec names, and the logins of its users"),
             (CLAIMS, "the volume for backups"),
-            (EXEC, "writes and use of memory"),
+            (REFERRED, "the other objects that the spec names"),
+            (SERVICES, "missing Services, and the addresses of load balancers"),
+            (NEW_SERVICE, "a Service (dry run)"),
+            ((POLICIES, "networkpolicies", &["list"]), "which clients are admitted"),
+            (EXEC, "the path of a client, writes and use of memory"),
         ],
         outside: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \
                   get leases and list pods in the namespace of the operator, and with \
-                  spec.deletionProtection list validatingadmissionpolicybindings",
+                  spec.deletionProtection list validatingadmissionpolicybindings; for a namespaceSelector in \
+                  allowedClients, list namespaces and pods",
         ..required_rights("check", &[READ])
     },
     required_rights("pause", &[CHANGE]),
@@ -84,7 +98,7 @@ pub const COMMANDS: &[CommandRights] = &[
     },
     CommandRights {
         optional: &[(SECRETS, "if the user default is restricted")],
-        outside: "with --slots: list deployments, and in the namespace of the operator list pods and \
+        outside: "with --slots, for the figures of the operator's whole window: list deployments, and in the namespace of the operator list pods and \
                   create, get pods/portforward",
         ..required_rights("top", &[READ, PODS, EXEC])
     },
@@ -95,7 +109,7 @@ pub const COMMANDS: &[CommandRights] = &[
     },
     CommandRights {
         optional: &[(SECRETS, "password of --user")],
-        ..required_rights("probe", &[READ, PODS, FORWARD, ("", "services", &["list"])])
+        ..required_rights("probe", &[READ, PODS, FORWARD, SERVICES])
     },
 ];
 

@@ -2,10 +2,11 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
-use console::Term;
+use console::{Term, measure_text_width};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::render::Style;
+use crate::render::text::wrap_sentence;
 
 /// Standard output.
 pub struct Screen {
@@ -56,7 +57,7 @@ impl Screen {
         let mut text = if self.drawn > 0 { format!("\u{1b}[{}F\u{1b}[J", self.drawn) } else { String::new() };
         self.drawn = 0;
         for line in lines {
-            let rows = visible_length(line).div_ceil(usize::from(width).max(1)).max(1);
+            let rows = measure_text_width(line).div_ceil(usize::from(width).max(1)).max(1);
             // What has left the screen could not be replaced.
             if self.drawn + rows >= usize::from(height) {
                 break;
@@ -69,19 +70,22 @@ impl Screen {
     }
 }
 
-/// Returns the number of characters that a line takes on the screen, without its colours.
-fn visible_length(line: &str) -> usize {
-    let codes = line.split('\u{1b}').skip(1).filter_map(|rest| rest.find('m')).map(|end| end + 2);
-    line.chars().count() - codes.sum::<usize>()
-}
-
 /// Writes a line to standard output. The reader of a pipe may have ended: the rest is not wanted
 /// then.
 pub fn print_line(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Writes a line about the progress or a missing right to standard error.
-pub fn print_note(line: impl std::fmt::Display) {
-    let _ = writeln!(std::io::stderr(), "{line}");
+/// Writes a sentence to standard output, as it fits the terminal.
+pub fn print_sentence(sentence: &str) {
+    print_line(&wrap_sentence(&Screen::default().style(), sentence).join("\n"));
+}
+
+/// Writes an error, or a line about the progress or a missing right, to standard error.
+pub fn print_note(note: impl std::fmt::Display) {
+    let style =
+        Screen { terminal: std::io::stderr().is_terminal().then(Term::stderr), ..Screen::default() }.style();
+    for line in note.to_string().lines().flat_map(|line| wrap_sentence(&style, line)) {
+        let _ = writeln!(std::io::stderr(), "{line}");
+    }
 }

@@ -1,22 +1,20 @@
-//! Tries what a cluster depends on, and changes nothing: a new Pod and an eviction as dry runs, and
-//! a write that has no effect.
+//! Tries what a cluster depends on, and changes nothing: an eviction as a dry run, and a write that
+//! has no effect.
 
 use anyhow::Result;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
 use kube::api::PostParams;
 use kube::core::Status;
-use kube::{Api, ResourceExt as _};
-use ledger::resp::tag_for;
 use serde_json::{Value, json};
-use valkey_cluster_core::model::{Desired, PlacementConstraints, Shard};
 use valkey_cluster_core::protocol::Info;
-use valkey_cluster_core::resources::{self, PodIds, PodPlan, labels};
+use valkey_cluster_core::resources::labels;
+use valkey_cluster_core::resources::valkey_conf::SOCKET;
 
 use crate::connection::{Connection, describe_error, lacks_right};
 use crate::in_pod::{NoReply, Nodes};
+use crate::logins::AppUser;
 
-/// Index of a member that no cluster has.
-const UNUSED_INDEX: u16 = u16::MAX;
 /// Remaining time above which a pause is not one of the operator, in milliseconds.
 const FOREIGN_PAUSE_MS: u64 = valkey_cluster_core::model::pacing::LONGEST_PAUSE_MS;
 
@@ -27,12 +25,14 @@ pub enum Trial {
     Allowed,
     /// It would not, as it says.
     Refused(String),
+    /// It may work in spite of this.
+    Doubtful(String),
     /// It was not asked, for this reason.
     NotTried(String),
 }
 
 impl Trial {
-    fn of<T>(result: kube::Result<T>, right: &str) -> Self {
+    pub(crate) fn of<T>(result: kube::Result<T>, right: &str) -> Self {
         match result {
             Ok(_) => Self::Allowed,
             Err(kube::Error::Api(status)) if !lacks_right(&status) => {
@@ -49,37 +49,8 @@ impl Trial {
     }
 }
 
-fn dry_run() -> PostParams {
+pub(crate) fn dry_run() -> PostParams {
     PostParams { dry_run: true, field_manager: None }
-}
-
-/// Asks whether quotas, policies and webhooks admit one more Pod of this spec.
-pub async fn try_new_pod(connection: &Connection, desired: &Desired) -> Trial {
-    let plan = PodPlan {
-        name: labels::pod_name(&desired.key.name, Shard(0), UNUSED_INDEX),
-        shard: Shard(0),
-        index: UNUSED_INDEX,
-        worker: None,
-        worker_hostname: None,
-        constraints: PlacementConstraints::default(),
-        ids: pod_ids(connection).await,
-        failures: 0,
-    };
-    try_to_create(connection, resources::build_pod(desired, &resources::pod_revision(desired), &plan)).await
-}
-
-/// Returns the user and group of Pods in the namespace, or the defaults if it cannot be read.
-pub(crate) async fn pod_ids(connection: &Connection) -> PodIds {
-    let namespace =
-        Api::<Namespace>::all(connection.client.clone()).get_metadata(&connection.namespace).await;
-    namespace.map(|namespace| PodIds::in_namespace(namespace.annotations())).unwrap_or_default()
-}
-
-/// Asks whether this Pod would be admitted.
-pub(crate) async fn try_to_create(connection: &Connection, mut pod: Pod) -> Trial {
-    // An owner would need a further right, and a new cluster has no UID.
-    pod.metadata.owner_references = None;
-    Trial::of(connection.pods().create(&dry_run(), &pod).await, "create pods")
 }
 
 /// The result of an eviction as a dry run.
@@ -103,7 +74,7 @@ impl EvictionTrial {
         match Trial::of(result, "create pods/eviction") {
             Trial::Allowed => Self::Allowed,
             Trial::Refused(why) if waits => Self::WaitsForOwnBudget(why),
-            Trial::Refused(why) => Self::Refused(why),
+            Trial::Refused(why) | Trial::Doubtful(why) => Self::Refused(why),
             Trial::NotTried(why) => Self::NotTried(why),
         }
     }
@@ -143,7 +114,7 @@ pub enum WriteTrial {
 }
 
 /// Reads the `INFO` of a primary, and deletes a key of this slot that does not exist.
-pub async fn try_write(nodes: &Nodes, pod: &str, slot: u16) -> (Option<Info>, WriteTrial) {
+pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> (Option<Info>, WriteTrial) {
     let info = match nodes.reply(pod, &["info"]).await {
         Ok(text) if text.starts_with('#') => Info::parse(&text).ok(),
         Ok(_) if nodes.is_restricted() => {
@@ -161,17 +132,26 @@ pub async fn try_write(nodes: &Nodes, pod: &str, slot: u16) -> (Option<Info>, Wr
     };
     let trial = if info.as_ref().is_some_and(is_paused) {
         WriteTrial::Paused
-    } else if nodes.is_restricted() {
-        WriteTrial::NotTried(
-            "the user default is restricted; kubectl valkey probe can write as another one".to_owned(),
-        )
     } else {
-        match nodes.reply(pod, &["del", &format!("kubectl-valkey:check:{{{}}}", tag_for(slot))]).await {
-            Err(NoReply::TimedOut) => WriteTrial::Paused,
-            other => classify_write_reply(&other),
-        }
+        delete_unused_key(nodes, users, pod, slot).await
     };
     (info, trial)
+}
+
+/// Writes as the first user that may.
+async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> WriteTrial {
+    for user in users {
+        let (Ok(login), Some(key)) = (&user.login, user.unused_key(slot)) else { continue };
+        let printed = nodes.run(pod, login, &["-s", SOCKET, "del", &key]).await;
+        match printed {
+            Err(NoReply::TimedOut(_)) => return WriteTrial::Paused,
+            // The check of the logins names a refused password.
+            Ok(printed) if printed.errors.contains("AUTH failed") => {}
+            Ok(printed) if login.user.is_some() && printed.replies.starts_with("NOPERM") => {}
+            other => return classify_write_reply(&other.map(|printed| printed.replies)),
+        }
+    }
+    WriteTrial::NotTried("no user whose password can be read may run DEL".to_owned())
 }
 
 fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {

@@ -8,6 +8,7 @@ use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus}
 use valkey_cluster_core::model::Desired;
 
 use super::facts::ClusterFacts;
+use super::needs::check_reference;
 use super::{Finding, Level};
 use crate::render::backups::{
     describe_last_backup, describe_next_backup, describe_restore, failure_of_backups,
@@ -70,7 +71,7 @@ pub(super) fn check_backups(
                         remedy_for(&found.cluster, StatusReason::BackupFailed.as_str()).unwrap_or_default(),
                     ),
             ),
-            Trial::NotTried(why) => all.push(Finding::new(&name, Level::Unchecked, why.as_str())),
+            Trial::NotTried(_) | Trial::Doubtful(_) => all.extend(check_reference(&name, "backups", trial)),
             Trial::Refused(_) | Trial::Allowed => {}
         }
     }

@@ -4,20 +4,24 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::networking::AddressesSpec;
-use valkey_cluster_core::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus, desired};
+use valkey_cluster_core::api::{
+    ShardTopology, State, StatusReason, ValkeyCluster, ValkeyClusterStatus, desired,
+};
 use valkey_cluster_core::model::acl::Passwords;
 use valkey_cluster_core::model::{ClientAuth, Desired};
 use valkey_cluster_core::report::reason_of_error_reply;
 use valkey_cluster_core::resources::{labels, valkey_conf};
 
 use super::backups::{check_backups, check_missing_backup};
+use super::clients::{check_admission, check_path};
 use super::facts::{CertificateError, ClusterFacts, Known};
 use super::failover::check_failover;
 use super::loading::{are_all_closed, check_loading, is_closed};
+use super::needs::check_needs;
 use super::{Finding, Level};
 use crate::render::status::{describe_loss, problem_conditions, remedy_for, remedy_for_condition};
 use crate::render::text::{format_count, format_duration};
-use crate::trials::{EvictionTrial, Trial, WriteTrial};
+use crate::trials::{EvictionTrial, WriteTrial};
 
 /// Use of `maxmemory` from which there is a warning, in percent.
 const FULL_PERCENT: u64 = 90;
@@ -59,7 +63,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     all.extend(check_unserved_slots(&found.cluster, status));
     all.extend(check_writes(found, status));
     all.extend(found.pods.iter().flat_map(|pods| check_members(&found.cluster, status, pods)));
-    all.push(check_new_pod(&name, &found.new_pod));
+    all.extend(check_needs(found, now));
     all.extend(found.eviction.as_ref().map(|trial| check_eviction(&found.cluster, trial)));
     match workers {
         Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),
@@ -76,6 +80,9 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         all.extend(check_missing_backup(&name, &desired));
         all.extend(check_memory(found, &desired));
         all.extend(check_open_access(&name, &desired));
+        all.extend(check_admission(&desired, &found.policies, status.state == Some(State::Ready)));
+        all.extend(found.client_path.iter().flat_map(|path| check_path(&desired, path)));
+        all.extend(check_copies_while_paused(&found.cluster, &desired, status));
     }
     all.extend(found.certificate.as_ref().map(|expires| check_certificate(&name, expires, now)));
     all.extend(found.is_protected.as_ref().map(|is_protected| check_protection(&name, is_protected)));
@@ -88,9 +95,9 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
     let state = status.state.map(|state| state.to_string()).unwrap_or_default();
     if let Some(why) = &found.inactive {
         let text = format!("its status ({state}) is old, and nothing is repaired: {why}");
-        return vec![
-            Finding::new(&name, Level::Failure, text).with_next_step("repair the operator, as said above"),
-        ];
+        return vec![Finding::new(&name, Level::Failure, text).with_next_step(
+            "repair the operator first: kubectl valkey check lists its problems under operator",
+        )];
     }
     let found = problem_conditions(status).map(|condition| {
         let reason = StatusReason::from(condition.reason.as_str());
@@ -106,10 +113,9 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
     let mut all: Vec<Finding> = found.collect();
     if status.conditions.iter().any(|c| c.type_ == "Paused" && c.status == "True") {
         let next = remedy_for(cluster, StatusReason::Paused.as_str()).unwrap_or_default();
-        all.push(
-            Finding::new(&name, Level::Warning, "the cluster is paused: nothing is repaired")
-                .with_next_step(next),
-        );
+        let backups = if cluster.spec.backup.is_some() { ", and no backup is made" } else { "" };
+        let text = format!("the cluster is paused: nothing is repaired{backups}");
+        all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
     }
     match status.state {
         Some(State::Ready) if all.is_empty() => {
@@ -147,6 +153,26 @@ fn check_unserved_slots(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -
         )
         .with_next_step(remedy_for(cluster, StatusReason::Paused.as_str()).unwrap_or_default())
     })
+}
+
+/// Returns a failure for shards that lack a copy while the cluster is paused, because none will come.
+fn check_copies_while_paused(
+    cluster: &ValkeyCluster,
+    desired: &Desired,
+    status: &ValkeyClusterStatus,
+) -> Option<Finding> {
+    let in_sync = |shard: &ShardTopology| shard.replicas.iter().filter(|replica| replica.in_sync).count();
+    let short = status.topology.iter().filter(|shard| in_sync(shard) < desired.replicas.into());
+    let shards: Vec<String> = short.map(|shard| shard.shard.to_string()).collect();
+    if !desired.paused || shards.is_empty() {
+        return None;
+    }
+    let text = format!(
+        "a replica of shard {} is missing or not in sync, and the pause prevents its repair",
+        shards.join(", ")
+    );
+    let next = format!("kubectl valkey resume {}", cluster_arguments(cluster));
+    Some(Finding::new(&desired.key.name, Level::Failure, text).with_next_step(next))
 }
 
 fn check_endpoints(found: &ClusterFacts) -> Finding {
@@ -195,8 +221,8 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
             WriteTrial::Refused(words) if words.contains("NOPERM") && is_closed(status, primary.shard) => None,
             WriteTrial::Refused(words) => {
                 let next = reason_of_error_reply(words).and_then(|reason| remedy_for(&found.cluster, reason.as_str()));
-                let undo = "undo what was changed by hand; an active operator does that unless the cluster is paused";
-                Some(failure(format!("{who} refuses writes: {words}")).with_next_step(next.unwrap_or_else(|| undo.to_owned())))
+                let compare = "compare the users and settings of the node with the spec; an active operator restores them unless the cluster is paused";
+                Some(failure(format!("{who} refuses writes: {words}")).with_next_step(next.unwrap_or_else(|| compare.to_owned())))
             }
             WriteTrial::Paused => Some(
                 failure(format!("writes hang on {who}: it is paused")).with_next_step(format!("end the pause: {cli} -- client unpause")),
@@ -253,19 +279,6 @@ fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[
     held.chain(missing).collect()
 }
 
-fn check_new_pod(name: &str, trial: &Trial) -> Finding {
-    match trial {
-        Trial::Allowed => Finding::new(name, Level::Ok, "one more Pod is admitted, as a repair needs it"),
-        Trial::Refused(why) => Finding::new(
-            name,
-            Level::Warning,
-            format!("the next repair, upgrade or drain cannot create its Pod: {why}"),
-        )
-        .with_next_step("correct the quota, policy, webhook or field of the spec that the message names"),
-        Trial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("one more Pod: {why}")),
-    }
-}
-
 fn check_eviction(cluster: &ValkeyCluster, trial: &EvictionTrial) -> Finding {
     let name = &cluster.name_any();
     match trial {
@@ -279,7 +292,7 @@ fn check_eviction(cluster: &ValkeyCluster, trial: &EvictionTrial) -> Finding {
                 .with_next_step("wait until Kubernetes counts all Pods as Ready; if one stays unready, repair its containers")
         }
         EvictionTrial::Refused(why) => Finding::new(name, Level::Warning, format!("a drain cannot evict a member: {why}"))
-            .with_next_step("delete other disruption budgets that select the Pods, or correct the policy that the message names"),
+            .with_next_step("delete other disruption budgets that select the Pods, or exempt them from the policy that refuses evictions"),
         EvictionTrial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),
     }
 }
@@ -374,9 +387,8 @@ fn check_certificate(name: &str, expires: &Result<Timestamp, CertificateError>, 
         Err(CertificateError::MissingRight(why)) => {
             Finding::new(name, Level::Unchecked, format!("certificate: {why}"))
         }
-        Err(CertificateError::Unusable(why)) => {
-            Finding::new(name, Level::Failure, why.clone()).with_next_step("correct the Secret")
-        }
+        Err(CertificateError::Unusable(why)) => Finding::new(name, Level::Failure, why.clone())
+            .with_next_step("put a valid tls.crt, tls.key and ca.crt into the Secret"),
         Ok(end) => match end.as_second() - now.as_second() {
             ..=0 => Finding::new(name, Level::Failure, "the certificate has expired").with_next_step(next),
             left @ ..EXPIRY_WARNING_S => Finding::new(

@@ -3,24 +3,28 @@
 use futures::future::join_all;
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
-use k8s_openapi::api::core::v1::{Node, Pod, Secret};
+use k8s_openapi::api::core::v1::{Node, Pod, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, PostParams};
 use kube::{Api, CustomResourceExt as _, ResourceExt as _};
-use valkey_cluster_core::api::{ShardTopology, State, ValkeyCluster, desired};
+use valkey_cluster_core::api::transfer_status::RestoreCause;
+use valkey_cluster_core::api::{ShardTopology, State, ValkeyCluster, ValkeyClusterStatus};
 use valkey_cluster_core::installation::rbac;
-use valkey_cluster_core::model::{Memory, Moment, Slots};
+use valkey_cluster_core::model::{Desired, Memory, Moment, Slots};
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::tls::certificates;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
+use crate::client_path::{ClientPath, follow_client_path};
 pub use crate::connection::Known;
 use crate::connection::{Connection, describe_error, known, lacks_right};
 use crate::in_pod::Nodes;
+use crate::logins::{AppUser, app_users};
+use crate::needs;
+use crate::network_policies::{PolicyFacts, read_policy_facts};
 use crate::operator::{self, Presence};
-use crate::storage_trials::try_backup;
 use crate::trials::{self, EvictionTrial, Trial, WriteTrial};
 
 /// Name of the policy that enforces `spec.deletionProtection`, and of its binding. The chart of an
@@ -63,6 +67,18 @@ pub struct ClusterFacts {
     pub is_protected: Option<Known<bool>>,
     /// A result for each thing that the next backup needs.
     pub backup_needs: Vec<Trial>,
+    /// A result for each object that the members refer to.
+    pub member_needs: Vec<Trial>,
+    /// A result for each thing that `spec.restore` needs, until its data is loaded.
+    pub restore_needs: Vec<Trial>,
+    /// Its Services.
+    pub services: Known<Vec<Service>>,
+    /// A Service that it needs and lacks, and whether that could be created.
+    pub missing_service: Option<(String, Trial)>,
+    /// What the network policies say about it.
+    pub policies: PolicyFacts,
+    /// What a client meets; `None` while no client can be served.
+    pub client_path: Option<ClientPath>,
 }
 
 /// Why the expiry of a certificate is not known.
@@ -153,24 +169,15 @@ pub async fn read_cluster_facts(
     cluster: ValkeyCluster,
     inactive: Option<String>,
 ) -> ClusterFacts {
-    let (name, nodes) = (cluster.name_any(), Nodes::of(connection, &cluster).await);
-    let topology = cluster.status.as_ref().map(|status| status.topology.as_slice()).unwrap_or_default();
-    let primaries = join_all(topology.iter().map(|shard| read_primary(&nodes, shard))).await;
+    let name = cluster.name_any();
+    let status = cluster.status.clone().unwrap_or_default();
     let certificate = match certificate_secret(&cluster) {
         Some(secret) => Some(read_certificate_expiry(connection, secret).await),
         None => None,
     };
-    let now = Moment(Timestamp::now().as_millisecond());
-    let (new_pod, backup_needs) = match desired(&cluster) {
-        Ok(desired) => (
-            trials::try_new_pod(connection, &desired).await,
-            Box::pin(try_backup(connection, &desired, now)).await,
-        ),
-        Err(_) => (Trial::NotTried("the spec cannot be used".to_owned()), Vec::new()),
-    };
-    let is_ready = inactive.is_none()
-        && cluster.status.as_ref().is_some_and(|status| status.state == Some(State::Ready));
-    let eviction = match topology.iter().find_map(|shard| shard.primary.as_ref()).filter(|_| is_ready) {
+    let is_ready = inactive.is_none() && status.state == Some(State::Ready);
+    let eviction = match status.topology.iter().find_map(|shard| shard.primary.as_ref()).filter(|_| is_ready)
+    {
         Some(member) => Some(trials::try_eviction(connection, &name, &member.pod).await),
         None => None,
     };
@@ -178,18 +185,56 @@ pub async fn read_cluster_facts(
         Some(true) => Some(has_deletion_policy(connection).await),
         _ => None,
     };
-    ClusterFacts {
-        is_protected,
-        backup_needs,
+    let mut found = ClusterFacts {
         pods: connection.members(&name).await.map_err(|error| format!("{error:#}")),
+        services: connection.services(&name).await.map_err(|error| format!("{error:#}")),
         endpoints: count_ready_endpoints(connection, &name).await,
-        primaries: primaries.into_iter().flatten().collect(),
         cluster,
         inactive,
-        new_pod,
         eviction,
         certificate,
+        is_protected,
+        primaries: Vec::new(),
+        new_pod: Trial::NotTried("the spec cannot be used".to_owned()),
+        member_needs: Vec::new(),
+        backup_needs: Vec::new(),
+        restore_needs: Vec::new(),
+        missing_service: None,
+        policies: PolicyFacts::default(),
+        client_path: None,
+    };
+    let mut users = Vec::new();
+    let nodes = Nodes::of(connection, &found.cluster).await;
+    if let Ok(desired) = needs::effective_spec(&found.cluster) {
+        Box::pin(add_needs(connection, &desired, &status, &mut found)).await;
+        users = app_users(connection, &desired).await;
+        // Closed shards refuse clients on purpose.
+        if status.formed && status.restore.is_none() {
+            found.client_path = follow_client_path(&nodes, &desired, &status, &users).await;
+        }
     }
+    let primaries = join_all(status.topology.iter().map(|shard| read_primary(&nodes, &users, shard))).await;
+    ClusterFacts { primaries: primaries.into_iter().flatten().collect(), ..found }
+}
+
+async fn add_needs(
+    connection: &Connection,
+    desired: &Desired,
+    status: &ValkeyClusterStatus,
+    found: &mut ClusterFacts,
+) {
+    let all = needs::read_needs(connection, desired).await;
+    found.new_pod = needs::try_new_member(connection, &all).await;
+    found.member_needs = needs::try_member_references(connection, &all).await;
+    found.backup_needs = needs::try_backup(connection, desired, &all).await;
+    if !status.formed || status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create)
+    {
+        found.restore_needs = needs::try_restore(connection, &all).await;
+    }
+    if let Ok(live) = &found.services {
+        found.missing_service = needs::try_missing_service(connection, &all, live).await;
+    }
+    found.policies = read_policy_facts(connection, desired, &all).await;
 }
 
 /// Whether the policy against deletion is in force. Kubernetes 1.29 does not have its kind.
@@ -202,10 +247,10 @@ async fn has_deletion_policy(connection: &Connection) -> Known<bool> {
     }
 }
 
-async fn read_primary(nodes: &Nodes, shard: &ShardTopology) -> Option<Primary> {
+async fn read_primary(nodes: &Nodes, users: &[AppUser], shard: &ShardTopology) -> Option<Primary> {
     let pod = shard.primary.as_ref()?.pod.clone();
     let slot = shard.slots.parse::<Slots>().ok()?.iter().next()?;
-    let (info, write) = trials::try_write(nodes, &pod, slot).await;
+    let (info, write) = trials::try_write(nodes, users, &pod, slot).await;
     Some(Primary { shard: shard.shard, pod, memory: info.and_then(|info| info.memory()), write })
 }
 
@@ -221,13 +266,7 @@ async fn count_ready_endpoints(connection: &Connection, cluster: &str) -> Known<
 }
 
 /// Returns when the certificate of a Secret expires.
-///
-/// # Errors
-/// Why it cannot be read or used.
-pub async fn read_certificate_expiry(
-    connection: &Connection,
-    name: &str,
-) -> Result<Timestamp, CertificateError> {
+async fn read_certificate_expiry(connection: &Connection, name: &str) -> Result<Timestamp, CertificateError> {
     let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let secret = secrets.get(name).await.map_err(|error| {
         let why = describe_error(&error, "get secrets");
@@ -247,7 +286,7 @@ fn certificate_expiry(secret: &Secret) -> Result<Timestamp, String> {
 }
 
 /// Returns the name of the Secret with the certificate of a cluster, if it has TLS.
-pub fn certificate_secret(cluster: &ValkeyCluster) -> Option<&str> {
+fn certificate_secret(cluster: &ValkeyCluster) -> Option<&str> {
     let tls = cluster.spec.networking.as_ref()?.tls.as_ref()?;
     Some(&tls.certificates.server.secret_name)
 }

@@ -205,7 +205,7 @@ fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<
     }
     let mut conditions = deployment.status.iter().flat_map(|status| status.conditions.iter().flatten());
     if let Some(refusal) = conditions.find(|c| c.type_ == "ReplicaFailure" && c.status == "True") {
-        let next = "correct the priority class, quota or policy that the message names";
+        let next = "create the priority class of the operator, raise the quota of its namespace, or exempt it from the policy";
         return Some((refusal.message.clone().unwrap_or_default(), next.to_owned()));
     }
     found.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &home))
@@ -230,7 +230,7 @@ fn container_obstacle(container: &ContainerStatus, pod: &str, home: &str) -> Opt
         let why = format!("{}: {}", waiting.reason.as_deref()?, waiting.message.as_deref()?);
         return Some((
             why,
-            "correct the image, the pull secret or the object that the message names".to_owned(),
+            "correct the image or the pull secret of the operator, or create the object that its Pod waits for".to_owned(),
         ));
     };
     Some(if ended.reason.as_deref() == Some("OOMKilled") {

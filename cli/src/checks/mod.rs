@@ -1,11 +1,13 @@
 //! Checks of an installation and of its clusters: `facts` reads them, the others judge.
 
 mod backups;
+pub mod clients;
 pub mod cluster;
 pub mod facts;
 mod failover;
 pub mod installation;
 mod loading;
+mod needs;
 
 use serde::Serialize;
 

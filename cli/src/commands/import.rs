@@ -14,7 +14,7 @@ use crate::args::RequestArguments;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::render::import::{READINESS_REMEDY, describe_readiness};
-use crate::terminal::{print_line, print_note};
+use crate::terminal::{print_line, print_note, print_sentence};
 
 const STILL_REQUESTED: &str =
     "the cut-over happens as soon as it can, unless you set spec.restore.server.follow to true";
@@ -132,7 +132,7 @@ fn refusal(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
 
 fn print_readiness(readiness: &ReadinessReport) {
     if let Some(found) = describe_readiness(readiness) {
-        print_line(&format!("warning: {found}; {READINESS_REMEDY}"));
+        print_sentence(&format!("warning: {found}; {READINESS_REMEDY}"));
         for example in &readiness.examples {
             print_line(&format!("  {example}"));
         }
@@ -141,11 +141,11 @@ fn print_readiness(readiness: &ReadinessReport) {
 
 fn report_opening(name: &str, last: LastRestore, seconds: f64, force: bool) -> Result<bool> {
     if let Some(comparison) = &last.comparison {
-        print_line(&format!("compared with the source: {comparison}"));
+        print_sentence(&format!("compared with the source: {comparison}"));
     }
     print_readiness(&last.readiness.unwrap_or_default());
     let Some(warning) = last.warning else {
-        print_line(&format!(
+        print_sentence(&format!(
             "the cut-over from {} took {seconds:.1} s; clients can use {name} now",
             last.source
         ));
@@ -155,7 +155,7 @@ fn report_opening(name: &str, last: LastRestore, seconds: f64, force: bool) -> R
     if !force {
         return Err(Failure::Refused(why).into());
     }
-    print_line(&why);
+    print_sentence(&why);
     Ok(true)
 }
 

@@ -18,7 +18,8 @@ use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use crate::args::ProbeArguments;
 use crate::connection::Connection;
-use crate::in_pod;
+use crate::failure::Failure;
+use crate::logins::{missing_login, user_password};
 use crate::member_addresses::{member_addresses, pod_address};
 use crate::port_forward::pod_connector;
 use crate::terminal::{print_line, print_note};
@@ -126,8 +127,10 @@ async fn node_access(
         let config = config_accepting_any_certificate()?;
         access.connector = tls_connector(access.connector, Arc::new(config), name);
     }
-    let Some(user) = &arguments.user else { return Ok(access) };
-    let password = in_pod::user_password(connection, cluster, user).await?;
+    let Some(user) = &arguments.user else {
+        return missing_login(cluster).map_or(Ok(access), |why| Err(Failure::Usage(why).into()));
+    };
+    let password = user_password(connection, cluster, user).await?;
     Ok(access.with_login(Credentials { user: Some(user.clone()), password: Some(password) }))
 }
 

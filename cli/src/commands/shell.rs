@@ -16,6 +16,8 @@ use crate::access::layers::around;
 use crate::args::CliArguments;
 use crate::connection::Connection;
 use crate::in_pod;
+use crate::logins::{missing_login, user_password};
+use crate::terminal::print_note;
 
 /// The version of the exec protocol that can only close all streams at once. API servers offer the
 /// next one by default from Kubernetes 1.30 on.
@@ -29,10 +31,20 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
     let cluster = connection.cluster(&arguments.name).await?;
     let pod = chosen_pod(&cluster, arguments)?;
     let password = match &arguments.user {
-        Some(user) => in_pod::user_password(connection, &cluster, user).await?,
+        Some(user) => user_password(connection, &cluster, user).await?,
         None => String::new(),
     };
     let mut words = connection_options(&cluster);
+    let is_command =
+        |word: &String| !word.starts_with('-') && !["auth", "hello"].contains(&word.to_lowercase().as_str());
+    if arguments.user.is_none()
+        && arguments.arguments.first().is_some_and(is_command)
+        && let Some(why) = missing_login(&cluster)
+    {
+        print_note(why);
+        // Without this option, `valkey-cli` prints NOAUTH and succeeds.
+        words.push("-e".to_owned());
+    }
     words.extend(arguments.user.iter().flat_map(|user| ["--user".to_owned(), user.clone()]));
     words.extend(arguments.arguments.iter().cloned());
     // The terminal is switched by `stty`, which Windows lacks.

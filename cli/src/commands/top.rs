@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, bail};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -13,11 +13,13 @@ use valkey_cluster_core::resources::labels;
 
 use crate::connection::Connection;
 use crate::in_pod::Nodes;
-use crate::load::read_load;
+use crate::load::{read_load, why_not_measured};
 use crate::render::Tone;
 use crate::render::load::{render_load, render_moving_slots};
+use crate::render::slot_sample::render_sample;
 use crate::render::table::{Cell, render_table};
 use crate::render::text::format_bytes;
+use crate::slot_sample::sample_slots;
 use crate::terminal::{Screen, print_line, print_note};
 
 /// Time over which processor time is measured.
@@ -56,18 +58,24 @@ pub async fn run(connection: &Connection, name: &str) -> Result<bool> {
 /// If the cluster cannot be read, or its load is not known.
 pub async fn show_slots(connection: &Connection, name: &str) -> Result<bool> {
     let cluster = connection.cluster(name).await?;
-    let load = read_load(connection, &cluster).await;
     let style = Screen::default().style();
-    let lines = match load {
-        Ok(facts) => render_load(&cluster, &facts, &style),
-        Err(why) => {
-            if let Some(lines) = render_moving_slots(&cluster, &style) {
-                print_line(&lines.join("\n"));
-            }
-            return Err(anyhow!("the load of {name} is not known: {why}"));
+    let why = match read_load(connection, &cluster).await {
+        Ok(facts) => {
+            print_line(&render_load(&cluster, &facts, &style).join("\n"));
+            return Ok(true);
         }
+        Err(why) => why,
     };
-    print_line(&lines.join("\n"));
+    if let Some(lines) = render_moving_slots(&cluster, &style) {
+        print_line(&lines.join("\n"));
+    }
+    if why_not_measured(&cluster).is_some() {
+        bail!("the load of {name} is not known: {why}");
+    }
+    match sample_slots(connection, &cluster).await {
+        Ok(slots) => print_line(&render_sample(&cluster, &slots, &style).join("\n")),
+        Err(error) => bail!("the load of {name} is not known: {error:#}; from the operator: {why}"),
+    }
     Ok(true)
 }
 

@@ -1,18 +1,74 @@
-//! Finds the manifest of a cluster in a file. Pure.
+//! Reads a file as kubectl does, and finds the manifest of a cluster in it. Pure.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use encoding_rs::{Encoding, UTF_8};
 use serde_json::Value;
+use serde_saphyr::{DuplicateKeyPolicy, UserMessageFormatter};
+
+use super::wrong_types;
 
 /// Objects that the message about a file lists.
 const LISTED: usize = 5;
+
+/// The only version of the API.
+const API_VERSION: &str = "valkey.io/v1alpha1";
+/// The fields at the top of a manifest.
+const TOP_FIELDS: [&str; 5] = ["apiVersion", "kind", "metadata", "spec", "status"];
+
+/// Returns the documents of a file in YAML or JSON.
+///
+/// Like kubectl, it reads UTF-16 after a byte order mark, as Windows PowerShell writes it. It also
+/// follows YAML 1.1, in which `yes` is a truth value and `010` is 8, and takes the last of two equal keys.
+///
+/// # Errors
+/// A sentence with the line and the column of a mistake.
+pub fn parse_documents(bytes: &[u8]) -> Result<Vec<Value>> {
+    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let text = encoding
+        .decode_without_bom_handling_and_without_replacement(bytes.get(mark..).unwrap_or_default())
+        .context("it is no text in UTF-8 or UTF-16; save it as UTF-8")?;
+    if let Ok(documents) = serde_json::Deserializer::from_str(&text).into_iter().collect() {
+        return Ok(documents);
+    }
+    let options = serde_saphyr::options! {
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
+        legacy_octal_numbers: true,
+        with_snippet: false,
+    };
+    serde_saphyr::from_str_multiple_with_options(&text, options).map_err(|error| {
+        anyhow!("it is no valid YAML: {}", error.render_with_formatter(&UserMessageFormatter))
+    })
+}
+
+/// Returns why `kubectl apply` would refuse a manifest before any rule of the API is checked.
+pub fn refusals_of_kubectl(manifest: &Value) -> Vec<String> {
+    let mut all = Vec::new();
+    if text_at(manifest, "/apiVersion") != Some(API_VERSION) {
+        all.push(format!("apiVersion must be {API_VERSION}"));
+    }
+    for (field, _) in manifest.as_object().into_iter().flatten() {
+        if !TOP_FIELDS.contains(&field.as_str()) {
+            all.push(format!("unknown field {field}; remove it, or indent it below spec"));
+        }
+    }
+    for map in ["labels", "annotations"] {
+        let entries = manifest.pointer(&format!("/metadata/{map}")).and_then(Value::as_object);
+        for (key, value) in
+            entries.into_iter().flatten().filter(|(_, value)| !value.is_string() && !value.is_null())
+        {
+            all.push(format!("metadata.{map}.{key} cannot be {value}; write a text in double quotes"));
+        }
+    }
+    all.extend(manifest.get("spec").into_iter().flat_map(wrong_types::explain_wrong_types));
+    all
+}
 
 /// Returns the manifest of the cluster among others, also within a list. `kubectl apply` refuses
 /// another namespace than that of the manifest, too.
 ///
 /// # Errors
 /// If there is no such manifest, with what the file has; or if there are several.
-pub fn select_cluster(text: &str, name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text)?;
+pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
     let objects: Vec<&Value> = documents.iter().flat_map(contained_objects).collect();
     let is_wanted = |object: &&&Value| {
         let own = text_at(object, "/metadata/name");

@@ -16,11 +16,13 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use valkey_cluster_core::api::{OperationKind, ValkeyCluster, ValkeyClusterSpec, desired};
+use valkey_cluster_core::model::modules::SEARCH;
 use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
 use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::room::Shortage;
 use valkey_cluster_core::resources::pod_revision;
 
+use crate::advice::{clients_of_spec, spec_advice};
 use crate::layouts::is_in_round;
 use crate::render::text::format_bytes;
 use slots::{Measured, forecast_slots};
@@ -82,6 +84,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
             .chain(failover::notes(None, &after))
             .chain(journal::notes(None, &after))
             .chain(restore.note)
+            .chain(advice_notes(&after))
             .collect(),
         unchecked: unchecked_aspects(None, &after, true).into_iter().chain(restore.unchecked).collect(),
         ..Forecast::default()
@@ -129,6 +132,8 @@ pub fn forecast_change(
             .into_iter()
             .chain(restore.note)
             .chain(change_notes(old, &before, &after))
+            .chain(search_note(&after).filter(|_| outdated || after.members() > kept))
+            .chain(advice_notes(&after))
             .collect(),
         unchecked: slots.unchecked.into_iter().chain(restore.unchecked).chain(unchecked).collect(),
         creates: false,
@@ -161,11 +166,25 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
         ),
         (
             differs(|a, b| a.users == b.users) && !after.users.is_empty(),
-            "the rules and the Secrets of the users",
+            "whether Valkey accepts the rules of the users",
         ),
-        (creates_pods, "whether the workers and the quota have room for all new Pods"),
+        (creates_pods, "whether the workers have room for all new Pods"),
     ];
     all.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).collect()
+}
+
+fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
+    spec_advice(desired, clients_of_spec(desired))
+        .into_iter()
+        .map(|advice| format!("{}; {}", advice.problem, advice.next))
+}
+
+/// Returns what the full sync of a new Pod costs with valkey-search (`AtForkPrepare` in its sources).
+fn search_note(desired: &Desired) -> Option<String> {
+    desired.template.modules.iter().any(|module| module.path.contains(SEARCH)).then(|| {
+        "valkey-search suspends writes to indexed keys during each full sync, by default for up to 60 s"
+            .to_owned()
+    })
 }
 
 /// Returns the known faults of the version in the tag of the image.

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Secret};
+use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::external::OPEN;
 use valkey_cluster_core::model::external::CLIENT_PORTS_SINCE;
 use valkey_cluster_core::model::valkey_config::MAXMEMORY;
-use valkey_cluster_core::model::{Desired, SpreadMode, Version, Worker, known_faults, setting_values};
+use valkey_cluster_core::model::{
+    Desired, Moment, SpreadMode, Version, Worker, known_faults, setting_values,
+};
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
-use valkey_cluster_core::resources::{quantity, valkey_conf, worker};
+use valkey_cluster_core::resources::tls::certificates::{check_outside_names, read_wanted_certificates};
+use valkey_cluster_core::resources::{labels, quantity, valkey_conf, worker};
 
 use super::journal;
 
@@ -52,6 +56,17 @@ fn maxmemory_obstacle(desired: &Desired) -> Option<String> {
         "config.maxmemory {value} is above the memory limit, {}; lower it",
         quantity::format_binary(limit)
     ))
+}
+
+/// Returns why the operator would refuse the certificate in this Secret.
+pub fn certificate_obstacle(desired: &Desired, secret: &Secret, now: Timestamp) -> Option<String> {
+    let (host_domain, now) = (labels::host_domain(desired), Moment(now.as_millisecond()));
+    let (store, trust) = match read_wanted_certificates(secret, host_domain.as_deref(), now) {
+        Ok(read) => read,
+        Err(why) => return Some(why),
+    };
+    let why = check_outside_names(&store, &trust.leaf, &desired.access.external.as_ref()?.domain).err()?;
+    Some(format!("the Secret {} cannot be used: {why}", secret.metadata.name.as_deref().unwrap_or_default()))
 }
 
 /// Returns why these workers could not run the members even if they were empty.

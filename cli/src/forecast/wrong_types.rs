@@ -4,15 +4,29 @@ use serde_json::Value;
 use valkey_cluster_core::api::lenient::Lenient;
 use valkey_cluster_core::api::{ValkeyClusterSpec, crd};
 
+/// How the advice for a required field begins.
+const MISSING: &str = "is missing";
+
 /// Returns what the schema expects where this spec cannot be read; `None` if the spec can be read,
 /// or if the schema does not describe that place.
 pub(super) fn explain_unreadable(spec: &Value) -> Option<String> {
     let unreadable = ValkeyClusterSpec::deserialize(Lenient(spec)).err()?.within("spec").path;
-    let crd = serde_json::to_value(crd()).ok()?;
-    let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema/properties/spec")?;
-    // Elsewhere a value of another type may be fine, such as a number for a text.
-    let mut found = mismatches("spec", spec, schema).into_iter();
+    // Elsewhere a value of another type may be fine: `--set` converts a number into a text.
+    let mut found = mismatches("spec", spec, &spec_schema()?).into_iter();
     found.find(|(path, _)| path.starts_with(&unreadable)).map(|(path, advice)| format!("{path} {advice}"))
+}
+
+/// Returns a sentence for each value of a manifest that the API server refuses for its type. kubectl
+/// converts none. A missing field may be in the cluster already.
+pub(super) fn explain_wrong_types(spec: &Value) -> Vec<String> {
+    let found = spec_schema().map(|schema| mismatches("spec", spec, &schema)).unwrap_or_default();
+    let wrong = found.into_iter().filter(|(_, advice)| !advice.starts_with(MISSING));
+    wrong.map(|(path, advice)| format!("{path} {advice}")).collect()
+}
+
+fn spec_schema() -> Option<Value> {
+    let mut crd = serde_json::to_value(crd()).ok()?;
+    Some(crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/spec")?.take())
 }
 
 /// Returns the path of each value that does not fit its schema, and what to write there.
@@ -24,7 +38,7 @@ fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<(String, String)
     if let Value::Object(fields) = value {
         for name in strings(&schema["required"]).filter(|name| value[name].is_null()) {
             let expected = expected_value(field_schema(schema, name));
-            found.push((format!("{path}.{name}"), format!("is missing; write {expected}")));
+            found.push((format!("{path}.{name}"), format!("{MISSING}; write {expected}")));
         }
         for (name, field) in fields {
             found.extend(mismatches(&format!("{path}.{name}"), field, field_schema(schema, name)));
@@ -43,14 +57,16 @@ fn is_of_type(value: &Value, schema: &Value) -> bool {
     if let Some(words) = schema["enum"].as_array() {
         return words.contains(value);
     }
-    let is_text = value.is_string() || value.is_i64();
     match schema["type"].as_str() {
-        Some("integer") => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
-        Some("string") => is_text,
+        Some("integer") => {
+            value.as_i64().is_some_and(|number| schema["format"] == "int64" || i32::try_from(number).is_ok())
+        }
+        Some("string") => value.is_string(),
         Some("boolean") => value.is_boolean(),
         Some("array") => value.is_array(),
         Some("object") => value.is_object(),
-        _ if schema["x-kubernetes-int-or-string"] == true => is_text,
+        _ if schema["x-kubernetes-int-or-string"] == true => value.is_string() || value.is_i64(),
+        _ if schema["x-kubernetes-preserve-unknown-fields"] == true && schema["properties"].is_null() => true,
         // A field with a mode takes that word alone, too.
         _ => value.is_object() || schema.is_null() || is_of_type(value, field_schema(schema, "mode")),
     }
@@ -72,7 +88,7 @@ fn expected_value(schema: &Value) -> String {
             [only] => format!("an object with the field {only}"),
             _ => "an object with the fields that kubectl explain lists".to_owned(),
         },
-        (None, _) if fields.is_empty() => "a whole number or a text".to_owned(),
+        (None, _) if fields.is_empty() => "a whole number, or a text in double quotes".to_owned(),
         (None, _) => expected_value(field_schema(schema, "mode")),
     }
 }

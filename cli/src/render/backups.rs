@@ -7,7 +7,7 @@ use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus}
 
 use super::journal::Journal;
 use super::table::{Cell, render_table};
-use super::text::{Entry, format_age, format_bytes, format_count, format_duration};
+use super::text::{Entry, format_age, format_bytes, format_count, format_duration, format_time};
 use super::{Style, Tone};
 
 /// Columns of the backups.
@@ -97,7 +97,7 @@ pub fn describe_last_backup(status: &BackupStatus, now: Timestamp) -> String {
 /// Returns when the next backup is made, with the time of day if that is known.
 pub fn describe_next_backup(status: &BackupStatus, now: Timestamp) -> String {
     match status.next_at.as_ref().filter(|_| status.running.is_none()) {
-        Some(at) => format!("{} ({})", time_to_next_backup(status, now), at.0),
+        Some(at) => format!("{} ({})", time_to_next_backup(status, now), format_time(at.0)),
         None => time_to_next_backup(status, now),
     }
 }

@@ -1,6 +1,6 @@
 //! The result of the checks.
 
-use super::text::format_count;
+use super::text::{format_count, wrap_line};
 use super::{Style, Tone};
 use crate::checks::{Finding, Level};
 
@@ -23,8 +23,14 @@ pub fn render_findings(findings: &[Finding], style: &Style) -> Vec<String> {
             Level::Failure => (Tone::Bad, "failure"),
         };
         let space = " ".repeat(INDENT - 2 - name.len());
-        lines.push(format!("  {}{space}{}", style.paint(tone, name), finding.text));
-        lines.extend(finding.next.lines().map(|next| format!("{}next: {next}", " ".repeat(INDENT))));
+        lines.extend(wrap_line(
+            style,
+            &format!("  {}{space}", style.paint(tone, name)),
+            &finding.text,
+            INDENT,
+        ));
+        let start = format!("{}next: ", " ".repeat(INDENT));
+        lines.extend(finding.next.lines().flat_map(|next| wrap_line(style, &start, next, start.len())));
     }
     let count = |level| findings.iter().filter(|finding| finding.level == level).count();
     let (failures, warnings) = (count(Level::Failure), count(Level::Warning));

@@ -1,9 +1,10 @@
 //! The load of one cluster: its shards, its hottest slots, and what the operator does about it.
 
+use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::balance::PlannedFor;
 use valkey_cluster_core::model::balance::{LOOKS, Layout, LoadFacts, Measure, part_of};
-use valkey_cluster_core::model::{Shard, Slots};
+use valkey_cluster_core::model::{Moment, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::load_balance::{Imbalance, Remedy, imbalance, round_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, moves_between};
 
@@ -109,18 +110,26 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
                 bad(
                     VERDICT,
                     format!(
-                        "hot slot: {excess}, and no move helps, because slot {slot} is too hot or too large"
+                        "hot slot: {excess}, and no move helps, because slot {slot} is {}",
+                        facts.load.by.excess_of_slot()
                     ),
                 ),
                 bad(
                     "Action",
                     format!(
-                        "spread the keys of slot {slot} over more names or hash tags, or give the nodes more resources"
+                        "spread the keys of slot {slot} over more names or hash tags, or give the nodes more resources; to list \
+                         them: {}",
+                        list_keys_command(cluster, shard, slot)
                     ),
                 ),
             ]
         }
     }
+}
+
+pub(super) fn list_keys_command(cluster: &ValkeyCluster, shard: Shard, slot: u16) -> String {
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    format!("kubectl valkey cli {name} -n {namespace} --shard {shard} -- cluster getkeysinslot {slot} 10")
 }
 
 /// Returns why the operator sees no imbalance.
@@ -180,9 +189,9 @@ fn round_action(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> En
         return Entry::new(Tone::Busy, "Action", "set spec.balance.mode to Automatic to make this round");
     }
     let reached = cluster.status.as_ref().and_then(|status| status.balance.as_ref()?.reached_at.as_ref());
-    let left = reached.map(|at| at.0.as_second() + facts.settings.pause_ms() / 1000 - style.now.as_second());
-    let when = match left.filter(|left| *left > 0) {
-        Some(left) => format!("in {}, after the pause since the last move", format_duration(left)),
+    let start = reached.map(|at| Moment(at.0.as_millisecond()).plus_ms(facts.settings.pause_ms()));
+    let when = match start.filter(|start| start.0 > style.now.as_millisecond()) {
+        Some(start) => format!("at {}, after the pause since the last move", start.time_of_day()),
         None => "as soon as the cluster has no other work".to_owned(),
     };
     Entry::new(Tone::Good, "Action", format!("none, the operator starts a round {when}"))
@@ -227,7 +236,12 @@ fn format_share(facts: &LoadFacts, load: u64) -> String {
 
 /// Returns a load in its unit. CPU time is in thousandths of a core, as in Kubernetes.
 fn format_load(facts: &LoadFacts, load: u64) -> String {
-    match facts.load.by {
+    format_measure(facts.load.by, load)
+}
+
+/// Returns nanoseconds of CPU time per second, bytes per second, or bytes.
+pub(super) fn format_measure(by: Measure, load: u64) -> String {
+    match by {
         Measure::Cpu if (1..1_000_000).contains(&load) => "<1m".to_owned(),
         Measure::Cpu => format!("{}m", load / 1_000_000),
         Measure::Traffic => format!("{}/s", format_bytes(load)),

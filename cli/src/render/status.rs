@@ -9,7 +9,8 @@ use valkey_cluster_core::api::journal_status::CONTINUOUS_BACKUP_READY;
 use valkey_cluster_core::api::networking::AddressesSpec;
 use valkey_cluster_core::api::status::{DataLoss, DelayedStep, GoneState, HandOverState};
 use valkey_cluster_core::api::{
-    Operation, Severity, ShardTopology, State, StatusReason, ValkeyCluster, ValkeyClusterStatus, valkey_io,
+    Operation, OperationKind, Severity, ShardTopology, State, StatusReason, ValkeyCluster,
+    ValkeyClusterStatus, valkey_io,
 };
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::external::ServiceTarget;
@@ -18,8 +19,11 @@ use valkey_cluster_core::resources::node_services::service_name;
 use super::backups::backup_entries;
 use super::import::{import_action, import_entries};
 use super::table::{Cell, render_table};
-use super::text::{Entry, format_age, format_count, format_duration, render_entries};
+use super::text::{
+    Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
+};
 use super::{Style, Tone};
+use crate::advice::{Advice, clients_of_spec, spec_advice};
 use crate::layouts::is_in_round;
 
 /// Number of shards up to which all members are listed. Of more, only incomplete shards are.
@@ -32,13 +36,13 @@ const MEMBERS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORK
 /// Returns the lines that `kubectl valkey status NAME` prints. `inactive` says why no operator is
 /// active, if none is.
 pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &Style) -> Vec<String> {
-    let mut lines = vec![header_line(cluster, inactive.is_some(), style)];
+    let mut lines = wrap_sentence(style, &header_line(cluster, inactive.is_some(), style));
     lines.extend(render_summary(cluster, inactive, style));
-    lines.extend(addresses_line(cluster));
-    lines.extend(failover_lines(cluster));
+    let mut facts: Vec<String> = addresses_line(cluster).into_iter().chain(failover_lines(cluster)).collect();
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.endpoints.is_empty()) {
-        lines.push(format!("Clients outside Kubernetes connect to {}", status.endpoints.join(", ")));
+        facts.push(format!("Clients outside Kubernetes connect to {}", status.endpoints.join(", ")));
     }
+    lines.extend(facts.iter().flat_map(|fact| wrap_sentence(style, fact)));
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.topology.is_empty()) {
         lines.push(String::new());
         lines.extend(render_members(cluster, status, style));
@@ -89,8 +93,13 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
         );
     };
     let mut all: Vec<Entry> = problem_conditions(status).map(problem_entry).chain(loss).collect();
+    let advice = desired(cluster).map(|spec| spec_advice(&spec, clients_of_spec(&spec))).unwrap_or_default();
+    all.extend(advice.iter().map(|advice| busy("Warning", advice.problem.clone())));
     all.extend(
-        status.operation.as_ref().map(|operation| busy("Operation", describe_operation(operation, style))),
+        status
+            .operation
+            .as_ref()
+            .map(|operation| busy("Operation", describe_operation(operation, status, style))),
     );
     all.extend(is_in_round(cluster).then(|| busy("Balance", describe_round(cluster))));
     let newer = cluster.metadata.generation > status.observed_generation;
@@ -99,12 +108,23 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     all.extend(status.waiting.iter().map(|step| busy("Waiting", message_with_shard(step))));
     // The problems contain the worst refusals.
     let shown = |step: &&DelayedStep| !problem_conditions(status).any(|p| p.message.contains(&step.message));
-    all.extend(status.refused.iter().filter(shown).map(|step| busy("Refused", message_with_shard(step))));
+    all.extend(
+        status.refused.iter().filter(shown).map(|step| busy(refusal_label(step), message_with_shard(step))),
+    );
     all.extend(request_entries(status));
     all.extend(backup_entries(status, style.now));
     all.extend(status.restore.iter().flat_map(import_entries));
-    all.extend(action_entries(cluster, status, newer));
+    all.extend(action_entries(cluster, status, advice, newer));
     render_entries(style, &all)
+}
+
+/// A step that is only delayed needs nobody.
+fn refusal_label(step: &DelayedStep) -> &'static str {
+    match StatusReason::from(step.reason.as_str()) {
+        StatusReason::Paused => "Paused",
+        reason if reason.severity() == Severity::Delay => "Waiting",
+        _ => "Refused",
+    }
 }
 
 fn problem_entry(condition: &Condition) -> Entry {
@@ -148,7 +168,7 @@ pub fn describe_loss(loss: &DataLoss, now: Timestamp) -> String {
     format!(
         "{} ago ({}), slots {}: {}{backup}",
         format_age(loss.time.0, now),
-        loss.time.0,
+        format_time(loss.time.0),
         loss.slots,
         loss.message
     )
@@ -218,8 +238,16 @@ pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = 
 }
 
 /// Returns kind, stage, bar, counter, rate and times of an operation.
-fn describe_operation(operation: &Operation, style: &Style) -> String {
-    let mut parts = vec![format!("{}, {}", operation.kind, operation.stage)];
+fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style: &Style) -> String {
+    // The API has no kind of operation for a requested failover.
+    let is_requested =
+        status.hand_over.as_ref().is_some_and(|request| request.state == HandOverState::Pending);
+    let mut parts =
+        if is_requested && operation.kind == OperationKind::Repairing && operation.stage == "HandingOver" {
+            vec!["requested failover".to_owned()]
+        } else {
+            vec![format!("{}, {}", operation.kind, operation.stage)]
+        };
     if operation.total > 0 {
         let full = (operation.done * BAR / operation.total).clamp(0, BAR);
         let bar = |sign: &str, length: i64| sign.repeat(usize::try_from(length).unwrap_or(0));
@@ -266,7 +294,12 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
 }
 
 /// Returns what the user has to do.
-fn action_entries(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, newer: bool) -> Vec<Entry> {
+fn action_entries(
+    cluster: &ValkeyCluster,
+    status: &ValkeyClusterStatus,
+    advice: Vec<Advice>,
+    newer: bool,
+) -> Vec<Entry> {
     let paused = status.conditions.iter().filter(|c| c.type_ == "Paused" && c.status == "True");
     let remedies = problem_conditions(status).chain(paused).map(|c| remedy_for_condition(cluster, c));
     let mut all: Vec<String> = Vec::new();
@@ -277,6 +310,7 @@ fn action_entries(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, newer: 
             all.push(remedy);
         }
     }
+    all.extend(advice.into_iter().map(|advice| advice.next));
     let remedies = all.into_iter().map(|remedy| Entry::new(Tone::Bad, "Action", remedy));
     let actions: Vec<Entry> = remedies.chain(import_action(cluster)).collect();
     if !actions.is_empty() {

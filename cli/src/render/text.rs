@@ -1,6 +1,8 @@
 //! Labelled sentences, ages and amounts.
 
+use console::measure_text_width;
 use k8s_openapi::jiff::Timestamp;
+use valkey_cluster_core::model::Moment;
 
 use super::{Style, Tone};
 
@@ -29,20 +31,28 @@ impl Entry {
 /// Returns labels with their sentences behind them. A label that is repeated is written once, and
 /// further lines of a sentence are indented.
 pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
-    let room =
-        style.width.and_then(|width| width.checked_sub(LABEL + HANGING)).filter(|room| *room >= SHORTEST);
     let (mut lines, mut before) = (Vec::new(), "");
     for Entry { tone, label, sentence } in entries {
         let shown = if *label == before { "" } else { *label };
         before = label;
         let mut start = if shown.is_empty() { String::new() } else { style.paint(*tone, shown) };
         start.push_str(&" ".repeat(LABEL.saturating_sub(shown.len())));
-        for line in room.map_or_else(|| vec![sentence.clone()], |room| wrap_lines(sentence, room)) {
-            lines.push(start + line.trim_end());
-            start = " ".repeat(LABEL + HANGING);
-        }
+        lines.extend(wrap_line(style, &start, sentence, LABEL + HANGING));
     }
     lines
+}
+
+/// Returns a line as it fits the terminal. Further lines begin with `indent` spaces.
+pub fn wrap_line(style: &Style, start: &str, sentence: &str, indent: usize) -> Vec<String> {
+    let room = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(start))));
+    let Some(room) = room.filter(|room| *room >= SHORTEST) else { return vec![format!("{start}{sentence}")] };
+    let starts = std::iter::once(start.to_owned()).chain(std::iter::repeat(" ".repeat(indent)));
+    starts.zip(wrap_lines(sentence, room)).map(|(start, line)| start + line.trim_end()).collect()
+}
+
+/// Returns a sentence without a label as it fits the terminal.
+pub fn wrap_sentence(style: &Style, sentence: &str) -> Vec<String> {
+    wrap_line(style, "", sentence, HANGING)
 }
 
 /// Breaks a sentence between words. A word that is too long, such as a command to copy, stays
@@ -52,7 +62,7 @@ fn wrap_lines(sentence: &str, space: usize) -> Vec<String> {
     for word in sentence.split(' ') {
         match lines.last_mut() {
             Some(line) if line.is_empty() => line.push_str(word),
-            Some(line) if line.chars().count() + 1 + word.chars().count() <= space => {
+            Some(line) if measure_text_width(line) + 1 + measure_text_width(word) <= space => {
                 line.push(' ');
                 line.push_str(word);
             }
@@ -65,6 +75,11 @@ fn wrap_lines(sentence: &str, space: usize) -> Vec<String> {
 /// Returns the time since a moment, such as `45 s` or `3 h`. It is 0 if the clock here is behind.
 pub fn format_age(since: Timestamp, now: Timestamp) -> String {
     format_duration(now.as_second().saturating_sub(since.as_second()).max(0))
+}
+
+/// Returns a point in time, such as `14:05:00 UTC on 2026-12-31`.
+pub fn format_time(time: Timestamp) -> String {
+    Moment(time.as_millisecond()).time_of_day()
 }
 
 /// Returns seconds in the largest unit of which there are at least two.

@@ -9,6 +9,7 @@ use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::{ClusterFacts, Installation, Primary};
 use kubectl_valkey::checks::installation::check_installation;
 use kubectl_valkey::checks::{Finding, Level};
+use kubectl_valkey::network_policies::PolicyFacts;
 use kubectl_valkey::operator::Presence;
 use kubectl_valkey::trials::{EvictionTrial, Trial, WriteTrial};
 use serde_json::{Value, json};
@@ -17,7 +18,7 @@ use valkey_cluster_core::model::Memory;
 
 const NOW: i64 = 1_000_000;
 
-fn now() -> Timestamp {
+pub(crate) fn now() -> Timestamp {
     Timestamp::from_second(NOW).unwrap()
 }
 
@@ -160,12 +161,12 @@ fn an_old_or_foreign_definition_is_named() {
     assert_eq!(foreign, "Failure: the kind ValkeyCluster belongs to another operator");
 }
 
-fn facts(conditions: &Value) -> ClusterFacts {
+pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
     let primary = json!({ "pod": "valkey-demo-0-0", "worker": "w1" });
     let replicas = json!([{ "pod": "valkey-demo-0-1", "worker": "w2", "inSync": true }]);
     let topology = json!([{ "shard": 0, "slots": "0-16383", "primary": primary, "replicas": replicas }]);
     let spec = json!({ "shards": 1, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } },
-        "users": [{ "name": "default", "enabled": false }], "config": { "maxmemory-policy": "allkeys-lru" } });
+        "users": [{ "name": "default" }], "config": { "maxmemory-policy": "allkeys-lru" } });
     let object = json!({
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec,
@@ -176,6 +177,12 @@ fn facts(conditions: &Value) -> ClusterFacts {
         cluster: serde_json::from_value(object).unwrap(),
         inactive: None,
         backup_needs: Vec::new(),
+        member_needs: Vec::new(),
+        restore_needs: Vec::new(),
+        services: Ok(Vec::new()),
+        missing_service: None,
+        policies: PolicyFacts::default(),
+        client_path: None,
         pods: Ok(["valkey-demo-0-0", "valkey-demo-0-1"].map(|name| pod(name, &json!({}))).into()),
         endpoints: Ok(2),
         primaries: vec![Primary {
@@ -198,7 +205,7 @@ fn eviction_held_by(budget: &str) -> EvictionTrial {
     EvictionTrial::of(Err(kube::Error::Api(serde_json::from_value(status).unwrap())), "demo")
 }
 
-fn judged(found: &ClusterFacts) -> String {
+pub(crate) fn judged(found: &ClusterFacts) -> String {
     wrong(check_cluster(found, &Ok(Vec::new()), now()))
 }
 
@@ -278,7 +285,32 @@ fn a_budget_that_holds_an_only_copy_is_no_fault() {
 #[test]
 fn a_healthy_status_is_not_believed() {
     type Change = fn(&mut ClusterFacts);
-    let cases: [(Change, &str); 20] = [
+    let cases: [(Change, &str); 24] = [
+        (
+            |f| f.member_needs = vec![Trial::Refused("the Secret env does not exist; create it".to_owned())],
+            "needed for the members: the Secret env does not exist",
+        ),
+        (
+            |f| {
+                f.missing_service =
+                    Some(("valkey-demo-0-2".to_owned(), Trial::Refused("exceeded quota".to_owned())))
+            },
+            "the Service valkey-demo-0-2 is missing and cannot be created: exceeded quota",
+        ),
+        (
+            |f| {
+                let service = json!({ "metadata": { "name": "a" }, "spec": { "type": "LoadBalancer" } });
+                f.services = Ok(vec![serde_json::from_value(service).unwrap()]);
+            },
+            "no address has been assigned to 1 load balancer",
+        ),
+        (
+            |f| {
+                f.cluster.spec.paused = true;
+                f.cluster.status.as_mut().unwrap().topology[0].replicas[0].in_sync = false;
+            },
+            "a replica of shard 0 is missing or not in sync",
+        ),
         (
             |f| {
                 f.backup_needs =

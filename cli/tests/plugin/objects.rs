@@ -6,7 +6,7 @@ use kubectl_valkey::commands::bundle::redacted_yaml;
 use kubectl_valkey::commands::shell::connection_options;
 use kubectl_valkey::connection::{nearest_names, parse_cluster};
 use kubectl_valkey::forecast::obstacles::spec_obstacles;
-use kubectl_valkey::in_pod::spec_users;
+use kubectl_valkey::logins::spec_users;
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::status::render_status;
 use serde_json::json;

@@ -119,6 +119,24 @@ fn a_wrong_command_line_is_2_and_an_unreadable_cluster_3() {
 }
 
 #[test]
+fn a_command_without_the_login_that_it_needs_names_the_users() {
+    let mut object = demo();
+    object["metadata"]["uid"] = json!("u");
+    object["spec"]["users"] = json!([{ "name": "app" }, { "name": "default", "enabled": false }]);
+    let server = Server::new(move |_, path| match path.rsplit('/').next() {
+        Some("demo") => (200, object.to_string()),
+        _ => (200, json!({ "metadata": {}, "items": [] }).to_string()),
+    });
+    for words in [&["cli", "demo", "--pod", "a", "--", "get", "a"][..], &["probe", "demo", "--for", "1s"]] {
+        let (code, text) = server.run(words);
+        assert!(
+            code != Some(0) && text.contains("this cluster needs a login; add --user app\n"),
+            "{code:?} {text}"
+        );
+    }
+}
+
+#[test]
 fn a_refused_change_is_1_with_the_reason() {
     let message = "admission webhook \"freeze\" denied the request: no changes today";
     let server = Server::new(move |method, _| match method {

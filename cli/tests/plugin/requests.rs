@@ -3,7 +3,7 @@
 use kube::core::Status;
 use kubectl_valkey::commands::request::{is_repeated, pause_patch};
 use kubectl_valkey::connection::{lacks_right, parse_cluster};
-use kubectl_valkey::forecast::manifest::select_cluster;
+use kubectl_valkey::forecast::manifest::{self, parse_documents};
 use serde_json::{Value, json};
 
 #[test]
@@ -43,6 +43,9 @@ fn only_the_refusal_of_an_action_is_a_missing_right() {
 
 #[test]
 fn a_manifest_is_selected_by_name_and_namespace() {
+    let select_cluster = |text: &str, name, namespace| {
+        manifest::select_cluster(&parse_documents(text.as_bytes()).unwrap(), name, namespace)
+    };
     let one = |name: &str| format!("kind: ValkeyCluster\nmetadata: {{name: {name}, namespace: shop}}\n---\n");
     let both = format!("kind: Secret\n---\n{}{}", one("a"), one("b"));
     let name = |found: anyhow::Result<Value>| found.unwrap()["metadata"]["name"].clone();

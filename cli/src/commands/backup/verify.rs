@@ -11,7 +11,7 @@ use crate::commands::follow::follow_until;
 use crate::commands::request::{annotation_patch, patch_cluster, refuse_if_paused};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::terminal::print_line;
+use crate::terminal::print_sentence;
 
 /// The characters of the longest name that `spec.restore.backup.name` takes.
 const LONGEST_NAME: usize = 64;
@@ -47,7 +47,7 @@ pub(super) async fn verify_backup(
     follow_until(connection, &to.name, "the backup is verified", Some(to.wait.timeout), reached).await?;
     match ended {
         Some(last) if last.result == VerificationResult::Intact => {
-            print_line(&last.message);
+            print_sentence(&last.message);
             Ok(true)
         }
         Some(last) => Err(Failure::Refused(last.message).into()),

@@ -1,37 +1,35 @@
 //! `plan`: what a change or a creation would cost, before it is made.
 
+mod namespace;
+
 use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
-use k8s_openapi::api::core::v1::Node;
-use k8s_openapi::jiff::Timestamp;
-use kube::api::ListParams;
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use serde_json::{Value, json};
-use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, desired};
-use valkey_cluster_core::model::{Desired, Moment, Version, known_faults};
-use valkey_cluster_core::protocol::rdb::unknown_release_warning;
+use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
+use valkey_cluster_core::model::{Version, known_faults};
 use valkey_cluster_core::resources::labels::shard_and_index;
 
 use super::status::print_document;
 use crate::args::{KubeSelection, Output, PlanArguments};
-use crate::checks::facts::{CertificateError, certificate_secret, read_certificate_expiry};
-use crate::connection::{Connection, describe_error, lacks_right};
+use crate::connection::{Connection, check_name, lacks_right};
 use crate::failure::Failure;
 use crate::forecast::slots::{Measured, Sizes, may_move_slots, needs_load};
-use crate::forecast::{
-    Forecast, change, fields, forecast_change, forecast_creation, manifest, obstacles, with_spec,
-};
+use crate::forecast::{Forecast, change, fields, forecast_change, forecast_creation, manifest, with_spec};
 use crate::in_pod::Nodes;
 use crate::load::read_load;
 use crate::operator::Presence;
 use crate::render;
-use crate::storage_trials::{try_backup, try_restore};
 use crate::terminal::{Screen, print_line, print_note};
-use crate::trials::{self, Trial};
 
 /// Annotation in which `kubectl apply` keeps the manifest that was applied last.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// The endings of the files that kubectl reads in a directory.
+const MANIFESTS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// Runs the command. Returns `false` if the change would be refused.
 ///
@@ -52,6 +50,7 @@ pub async fn run(
     let given = |path: &str| manifest.as_ref().and_then(|manifest| manifest.pointer(path)?.as_str());
     let name = arguments.name.as_deref().or(given("/metadata/name")).context("no name is given")?;
     let namespace = given("/metadata/namespace").unwrap_or(&connection.namespace).to_owned();
+    check_name("namespace", &namespace)?;
     let connection = &Connection { namespace, ..connection.clone() };
     let is_new = manifest.is_some() && connection.lacks_cluster(name).await;
     let old = if is_new { None } else { Some(connection.cluster(name).await?) };
@@ -64,7 +63,12 @@ pub async fn run(
     let mut patch =
         manifest.as_ref().map_or_else(|| json!({}), |manifest| manifest_patch(old.as_ref(), manifest));
     change::add_assignments(&mut patch, &arguments.assignments());
-    let cost = Box::pin(forecast_patch(connection, name, old.as_ref(), &patch)).await?;
+    let refused = manifest.as_ref().map(manifest::refusals_of_kubectl).unwrap_or_default();
+    let cost = if refused.is_empty() {
+        Box::pin(forecast_patch(connection, name, old.as_ref(), &patch)).await?
+    } else {
+        Forecast { refused, ..Forecast::default() }
+    };
     if arguments.output == Output::Text {
         print_line(&render::forecast::render_forecast(&cost, &style).join("\n"));
     } else {
@@ -73,14 +77,25 @@ pub async fn run(
     Ok(cost.refused.is_empty())
 }
 
-/// Reads the manifest of the cluster from a file, which may contain other objects.
-fn read_manifest(path: &std::path::Path, name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
-    let text = if path.as_os_str() == "-" {
-        std::io::read_to_string(std::io::stdin())
+/// Reads the manifest of the cluster from a file or a directory, which may contain other objects.
+fn read_manifest(path: &Path, name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
+    let mut documents = Vec::new();
+    if path.as_os_str() == "-" {
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes)?;
+        documents = manifest::parse_documents(&bytes)?;
+    } else if path.is_dir() {
+        for entry in std::fs::read_dir(path)? {
+            let file = entry?.path();
+            if file.extension().is_some_and(|ending| MANIFESTS.iter().any(|known| ending == *known)) {
+                let parsed = manifest::parse_documents(&std::fs::read(&file)?);
+                documents.extend(parsed.with_context(|| file.display().to_string())?);
+            }
+        }
     } else {
-        std::fs::read_to_string(path)
-    };
-    manifest::select_cluster(&text?, name, namespace)
+        documents = manifest::parse_documents(&std::fs::read(path)?)?;
+    }
+    manifest::select_cluster(&documents, name, namespace)
 }
 
 /// Returns the patch that `kubectl apply` would make of the spec in a manifest.
@@ -120,20 +135,7 @@ async fn forecast_patch(
         None => forecast_creation(&new),
     };
     cost.unchecked.extend(unchecked);
-    if let Ok(desired) = desired(&new) {
-        try_pods(connection, &desired, &mut cost).await;
-        try_storages(connection, old, &desired, &mut cost).await;
-    }
-    if let Some(secret) = certificate_secret(&new).filter(|new| old.and_then(certificate_secret) != Some(new))
-    {
-        match read_certificate_expiry(connection, secret).await {
-            Ok(_) => {}
-            Err(CertificateError::MissingRight(why)) => {
-                cost.unchecked.push(format!("the certificate: {why}"));
-            }
-            Err(CertificateError::Unusable(why)) => cost.refused.push(why),
-        }
-    }
+    Box::pin(namespace::try_namespace(connection, old, &new, &mut cost)).await;
     Ok(cost)
 }
 
@@ -205,54 +207,5 @@ async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, c
             Some(_) => {}
             None => cost.unchecked.push(format!("whether Valkey has the setting {key}")),
         }
-    }
-}
-
-/// Checks that the new Pods would be admitted and could find workers, if there are any.
-async fn try_pods(connection: &Connection, desired: &Desired, cost: &mut Forecast) {
-    if cost.replaced + cost.added == 0 {
-        return;
-    }
-    match trials::try_new_pod(connection, desired).await {
-        Trial::Allowed => {}
-        Trial::Refused(why) => cost.refused.push(format!("a new Pod is not admitted: {why}")),
-        Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
-    }
-    match Api::<Node>::all(connection.client.clone()).list(&ListParams::default()).await {
-        Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(desired, &workers.items)),
-        Err(error) => {
-            cost.unchecked.push(format!("whether the workers fit: {}", describe_error(&error, "list nodes")));
-        }
-    }
-}
-
-/// Checks what the next backup needs, and the restore of a new cluster. A backup that fails already is no
-/// reason to refuse another change.
-async fn try_storages(
-    connection: &Connection,
-    old: Option<&ValkeyCluster>,
-    after: &Desired,
-    cost: &mut Forecast,
-) {
-    let mut trials = try_backup(connection, after, Moment(Timestamp::now().as_millisecond())).await;
-    if old.is_none() {
-        let for_restore = try_restore(connection, after).await;
-        trials.extend(for_restore.into_iter().filter(|trial| !trials.contains(trial)).collect::<Vec<_>>());
-    }
-    let is_changed = old.and_then(|old| desired(old).ok()).is_none_or(|before| before.backup != after.backup);
-    for trial in trials {
-        match trial {
-            Trial::Allowed => {}
-            Trial::Refused(why) if is_changed => cost.refused.push(why),
-            Trial::Refused(why) => cost.notes.push(format!("the next backup will fail: {why}")),
-            Trial::NotTried(why) => cost.unchecked.push(why),
-        }
-    }
-    let Some(backup) = &after.backup else { return };
-    cost.notes.extend(
-        known_faults::oldest_version_of_image(&after.template.image).and_then(unknown_release_warning),
-    );
-    if is_changed {
-        cost.unchecked.push(format!("whether {} accepts a backup", backup.storage));
     }
 }

@@ -1,0 +1,171 @@
+//! Judges whether clients can use a cluster: its users, its network policies, and the path that
+//! [`crate::client_path`] has followed. Pure.
+
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::model::external::ExternalMode;
+
+use super::{Finding, Level};
+use crate::advice::spec_advice;
+use crate::client_path::{ClientPath, LoginTrial, Reach, is_outside_name};
+use crate::network_policies::{Admitted, PolicyFacts};
+use crate::render::text::format_count;
+
+/// Returns the findings about the spec and the policies.
+pub(super) fn check_admission(desired: &Desired, policies: &PolicyFacts, is_ready: bool) -> Vec<Finding> {
+    let name = &desired.key.name;
+    let peers: Option<Vec<NetworkPolicyPeer>> =
+        policies.clients.as_ref().map(|all| all.iter().map(|admitted| admitted.peer.clone()).collect());
+    let mut all = Vec::new();
+    for advice in spec_advice(desired, peers.as_deref()) {
+        all.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
+    }
+    all.extend(policies.clients.iter().flat_map(|clients| check_peers(desired, clients)));
+    if !is_ready && desired.egress.is_none() && !policies.egress_policies.is_empty() {
+        let text = format!(
+            "the NetworkPolicy {} restricts the egress of the members, which have to reach each other",
+            policies.egress_policies.join(", ")
+        );
+        all.push(
+            Finding::new(name, Level::Warning, text)
+                .with_next_step("set spec.networking.egress.enabled to true"),
+        );
+    }
+    all
+}
+
+/// Returns a finding for each peer of the spec without a Pod, or one if no policy admits any.
+pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
+    let name = &desired.key.name;
+    let mut all = Vec::new();
+    for Admitted { peer, is_matched } in
+        clients.iter().filter(|one| desired.allowed_clients.contains(&one.peer))
+    {
+        let peer = serde_json::to_string(peer).unwrap_or_default();
+        match is_matched {
+            Ok(true) => {}
+            Ok(false) => all.push(
+                Finding::new(name, Level::Warning, format!("no Pod matches {peer} in spec.networking.allowedClients"))
+                    .with_next_step(
+                        "compare it with the labels of your application; Pods of another namespace need a namespaceSelector",
+                    ),
+            ),
+            Err(why) => all.push(Finding::new(name, Level::Unchecked, format!("whether a Pod matches {peer}: {why}"))),
+        }
+    }
+    if all.is_empty() && clients.iter().all(|one| one.is_matched == Ok(false)) {
+        all.push(
+            Finding::new(
+                name,
+                Level::Warning,
+                "the NetworkPolicies of the namespace admit no application that exists",
+            )
+            .with_next_step("list the Pods of your application in spec.networking.allowedClients"),
+        );
+    }
+    all
+}
+
+/// Returns the findings about the logins and the connections of a client.
+pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
+    let mut all = check_logins(desired, path);
+    let mut failed: Vec<(&Reach, bool, Vec<&str>)> = Vec::new();
+    for (endpoint, reach) in path.connections.iter().filter(|(_, reach)| **reach != Reach::Replied) {
+        let is_outside = is_outside_name(desired, endpoint);
+        match failed.iter_mut().find(|(known, outside, _)| *known == reach && *outside == is_outside) {
+            Some((.., endpoints)) => endpoints.push(endpoint),
+            None => failed.push((reach, is_outside, vec![endpoint])),
+        }
+    }
+    if failed.is_empty() {
+        let redirect = if path.redirected_to.is_some() { ", and follows a redirect" } else { "" };
+        let text = format!("a client reaches {}{redirect}", format_count(path.connections.len(), "endpoint"));
+        all.push(Finding::new(&desired.key.name, Level::Ok, text));
+    }
+    for (reach, is_outside, endpoints) in failed {
+        all.push(check_connections(desired, &path.pod, (reach, is_outside), &endpoints));
+    }
+    all
+}
+
+fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
+    let name = &desired.key.name;
+    let (mut all, mut accepted) = (Vec::new(), Vec::new());
+    for (user, login) in &path.logins {
+        match login {
+            LoginTrial::Accepted(_) => accepted.push(user.as_str()),
+            LoginTrial::WithoutTopology => all.push(
+                Finding::new(name, Level::Warning, format!("the user {user} may not run CLUSTER SLOTS, which cluster clients need"))
+                    .with_next_step("add cluster|slots, cluster|shards and cluster|nodes to its commands.allow in spec.users"),
+            ),
+            LoginTrial::Refused => all.push(
+                Finding::new(name, Level::Failure, format!("{} refuses the password in the Secret of the user {user}", path.pod))
+                    .with_next_step("an active operator sets it within seconds, unless the cluster is paused or the user has an invalid rule"),
+            ),
+            LoginTrial::NotTried(why) => all.push(Finding::new(name, Level::Unchecked, format!("login of {user}: {why}"))),
+        }
+    }
+    if !accepted.is_empty() {
+        all.push(Finding::new(name, Level::Ok, format!("a client logs in as {}", accepted.join(", "))));
+    }
+    all
+}
+
+/// Judges endpoints that have the same result.
+fn check_connections(
+    desired: &Desired,
+    pod: &str,
+    (reach, is_outside): (&Reach, bool),
+    endpoints: &[&str],
+) -> Finding {
+    let (name, namespace) = (&desired.key.name, &desired.key.namespace);
+    let which = match endpoints {
+        [first, more @ ..] if !more.is_empty() => format!("{first} and {} more", more.len()),
+        all => all.concat(),
+    };
+    match reach {
+        Reach::Unresolved => {
+            let next = if is_outside { outside_records(desired) } else { inside_records(desired, endpoints) };
+            Finding::new(name, Level::Failure, format!("the host name of {which} does not resolve in the Pod {pod}")).with_next_step(next)
+        }
+        // A firewall or a rule for egress may stop this Pod and no real client.
+        Reach::Failed(why) if is_outside => {
+            Finding::new(name, Level::Warning, format!("the Pod {pod} cannot connect to the outside name {which}: {why}"))
+                .with_next_step("check where its DNS record points, the gateway or load balancer, loadBalancerSourceRanges and allowedClients")
+        }
+        Reach::Failed(why) => Finding::new(name, Level::Failure, format!("a client in the Pod {pod} cannot connect to {which}: {why}"))
+            .with_next_step(format!(
+                "check the NetworkPolicies, kube-proxy, and the endpoints of the Services: kubectl get endpointslices -n {namespace}"
+            )),
+        Reach::OtherNode => Finding::new(name, Level::Warning, format!("{which} leads to another node than the one that announces it"))
+            .with_next_step(format!(
+                "that passes during a failover; if it lasts, compare the selectors of the Services: kubectl get services -o wide -n {namespace}"
+            )),
+        Reach::NotTried(why) => Finding::new(name, Level::Unchecked, format!("the connection of a client: {why}")),
+        Reach::Replied => Finding::new(name, Level::Ok, format!("a client reaches {which}")),
+    }
+}
+
+fn outside_records(desired: &Desired) -> String {
+    let Some(external) = &desired.access.external else { return String::new() };
+    let records = match external.mode {
+        ExternalMode::Sni(_) => format!("a DNS record from *.{} to the gateway", external.domain),
+        ExternalMode::NodePort => format!("a DNS record from *.{} to the workers", external.domain),
+        ExternalMode::LoadBalancer => "a DNS record for each load balancer, or run external-dns".to_owned(),
+    };
+    format!(
+        "create {records}, or correct spec.networking.external.domain; clients inside Kubernetes get these names too"
+    )
+}
+
+/// The name of the Service is resolved with the search path of the Pod, whatever the spec says.
+fn inside_records(desired: &Desired, unresolved: &[&str]) -> String {
+    if unresolved.iter().any(|endpoint| endpoint.contains(".svc:")) {
+        return "check that the Service exists, that the DNS of the Kubernetes cluster runs, and that the Pods may reach it"
+            .to_owned();
+    }
+    format!(
+        "set spec.networking.clusterDomain, which is {}, to the domain in /etc/resolv.conf of a Pod",
+        desired.access.cluster_domain
+    )
+}

@@ -1,0 +1,164 @@
+//! Adds to a forecast whether the namespace has what the cluster needs after the change.
+
+use k8s_openapi::api::core::v1::{Node, Secret};
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::api::ListParams;
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::{Desired, known_faults};
+use valkey_cluster_core::protocol::rdb::unknown_release_warning;
+use valkey_cluster_core::resources::needs::{Needs, Purpose};
+
+use crate::checks::Level;
+use crate::checks::clients::check_peers;
+use crate::connection::{Connection, describe_error};
+use crate::forecast::{Forecast, obstacles};
+use crate::needs::quota::{Footprint, judge_quotas};
+use crate::needs::{self, effective_spec};
+use crate::network_policies::match_peers;
+use crate::trials::Trial;
+
+/// A spec with its needs.
+struct Side {
+    desired: Desired,
+    needs: Needs,
+}
+
+impl Side {
+    async fn read(connection: &Connection, cluster: &ValkeyCluster) -> Option<Self> {
+        let desired = effective_spec(cluster).ok()?;
+        Some(Self { needs: needs::read_needs(connection, &desired).await, desired })
+    }
+}
+
+/// Tries the needs of `new`. What is missing already is no reason to refuse another change.
+pub(super) async fn try_namespace(
+    connection: &Connection,
+    old: Option<&ValkeyCluster>,
+    new: &ValkeyCluster,
+    cost: &mut Forecast,
+) {
+    let Some(after) = Side::read(connection, new).await else { return };
+    let before = match old {
+        Some(old) => Side::read(connection, old).await,
+        None => None,
+    };
+    let before = before.as_ref();
+    try_members(connection, before, &after, cost).await;
+    try_certificate(connection, before, &after.desired, cost).await;
+    try_network(connection, before, &after, cost).await;
+    try_quotas(connection, before, &after, cost).await;
+    try_backups(connection, before, &after, cost).await;
+    if old.is_none() {
+        add_results(cost, needs::try_restore(connection, &after.needs).await, None);
+    }
+}
+
+/// Adds the results. With `as_note`, a refusal is only a note that begins with these words.
+fn add_results(cost: &mut Forecast, trials: Vec<Trial>, as_note: Option<&str>) {
+    for trial in trials {
+        let (list, text) = match (trial, as_note) {
+            (Trial::Allowed, _) => continue,
+            (Trial::Refused(why), None) => (&mut cost.refused, why),
+            (Trial::Refused(why), Some(start)) => (&mut cost.notes, format!("{start}: {why}")),
+            (Trial::Doubtful(why), _) => (&mut cost.notes, why),
+            (Trial::NotTried(why), _) => (&mut cost.unchecked, why),
+        };
+        if !list.contains(&text) {
+            list.push(text);
+        }
+    }
+}
+
+/// Checks what the members refer to, and that new ones would be admitted and could find workers.
+async fn try_members(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
+    let references = |side: &Side| {
+        let member = side.needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
+        member.map(|member| member.references.clone())
+    };
+    let creates_pods = cost.replaced + cost.added > 0;
+    if creates_pods || before.is_none_or(|before| references(before) != references(after)) {
+        add_results(cost, needs::try_member_references(connection, &after.needs).await, None);
+    }
+    if !creates_pods {
+        return;
+    }
+    match needs::try_new_member(connection, &after.needs).await {
+        Trial::Allowed => {}
+        Trial::Refused(why) | Trial::Doubtful(why) => {
+            cost.refused.push(format!("a new Pod is not admitted: {why}"))
+        }
+        Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
+    }
+    match Api::<Node>::all(connection.client.clone()).list(&ListParams::default()).await {
+        Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(&after.desired, &workers.items)),
+        Err(error) => {
+            cost.unchecked.push(format!("whether the workers fit: {}", describe_error(&error, "list nodes")));
+        }
+    }
+}
+
+/// Checks a certificate that is new, or has to cover other names. The references of the members
+/// already say if its Secret cannot be read.
+async fn try_certificate(
+    connection: &Connection,
+    before: Option<&Side>,
+    after: &Desired,
+    cost: &mut Forecast,
+) {
+    let demands = |desired: &Desired| {
+        let domain = desired.access.external.as_ref().map(|external| external.domain.clone());
+        (desired.template.tls.as_ref().and_then(|tls| tls.secret.clone()), desired.host_names.clone(), domain)
+    };
+    let Some(name) = demands(after).0 else { return };
+    if before.is_some_and(|before| demands(&before.desired) == demands(after)) {
+        return;
+    }
+    let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    if let Ok(secret) = secrets.get(&name).await {
+        cost.refused.extend(obstacles::certificate_obstacle(after, &secret, Timestamp::now()));
+    }
+}
+
+async fn try_network(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
+    let is_same = |before: &Side| {
+        before.needs.services == after.needs.services && before.needs.policies == after.needs.policies
+    };
+    if before.is_some_and(is_same) {
+        return;
+    }
+    add_results(cost, needs::try_network_objects(connection, &after.needs).await, None);
+    if after.desired.allowed_clients.is_empty() {
+        return;
+    }
+    for finding in check_peers(&after.desired, &match_peers(connection, &after.desired.allowed_clients).await)
+    {
+        let list = if finding.level == Level::Unchecked { &mut cost.unchecked } else { &mut cost.notes };
+        list.push(finding.text);
+    }
+}
+
+async fn try_quotas(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
+    let footprint = |side: &Side| Footprint::of(&side.desired, &side.needs);
+    match needs::read_quotas(connection).await {
+        Ok(quotas) => {
+            let before = before.map(footprint).unwrap_or_default();
+            let verdict = judge_quotas(&quotas, &before, &footprint(after), cost.replaced > 0);
+            cost.refused.extend(verdict.refused);
+            cost.notes.extend(verdict.notes);
+        }
+        Err(why) => cost.unchecked.push(format!("whether the quotas have room: {why}")),
+    }
+}
+
+async fn try_backups(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
+    let Some(backup) = &after.desired.backup else { return };
+    let is_changed = before.is_none_or(|before| before.desired.backup != after.desired.backup);
+    let trials = needs::try_backup(connection, &after.desired, &after.needs).await;
+    add_results(cost, trials, (!is_changed).then_some("the next backup will fail"));
+    let version = known_faults::oldest_version_of_image(&after.desired.template.image);
+    cost.notes.extend(version.and_then(unknown_release_warning));
+    if is_changed {
+        cost.unchecked.push(format!("whether {} accepts a backup", backup.storage));
+    }
+}

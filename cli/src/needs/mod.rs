@@ -1,0 +1,202 @@
+//! Tries what a cluster needs from its namespace, and changes nothing: it reads the objects that the
+//! cluster refers to, and creates its own ones as dry runs. `resources::needs` says which they are.
+
+pub mod quota;
+mod references;
+
+use std::fmt::Debug;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{Namespace, ResourceQuota, Service};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::ListParams;
+use kube::{Api, Resource, ResourceExt as _};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use valkey_cluster_core::api::{ValkeyCluster, desired};
+use valkey_cluster_core::model::addresses::Addresses;
+use valkey_cluster_core::model::transfer::next_scheduled;
+use valkey_cluster_core::model::{Desired, Moment};
+use valkey_cluster_core::resources::PodIds;
+use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
+
+use self::references::try_reference;
+use crate::connection::{Connection, Known, known};
+use crate::operator::Presence;
+use crate::trials::{Trial, dry_run};
+
+/// Returns the spec of a cluster with the addresses that the operator chooses if it names none.
+///
+/// # Errors
+/// If the spec cannot be used.
+pub fn effective_spec(cluster: &ValkeyCluster) -> Result<Desired, String> {
+    let mut spec = desired(cluster)?;
+    let status = cluster.status.as_ref();
+    let unrecorded =
+        if status.is_some_and(|status| status.formed) { Addresses::Pod } else { Addresses::Service };
+    spec.access
+        .addresses
+        .get_or_insert(status.and_then(|status| status.addresses).map_or(unrecorded, Into::into));
+    Ok(spec)
+}
+
+/// Returns the needs of a cluster in the selected namespace.
+pub async fn read_needs(connection: &Connection, desired: &Desired) -> Needs {
+    // Without the permission to see the operator, any image shows the verdict of quotas and Pod Security.
+    let image = Presence::read(connection).await.image().unwrap_or_else(|| desired.template.image.clone());
+    let namespace =
+        Api::<Namespace>::all(connection.client.clone()).get_metadata(&connection.namespace).await;
+    let ids = namespace.map(|namespace| PodIds::in_namespace(namespace.annotations())).unwrap_or_default();
+    Needs::of(desired, &image, ids)
+}
+
+/// Returns the quotas of the namespace.
+///
+/// # Errors
+/// Why they cannot be read.
+pub async fn read_quotas(connection: &Connection) -> Known<Vec<ResourceQuota>> {
+    let quotas: Api<ResourceQuota> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    Ok(known(quotas.list(&ListParams::default()).await, "list resourcequotas")?.items)
+}
+
+fn pods_for<'a>(needs: &'a Needs, purposes: &'a [Purpose]) -> impl Iterator<Item = &'a NeededPod> {
+    needs.pods.iter().filter(|needed| purposes.contains(&needed.purpose))
+}
+
+/// Returns a result for each object that the members refer to.
+pub async fn try_member_references(connection: &Connection, needs: &Needs) -> Vec<Trial> {
+    let mut all = Vec::new();
+    for reference in pods_for(needs, &[Purpose::Member]).flat_map(|needed| &needed.references) {
+        add_once(&mut all, try_reference(connection, reference).await);
+    }
+    all
+}
+
+/// Asks whether quotas, policies and webhooks admit one more member.
+pub async fn try_new_member(connection: &Connection, needs: &Needs) -> Trial {
+    match pods_for(needs, &[Purpose::Member]).next() {
+        Some(needed) => try_to_create(connection, needed.pod.clone()).await,
+        None => Trial::Allowed,
+    }
+}
+
+/// Returns a result for each thing that the next backup needs; none without `spec.backup`.
+pub async fn try_backup(connection: &Connection, desired: &Desired, needs: &Needs) -> Vec<Trial> {
+    let mut all = try_transfers(connection, needs, &[Purpose::Backup, Purpose::Journal]).await;
+    let schedule = desired.backup.as_ref().and_then(|backup| backup.schedule.as_ref());
+    if let Some(Err(why)) =
+        schedule.map(|text| next_scheduled(text, Moment(Timestamp::now().as_millisecond())))
+    {
+        all.push(Trial::Refused(why));
+    }
+    all
+}
+
+/// Returns a result for each thing that a restore or an import needs; none without `spec.restore`.
+pub async fn try_restore(connection: &Connection, needs: &Needs) -> Vec<Trial> {
+    try_transfers(connection, needs, &[Purpose::Restore]).await
+}
+
+/// Only the Pod of a transfer can reach its storage, so that is not tried.
+async fn try_transfers(connection: &Connection, needs: &Needs, purposes: &[Purpose]) -> Vec<Trial> {
+    let mut all = Vec::new();
+    for needed in pods_for(needs, purposes) {
+        let mut lacks_account = false;
+        for reference in &needed.references {
+            let trial = try_reference(connection, reference).await;
+            lacks_account |=
+                reference.kind == ReferenceKind::ServiceAccount && matches!(trial, Trial::Refused(_));
+            add_once(&mut all, trial);
+        }
+        // The dry run would only say the same again.
+        if !lacks_account {
+            add_once(&mut all, try_transfer_pod(connection, needed).await);
+        }
+    }
+    all
+}
+
+async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial {
+    // The real Pod has been admitted, and a quota would count both.
+    if connection.pods().get_metadata_opt(&needed.pod.name_any()).await.is_ok_and(|found| found.is_some()) {
+        return Trial::Allowed;
+    }
+    let (what, field) = match needed.purpose {
+        Purpose::Restore => ("restore", "spec.restore"),
+        Purpose::Journal => ("journal", "spec.backup"),
+        Purpose::Backup | Purpose::Member => ("backup", "spec.backup"),
+    };
+    match try_to_create(connection, under_another_name(needed.pod.clone())).await {
+        Trial::Refused(why) => Trial::Refused(format!(
+            "the Pod of the {what} is not admitted: {why}; correct that, {field}.resources or {field}.serviceAccountName"
+        )),
+        Trial::NotTried(why) => Trial::NotTried(format!("whether the Pod of the {what} is admitted: {why}")),
+        other => other,
+    }
+}
+
+/// Returns the results for the network policies, and for a Service of each type. They may exist
+/// already, so a quota says nothing here: [`quota`] counts them.
+pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<Trial> {
+    let mut services: Vec<&Service> = needs.services.iter().collect();
+    services.dedup_by_key(|service| service.spec.as_ref().and_then(|spec| spec.type_.clone()));
+    let mut all = Vec::new();
+    for service in services {
+        let trial = try_to_create(connection, under_another_name(service.clone())).await;
+        add_once(&mut all, without_quota(trial, "a Service"));
+    }
+    for policy in &needs.policies {
+        let trial = try_to_create(connection, under_another_name(policy.clone())).await;
+        add_once(&mut all, without_quota(trial, "the NetworkPolicy for spec.networking"));
+    }
+    all
+}
+
+fn without_quota(trial: Trial, what: &str) -> Trial {
+    match trial {
+        Trial::Refused(why) if why.contains("exceeded quota") => Trial::Allowed,
+        Trial::Refused(why) => Trial::Refused(format!("{what} is not admitted: {why}")),
+        Trial::NotTried(why) => Trial::NotTried(format!("whether {what} is admitted: {why}")),
+        other => other,
+    }
+}
+
+/// Asks whether the first Service that is needed and missing could be created; `None` if all exist.
+pub async fn try_missing_service(
+    connection: &Connection,
+    needs: &Needs,
+    live: &[Service],
+) -> Option<(String, Trial)> {
+    let missing = needs
+        .services
+        .iter()
+        .find(|wanted| live.iter().all(|other| other.name_any() != wanted.name_any()))?;
+    Some((missing.name_any(), try_to_create(connection, missing.clone()).await))
+}
+
+fn add_once(all: &mut Vec<Trial>, trial: Trial) {
+    if !all.contains(&trial) {
+        all.push(trial);
+    }
+}
+
+/// Lets the API server choose a name that is free and short enough.
+fn under_another_name<K: Resource>(mut object: K) -> K {
+    let meta = object.meta_mut();
+    meta.generate_name = meta.name.take().map(|name| format!("{name}-"));
+    object
+}
+
+async fn try_to_create<K>(connection: &Connection, mut object: K) -> Trial
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + Serialize
+        + DeserializeOwned,
+{
+    // An owner would need a further permission, and a new cluster has no UID.
+    object.meta_mut().owner_references = None;
+    let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    Trial::of(api.create(&dry_run(), &object).await, &format!("create {}", K::plural(&())))
+}

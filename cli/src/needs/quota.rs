@@ -1,0 +1,93 @@
+//! Compares what a change adds with the room in the quotas of the namespace. Pure.
+
+use k8s_openapi::api::core::v1::ResourceQuota;
+use kube::ResourceExt as _;
+use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::resources::needs::{Needs, Purpose, Usage};
+use valkey_cluster_core::resources::quantity::{format_binary, parse_thousandths};
+
+/// What a cluster takes of a quota. The default is a cluster that does not exist.
+#[derive(Default)]
+pub struct Footprint {
+    at_rest: Usage,
+    member: Usage,
+}
+
+impl Footprint {
+    /// Returns that of a cluster with these needs.
+    pub fn of(desired: &Desired, needs: &Needs) -> Self {
+        let mut member = Usage::default();
+        for needed in needs.pods.iter().filter(|needed| needed.purpose == Purpose::Member) {
+            member.add_pods(&needed.pod, 1);
+        }
+        Self { at_rest: needs.usage_at_rest(desired), member }
+    }
+}
+
+/// What the quotas mean for a change.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct QuotaVerdict {
+    /// Why the change cannot be completed.
+    pub refused: Vec<String>,
+    /// Where no room is left for the replacement of a member afterwards.
+    pub notes: Vec<String>,
+}
+
+/// Judges a change. If it `replaces` Pods, each new one starts before an old one ends.
+///
+/// Quotas with scopes are left out, and so are the defaults of a `LimitRange`. The dry run of a Pod
+/// knows both.
+pub fn judge_quotas(
+    quotas: &[ResourceQuota],
+    before: &Footprint,
+    after: &Footprint,
+    replaces: bool,
+) -> QuotaVerdict {
+    let mut verdict = QuotaVerdict::default();
+    for quota in quotas.iter().filter(|quota| !has_scopes(quota)) {
+        let name = quota.name_any();
+        for (resource, free) in free_amounts(quota) {
+            let growth = after.at_rest.of(resource) - before.at_rest.of(resource);
+            let member = after.member.of(resource);
+            let peak = if replaces { member.max(growth + before.member.of(resource)) } else { growth };
+            if peak > free {
+                let [peak, free] = [peak, free].map(|amount| format_amount(resource, amount));
+                verdict.refused.push(format!(
+                    "the ResourceQuota {name} has room for {free} more of {resource}, and this needs {peak}; raise it"
+                ));
+            } else if growth > 0 && growth + member > free {
+                verdict.notes.push(format!(
+                    "the ResourceQuota {name} will have no room in {resource} for one more Pod, which every rolling \
+                     update and drain needs"
+                ));
+            }
+        }
+    }
+    verdict
+}
+
+fn has_scopes(quota: &ResourceQuota) -> bool {
+    let Some(spec) = &quota.spec else { return false };
+    spec.scope_selector.is_some() || spec.scopes.as_ref().is_some_and(|scopes| !scopes.is_empty())
+}
+
+/// Returns the thousandths that are left of each resource.
+fn free_amounts(quota: &ResourceQuota) -> Vec<(&str, i128)> {
+    let used = quota.status.as_ref().and_then(|status| status.used.as_ref());
+    let mut all = Vec::new();
+    for (resource, limit) in quota.spec.iter().flat_map(|spec| spec.hard.iter().flatten()) {
+        let used = used.and_then(|used| parse_thousandths(&used.get(resource)?.0)).unwrap_or(0);
+        if let Some(limit) = parse_thousandths(&limit.0) {
+            all.push((resource.as_str(), (limit - used).max(0)));
+        }
+    }
+    all
+}
+
+fn format_amount(resource: &str, thousandths: i128) -> String {
+    match u64::try_from(thousandths / 1000) {
+        Ok(bytes @ 1..) if resource.ends_with("memory") => format_binary(bytes),
+        Ok(units) if thousandths % 1000 == 0 => units.to_string(),
+        _ => format!("{thousandths}m"),
+    }
+}

@@ -1,0 +1,84 @@
+//! Reads an object that a cluster refers to, and judges whether it can be used.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, ServiceAccount};
+use kube::{Api, Resource};
+use serde::de::DeserializeOwned;
+use valkey_cluster_core::resources::needs::{Reference, ReferenceKind};
+
+use crate::connection::{Connection, describe_error};
+use crate::trials::Trial;
+
+pub(super) async fn try_reference(connection: &Connection, reference: &Reference) -> Trial {
+    let trial = match reference.kind {
+        ReferenceKind::Secret => {
+            read(connection, reference, |secret| has_keys(reference, &keys_of_secret(secret))).await
+        }
+        ReferenceKind::ConfigMap => {
+            read(connection, reference, |map| has_keys(reference, &keys_of_map(map))).await
+        }
+        ReferenceKind::Claim => read(connection, reference, |claim| is_usable(&reference.name, &claim)).await,
+        ReferenceKind::ServiceAccount => {
+            read(connection, reference, |_: ServiceAccount| Trial::Allowed).await
+        }
+    };
+    match trial {
+        Trial::Refused(why) if reference.is_optional => Trial::Doubtful(why),
+        other => other,
+    }
+}
+
+async fn read<K>(connection: &Connection, reference: &Reference, judge: impl FnOnce(K) -> Trial) -> Trial
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    match api.get_opt(&reference.name).await {
+        Ok(Some(object)) => judge(object),
+        Ok(None) => Trial::Refused(reference.absence.clone()),
+        Err(error) => {
+            let why = describe_error(&error, &format!("get {}", K::plural(&())));
+            Trial::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
+        }
+    }
+}
+
+/// A key with an empty value counts as missing.
+fn keys_of_secret(secret: Secret) -> BTreeSet<String> {
+    let entries = secret.data.into_iter().flatten();
+    entries.filter(|(_, value)| !value.0.trim_ascii().is_empty()).map(|(key, _)| key).collect()
+}
+
+fn keys_of_map(map: ConfigMap) -> BTreeSet<String> {
+    map.data.unwrap_or_default().into_keys().chain(map.binary_data.unwrap_or_default().into_keys()).collect()
+}
+
+fn has_keys(Reference { kind, name, keys, .. }: &Reference, present: &BTreeSet<String>) -> Trial {
+    match keys.iter().find(|alternatives| !alternatives.iter().any(|key| present.contains(key))) {
+        Some(missing) => {
+            Trial::Refused(format!("the {kind} {name} has no key {}; add it", missing.join(" or ")))
+        }
+        None => Trial::Allowed,
+    }
+}
+
+fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial {
+    if claim.metadata.deletion_timestamp.is_some() {
+        return Trial::Refused(format!(
+            "the PersistentVolumeClaim {name} is being deleted; copy its files, and name another one"
+        ));
+    }
+    match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
+        Some("Lost") => Trial::Refused(format!(
+            "the PersistentVolumeClaim {name} has lost its volume; restore that, or name another claim"
+        )),
+        // A storage class may wait for the first Pod.
+        Some("Pending") => Trial::Doubtful(format!(
+            "the PersistentVolumeClaim {name} has no volume yet; if that lasts, correct its storageClassName"
+        )),
+        _ => Trial::Allowed,
+    }
+}

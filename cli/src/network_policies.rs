@@ -1,0 +1,141 @@
+//! Finds out whom the network policies of a namespace admit to the client port of a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::networking::v1::{
+    NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::ListParams;
+use kube::core::{Selector, SelectorExt as _};
+use kube::{Api, ResourceExt as _};
+use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::resources::labels;
+use valkey_cluster_core::resources::needs::{Needs, Purpose};
+use valkey_cluster_core::resources::network_policy::is_own_peer;
+use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
+
+use crate::advice::clients_of_spec;
+use crate::connection::{Connection, Known, known};
+
+/// What the network policies say about the members.
+#[derive(Default)]
+pub struct PolicyFacts {
+    /// The peers that may connect as clients; `None` if all may.
+    pub clients: Option<Vec<Admitted>>,
+    /// The policies of others that restrict the connections which the members open.
+    pub egress_policies: Vec<String>,
+}
+
+/// A peer that may connect.
+pub struct Admitted {
+    /// The peer.
+    pub peer: NetworkPolicyPeer,
+    /// Whether any application matches it. An `ipBlock` counts as matched.
+    pub is_matched: Known<bool>,
+}
+
+/// Reads the policies of the namespace. They add up, and only they show a default of the operator.
+/// Without the permission to list them, the spec stands in.
+pub async fn read_policy_facts(connection: &Connection, desired: &Desired, needs: &Needs) -> PolicyFacts {
+    let api: Api<NetworkPolicy> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    let member = needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
+    let (peers, egress_policies) = match (api.list(&ListParams::default()).await, member) {
+        (Ok(policies), Some(member)) => {
+            let labels = member.pod.labels();
+            (admitted_peers(&policies.items, labels), foreign_egress_policies(&policies.items, labels))
+        }
+        _ => (clients_of_spec(desired).map(<[_]>::to_vec), Vec::new()),
+    };
+    let clients = match peers {
+        Some(peers) => Some(match_peers(connection, &peers).await),
+        None => None,
+    };
+    PolicyFacts { clients, egress_policies }
+}
+
+/// Returns the spec of a policy if it restricts this direction for Pods with these labels.
+fn restricting<'a>(
+    policy: &'a NetworkPolicy,
+    direction: &str,
+    labels: &BTreeMap<String, String>,
+) -> Option<&'a NetworkPolicySpec> {
+    let spec = policy.spec.as_ref()?;
+    let selects = selector(spec.pod_selector.as_ref()).is_ok_and(|selector| selector.matches(labels));
+    (selects && spec.policy_types.iter().flatten().any(|kind| kind == direction)).then_some(spec)
+}
+
+/// Returns the applications that these policies admit to the client port; `None` if all may connect.
+pub fn admitted_peers(
+    policies: &[NetworkPolicy],
+    member: &BTreeMap<String, String>,
+) -> Option<Vec<NetworkPolicyPeer>> {
+    let specs: Vec<_> = policies.iter().filter_map(|policy| restricting(policy, "Ingress", member)).collect();
+    if specs.is_empty() {
+        return None;
+    }
+    let mut peers = Vec::new();
+    for rule in specs.iter().flat_map(|spec| spec.ingress.iter().flatten()) {
+        let ports = rule.ports.as_deref().unwrap_or_default();
+        if ports.is_empty() || ports.iter().any(covers_client_port) {
+            let from = rule.from.as_ref().filter(|from| !from.is_empty())?;
+            peers.extend(from.iter().filter(|peer| !is_own_peer(peer)).cloned());
+        }
+    }
+    Some(peers)
+}
+
+fn covers_client_port(port: &NetworkPolicyPort) -> bool {
+    let has_number = match &port.port {
+        None => true,
+        Some(IntOrString::String(name)) => name == "client",
+        Some(IntOrString::Int(first)) => (*first..=port.end_port.unwrap_or(*first)).contains(&CLIENT_PORT),
+    };
+    has_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
+}
+
+fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String, String>) -> Vec<String> {
+    let foreign = policies.iter().filter(|policy| !labels::is_managed(*policy));
+    foreign
+        .filter(|policy| restricting(policy, "Egress", member).is_some())
+        .map(|policy| policy.name_any())
+        .collect()
+}
+
+/// Looks for the applications of each peer.
+pub async fn match_peers(connection: &Connection, peers: &[NetworkPolicyPeer]) -> Vec<Admitted> {
+    let one = async |peer: &NetworkPolicyPeer| Admitted {
+        peer: peer.clone(),
+        is_matched: has_pods(connection, peer).await,
+    };
+    join_all(peers.iter().map(one)).await
+}
+
+async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bool> {
+    if peer.ip_block.is_some() {
+        return Ok(true);
+    }
+    let is_application = |pod: &kube::core::PartialObjectMeta<Pod>| !labels::is_managed(pod);
+    let matching = ListParams::default().labels_from(&selector(peer.pod_selector.as_ref())?);
+    let Some(of_namespaces) = &peer.namespace_selector else {
+        return Ok(known(connection.pods().list_metadata(&matching).await, "list pods")?
+            .iter()
+            .any(is_application));
+    };
+    let selected = ListParams::default().labels_from(&selector(Some(of_namespaces))?);
+    let namespaces = Api::<Namespace>::all(connection.client.clone()).list_metadata(&selected).await;
+    let namespaces: BTreeSet<String> =
+        known(namespaces, "list namespaces")?.iter().map(|found| found.name_any()).collect();
+    let pods = Api::<Pod>::all(connection.client.clone()).list_metadata(&matching).await;
+    let is_selected = |namespace: Option<String>| namespace.is_some_and(|name| namespaces.contains(&name));
+    Ok(known(pods, "list pods in all namespaces")?
+        .iter()
+        .any(|pod| is_application(pod) && is_selected(pod.namespace())))
+}
+
+fn selector(given: Option<&LabelSelector>) -> Known<Selector> {
+    Selector::try_from(given.cloned().unwrap_or_default()).map_err(|_| "its selector is invalid".to_owned())
+}

@@ -1,0 +1,74 @@
+//! The load of shards and slots as the plugin has measured it, with the verdict of the status.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use valkey_cluster_core::api::balance::MeasureSpec;
+use valkey_cluster_core::api::{StatusReason, ValkeyCluster};
+use valkey_cluster_core::model::Shard;
+use valkey_cluster_core::model::balance::Measure;
+
+use super::load::{format_measure, list_keys_command};
+use super::table::{Cell, render_table};
+use super::text::{Entry, render_entries};
+use super::{Style, Tone};
+use crate::slot_sample::{INTERVAL, SlotLoad};
+
+/// The most slots that are listed.
+const LISTED: usize = 10;
+
+/// Returns the lines that `kubectl valkey top NAME --slots` prints without the operator.
+pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style) -> Vec<String> {
+    let weight = |load: &SlotLoad| match cluster.spec.balance.map(|balance| balance.by) {
+        Some(MeasureSpec::Traffic) => load.traffic,
+        Some(MeasureSpec::Memory) => load.keys,
+        Some(MeasureSpec::Cpu) | None => load.cpu,
+    };
+    let mut by_shard: BTreeMap<Shard, Vec<SlotLoad>> = BTreeMap::new();
+    for load in slots {
+        by_shard.entry(load.shard).or_default().push(*load);
+    }
+    let shards: Vec<_> =
+        by_shard.iter().map(|(shard, all)| row([shard.to_string(), all.len().to_string()], all)).collect();
+    let mut lines = render_table(style, &["SHARD", "SLOTS", "CPU", "TRAFFIC", "KEYS"], &shards);
+
+    let mut hottest: Vec<&SlotLoad> = slots.iter().filter(|load| weight(load) > 0).collect();
+    hottest.sort_by_key(|load| Reverse(weight(load)));
+    hottest.truncate(LISTED);
+    if !hottest.is_empty() {
+        let rows: Vec<_> = hottest
+            .iter()
+            .map(|load| row([load.slot.to_string(), load.shard.to_string()], &[**load]))
+            .collect();
+        lines.push(String::new());
+        lines.extend(render_table(style, &["SLOT", "SHARD", "CPU", "TRAFFIC", "KEYS"], &rows));
+    }
+
+    let source =
+        format!("the primaries, over {} s; the operator measures over its whole window", INTERVAL.as_secs());
+    let mut entries = vec![Entry::new(Tone::Faint, "Source", source), verdict(cluster)];
+    if let Some(first) = hottest.first() {
+        entries.push(Entry::new(Tone::Plain, "Keys", list_keys_command(cluster, first.shard, first.slot)));
+    }
+    lines.push(String::new());
+    lines.extend(render_entries(style, &entries));
+    lines
+}
+
+fn row(start: [String; 2], loads: &[SlotLoad]) -> Vec<Cell> {
+    let sum = |part: fn(&SlotLoad) -> u64| loads.iter().map(part).fold(0, u64::saturating_add);
+    let figures = [
+        format_measure(Measure::Cpu, sum(|load| load.cpu)),
+        format_measure(Measure::Traffic, sum(|load| load.traffic)),
+        sum(|load| load.keys).to_string(),
+    ];
+    start.into_iter().chain(figures).map(Cell::from).collect()
+}
+
+fn verdict(cluster: &ValkeyCluster) -> Entry {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    match conditions.find(|c| c.type_ == StatusReason::Unbalanced.as_str() && c.status == "True") {
+        Some(condition) => Entry::new(Tone::Busy, "Verdict", condition.message.as_str()),
+        None => Entry::new(Tone::Good, "Verdict", "the operator reports no imbalance"),
+    }
+}

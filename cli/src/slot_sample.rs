@@ -1,0 +1,93 @@
+//! Measures the load of the slots on the primaries themselves, for a team that may not reach the
+//! operator.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
+use serde_json::Value;
+use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::Shard;
+
+use crate::connection::Connection;
+use crate::in_pod::Nodes;
+
+/// The time between the two readings.
+pub const INTERVAL: Duration = Duration::from_secs(3);
+
+/// The load of one slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlotLoad {
+    /// The slot.
+    pub slot: u16,
+    /// Its owner.
+    pub shard: Shard,
+    /// The CPU time of its commands, in nanoseconds per second.
+    pub cpu: u64,
+    /// Its traffic in both directions, in bytes per second.
+    pub traffic: u64,
+    /// The number of its keys.
+    pub keys: u64,
+}
+
+/// The counters of each slot by their names, as `CLUSTER SLOT-STATS` has them.
+type Counters = BTreeMap<u16, BTreeMap<String, u64>>;
+
+/// Returns the load of all slots.
+///
+/// # Errors
+/// If a primary cannot be asked.
+pub async fn sample_slots(connection: &Connection, cluster: &ValkeyCluster) -> Result<Vec<SlotLoad>> {
+    let nodes = &Nodes::as_operator(connection, cluster).await;
+    let topology = cluster.status.iter().flat_map(|status| &status.topology);
+    let primaries =
+        topology.filter_map(|t| Some((Shard(t.shard.try_into().ok()?), &t.primary.as_ref()?.pod)));
+    let sample = |(shard, pod)| sample_primary(nodes, shard, String::as_str(pod));
+    let slots = try_join_all(primaries.map(sample)).await?.concat();
+    ensure!(!slots.is_empty(), "the status names no primary with slots");
+    Ok(slots)
+}
+
+async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<SlotLoad>> {
+    let command = ["-2", "--json", "cluster", "slot-stats", "slotsrange", "0", "16383"];
+    let began = Instant::now();
+    let before = nodes.ask(pod, &command).await?;
+    tokio::time::sleep(INTERVAL).await;
+    let elapsed = began.elapsed();
+    let after = nodes.ask(pod, &command).await?;
+    load_between(shard, (&before, &after), elapsed).with_context(|| {
+        format!("{pod} refuses CLUSTER SLOT-STATS; if the user default is restricted, the plugin needs get secrets")
+    })
+}
+
+/// Returns the load between two replies in JSON; `None` if one is an error.
+pub fn load_between(shard: Shard, (before, after): (&str, &str), elapsed: Duration) -> Option<Vec<SlotLoad>> {
+    let (before, after) = (parse_counters(before)?, parse_counters(after)?);
+    let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
+    let mut all = Vec::new();
+    for (slot, now) in &after {
+        let Some(then) = before.get(slot) else { continue };
+        let read = |counters: &BTreeMap<String, u64>, name: &str| counters.get(name).copied().unwrap_or(0);
+        let rate = |name| read(now, name).saturating_sub(read(then, name)).saturating_mul(1000) / ms;
+        all.push(SlotLoad {
+            slot: *slot,
+            shard,
+            cpu: rate("cpu-usec").saturating_mul(1000),
+            traffic: rate("network-bytes-in").saturating_add(rate("network-bytes-out")),
+            keys: read(now, "key-count"),
+        });
+    }
+    Some(all)
+}
+
+fn parse_counters(reply: &str) -> Option<Counters> {
+    let slots: Vec<(u16, Vec<Value>)> = serde_json::from_str(reply).ok()?;
+    let counter = |pair: &[Value]| Some((pair.first()?.as_str()?.to_owned(), pair.get(1)?.as_u64()?));
+    Some(
+        slots
+            .into_iter()
+            .map(|(slot, words)| (slot, words.chunks(2).filter_map(counter).collect()))
+            .collect(),
+    )
+}

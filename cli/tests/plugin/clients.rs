@@ -1,0 +1,207 @@
+//! Clusters that are Ready, and that clients cannot use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kubectl_valkey::checks::cluster::check_cluster;
+use kubectl_valkey::checks::facts::ClusterFacts;
+use kubectl_valkey::checks::{Finding, Level};
+use kubectl_valkey::client_path::{ClientPath, LoginTrial, Reach, classify_connection, classify_login};
+use kubectl_valkey::forecast::forecast_creation;
+use kubectl_valkey::in_pod::Printed;
+use kubectl_valkey::network_policies::{Admitted, admitted_peers};
+use kubectl_valkey::render::Style;
+use kubectl_valkey::render::checks::render_findings;
+use kubectl_valkey::render::slot_sample::render_sample;
+use kubectl_valkey::render::status::render_status;
+use kubectl_valkey::slot_sample::load_between;
+use serde_json::{Value, json};
+use valkey_cluster_core::api::desired;
+use valkey_cluster_core::model::Shard;
+use valkey_cluster_core::resources::build_network_policy;
+
+use super::checks::{facts, judged, now};
+
+/// Returns the facts of a healthy cluster with this change of its spec. Each peer has a Pod.
+fn with_spec(patch: &Value) -> ClusterFacts {
+    let mut found = facts(&json!([]));
+    let mut spec = serde_json::to_value(&found.cluster.spec).unwrap();
+    json_patch::merge(&mut spec, patch);
+    found.cluster.spec = serde_json::from_value(spec).unwrap();
+    let peers = desired(&found.cluster).unwrap().allowed_clients;
+    let admitted = peers.iter().map(|peer| Admitted { peer: peer.clone(), is_matched: Ok(true) });
+    found.policies.clients = (!peers.is_empty()).then(|| admitted.collect());
+    found
+}
+
+fn external(mode: &str, clients: &Value) -> Value {
+    json!({ "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "allowedClients": clients,
+        "external": { "mode": mode, "domain": "valkey.example.com" } } })
+}
+
+fn problems(found: &ClusterFacts) -> Vec<Finding> {
+    let mut all = check_cluster(found, &Ok(Vec::new()), now());
+    all.retain(|finding| finding.level != Level::Ok);
+    all
+}
+
+#[test]
+fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
+    let s3 = json!({ "s3": { "bucket": "a", "secretName": "a" } });
+    for (patch, expected) in [
+        (json!({ "users": [{ "name": "default", "enabled": false }] }), "no client can log in"),
+        (external("NodePort", &json!([{ "podSelector": {} }])), "allowedClients admits only Pods"),
+        (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once in every hour"),
+        (
+            json!({ "backup": { "storage": s3 }, "networking": { "egress": { "enabled": true } } }),
+            "has no rule for the storage",
+        ),
+    ] {
+        let found = with_spec(&patch);
+        let status = render_status(&found.cluster, None, &Style::plain(now())).concat();
+        let plan = forecast_creation(&found.cluster).notes.concat();
+        for text in [status, judged(&found), plan] {
+            assert!(text.contains(expected), "{expected}: {text}");
+        }
+    }
+    assert_eq!(
+        judged(&with_spec(&external("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
+        ""
+    );
+}
+
+#[test]
+fn a_peer_without_a_pod_is_named() {
+    let mut found = with_spec(
+        &json!({ "networking": { "allowedClients": [{ "podSelector": { "matchLabels": { "app": "shpo" } } }] } }),
+    );
+    assert_eq!(judged(&found), "");
+    found.policies.clients.as_mut().unwrap()[0].is_matched = Ok(false);
+    assert!(
+        judged(&found)
+            .starts_with(r#"Warning: no Pod matches {"podSelector":{"matchLabels":{"app":"shpo"}}}"#)
+    );
+    let mut by_default = with_spec(&json!({}));
+    by_default.policies.clients = Some(Vec::new());
+    assert!(judged(&by_default).contains("admit no application"));
+}
+
+#[test]
+fn the_policies_of_a_namespace_add_up() {
+    let shop = json!({ "podSelector": { "matchLabels": { "app": "shop" } } });
+    let own = build_network_policy(
+        &desired(&with_spec(&json!({ "networking": { "allowedClients": [shop] } })).cluster).unwrap(),
+    );
+    let member = BTreeMap::from([("valkey.io/cluster-uid".to_owned(), "u".to_owned())]);
+    let with = |selector: Value, rule: Value| {
+        let other =
+            json!({ "spec": { "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [rule] } });
+        let other: NetworkPolicy = serde_json::from_value(other).unwrap();
+        admitted_peers(&[own.clone(), other], &member).map(|peers| peers.len())
+    };
+    assert_eq!(with(json!({}), json!({ "ports": [{ "port": 443 }] })), Some(1));
+    assert_eq!(with(json!({ "matchLabels": { "app": "web" } }), json!({})), Some(1));
+    assert_eq!(
+        with(
+            json!({}),
+            json!({ "ports": [{ "port": 6000, "endPort": 7000 }], "from": [{ "podSelector": {} }] })
+        ),
+        Some(2)
+    );
+    assert_eq!(with(json!({}), json!({})), None);
+}
+
+#[test]
+fn each_obstacle_of_a_client_has_its_next_step() {
+    let inside = "internal-demo-nodes.shop.svc.cluster.lokal:6379";
+    let outside = "valkey-demo-0-0.valkey.example.com:6379";
+    let accepted = || LoginTrial::Accepted(BTreeMap::new());
+    let refused = || Reach::Failed("Connection refused".to_owned());
+    for (login, endpoint, reach, level, next) in [
+        (accepted(), inside, Reach::Unresolved, Level::Failure, "set spec.networking.clusterDomain"),
+        (
+            accepted(),
+            "valkey-demo.shop.svc:6379",
+            Reach::Unresolved,
+            Level::Failure,
+            "the DNS of the Kubernetes cluster",
+        ),
+        (accepted(), outside, Reach::Unresolved, Level::Failure, "a DNS record for each load balancer"),
+        (accepted(), outside, refused(), Level::Warning, "where its DNS record points"),
+        (accepted(), "10.96.0.7:6379", refused(), Level::Failure, "kube-proxy"),
+        (accepted(), "10.96.0.7:6379", Reach::OtherNode, Level::Warning, "the selectors of the Services"),
+        (LoginTrial::Refused, inside, Reach::Replied, Level::Failure, "unless the cluster is paused"),
+        (LoginTrial::WithoutTopology, inside, Reach::Replied, Level::Warning, "cluster|slots"),
+    ] {
+        let mut found = with_spec(&external("LoadBalancer", &json!([])));
+        let (logins, connections) = (vec![("app".to_owned(), login)], [(endpoint.to_owned(), reach)].into());
+        found.client_path =
+            Some(ClientPath { pod: "valkey-demo-0-1".to_owned(), logins, connections, redirected_to: None });
+        let all = problems(&found);
+        assert!(
+            matches!(&all[..], [only] if only.level == level && only.next.contains(next)),
+            "{next}: {all:?}"
+        );
+    }
+}
+
+fn printed(replies: &str, errors: &str) -> Printed {
+    Printed { replies: replies.to_owned(), errors: errors.to_owned() }
+}
+
+#[test]
+fn the_output_of_valkey_cli_is_understood() {
+    let cannot = |why: &str| printed("", &format!("Could not connect to Valkey at a:6379: {why}\n"));
+    assert_eq!(
+        classify_connection(&cannot("Temporary failure in name resolution"), false),
+        Reach::Unresolved
+    );
+    assert_eq!(classify_connection(&cannot("Name does not resolve"), true), Reach::Unresolved);
+    assert_eq!(
+        classify_connection(&cannot("Connection refused"), true),
+        Reach::Failed("Connection refused".to_owned())
+    );
+    assert_eq!(classify_connection(&printed("NOAUTH Authentication required.\n", ""), false), Reach::Replied);
+    assert_eq!(classify_connection(&printed("MOVED 1 a:6379\n", ""), false), Reach::OtherNode);
+    let closed = printed("", "Error: Server closed the connection\n");
+    assert_eq!(classify_connection(&closed, true), Reach::Replied);
+    assert!(matches!(classify_connection(&closed, false), Reach::Failed(_)));
+
+    let slots = printed(r#"[[7,16383,["a",6379,"id",[]],["b",6379,"other",[]]]]"#, "");
+    assert_eq!(classify_login(&slots, true), LoginTrial::Accepted([("a:6379".to_owned(), 7)].into()));
+    assert_eq!(classify_login(&printed("", "AUTH failed: WRONGPASS invalid"), true), LoginTrial::Refused);
+    assert_eq!(classify_login(&printed(r#"error:"NOPERM User app""#, ""), true), LoginTrial::WithoutTopology);
+}
+
+#[test]
+fn check_and_status_fit_a_narrow_terminal() {
+    let found = with_spec(&external("NodePort", &json!([{ "podSelector": {} }])));
+    let lines = |style: &Style| {
+        let findings = render_findings(&check_cluster(&found, &Ok(Vec::new()), now()), style);
+        [findings, render_status(&found.cluster, None, style)].concat()
+    };
+    let narrow = lines(&Style { width: Some(60), ..Style::plain(now()) });
+    assert!(narrow.iter().all(|line| line.len() <= 60), "{narrow:#?}");
+    let words = |lines: &[String]| lines.join(" ").split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    assert_eq!(words(&narrow), words(&lines(&Style::plain(now()))));
+}
+
+#[test]
+fn hot_slots_are_shown_from_two_readings_of_a_primary() {
+    let reading = |busy: u64| {
+        let slot = |slot: u16, bytes: u64| {
+            json!([
+                slot,
+                ["key-count", 2, "cpu-usec", bytes, "network-bytes-in", 0, "network-bytes-out", bytes]
+            ])
+        };
+        json!([slot(1, 9_000_000), slot(2, busy)]).to_string()
+    };
+    let slots = load_between(Shard(0), (&reading(0), &reading(4096)), Duration::from_secs(2)).unwrap();
+    let cluster = with_spec(&json!({ "balance": { "by": "Traffic" } })).cluster;
+    let lines = render_sample(&cluster, &slots, &Style::plain(now()));
+    assert_eq!(lines[3..6], ["SLOT  SHARD  CPU  TRAFFIC    KEYS", "2     0      2m   2.0 KiB/s  2", ""]);
+    assert!(lines.concat().ends_with("--shard 0 -- cluster getkeysinslot 2 10"), "{lines:?}");
+    assert_eq!(load_between(Shard(0), (r#"error:"NOPERM""#, "[]"), Duration::ZERO), None);
+}

@@ -1,0 +1,72 @@
+//! `plan -f` reads a file as kubectl does.
+
+use kubectl_valkey::forecast::manifest::{parse_documents, refusals_of_kubectl};
+use serde_json::json;
+
+use super::program::{Server, refusal};
+
+const HEAD: &str = "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {name: a}\n";
+
+fn refusals(text: &str) -> String {
+    refusals_of_kubectl(&parse_documents(text.as_bytes()).unwrap()[0]).join("; ")
+}
+
+#[test]
+fn every_encoding_with_a_byte_order_mark_is_read() {
+    let text = "\u{feff}note: größer\r\n";
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+    for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+        assert_eq!(parse_documents(&bytes).unwrap(), [json!({ "note": "größer" })]);
+    }
+    assert!(parse_documents(b"note: gr\xf6sser").unwrap_err().to_string().ends_with("save it as UTF-8"));
+}
+
+#[test]
+fn values_mean_what_they_mean_to_kubectl() {
+    let read = |text: &str| parse_documents(text.as_bytes()).unwrap();
+    assert_eq!(
+        read("a: 1\na: 2\nb: 010\nc: off\nd: 'no'"),
+        [json!({ "a": 2, "b": 8, "c": false, "d": "no" })]
+    );
+    assert_eq!(read("{\"a\": 1}\n{\"a\": 2}"), [json!({ "a": 1 }), json!({ "a": 2 })]);
+    let error = parse_documents(b"a:\n  b: 1\n c: [").unwrap_err().to_string();
+    assert!(error.starts_with("it is no valid YAML") && error.contains("line 3"), "{error}");
+}
+
+#[test]
+fn what_kubectl_refuses_is_refused() {
+    for (rest, expected) in [
+        ("spec: {config: {activedefrag: yes}}", "spec.config.activedefrag cannot be true"),
+        ("spec: {modules: [{path: /a.so, args: [--threads, 2]}]}", "spec.modules[0].args[1] cannot be 2"),
+        ("spec: {shards: '3'}", "spec.shards cannot be \"3\""),
+        ("spec: {image: 9.1}", "spec.image cannot be 9.1"),
+        ("spec: {shards: 1}\nreplicas: 1", "unknown field replicas"),
+        ("metadata: {name: a, labels: {tier: 1}}", "metadata.labels.tier cannot be 1"),
+        ("apiVersion: valkey.io/v1", "apiVersion must be valkey.io/v1alpha1"),
+    ] {
+        let said = refusals(&format!("{HEAD}{rest}"));
+        assert!(said.contains(expected), "{rest}: {said}");
+    }
+}
+
+#[test]
+fn no_valid_spec_is_refused() {
+    for spec in testkit::every_field::permitted_specs() {
+        assert_eq!(refusals(&format!("{HEAD}spec: {spec}")), "");
+    }
+    assert_eq!(
+        refusals(&format!("{HEAD}spec: {{config: {{timeout: 5}}, podDisruptionBudget: Disabled}}")),
+        ""
+    );
+}
+
+#[test]
+fn a_name_that_is_none_is_a_mistake_of_the_user() {
+    let server = Server::with_bodies(|_, _, _| refusal(400, "it was asked"));
+    for words in
+        [&["plan", "my cache", "--set", "shards=2"][..], &["status", "a?b"], &["check", "-n", "my shop"]]
+    {
+        let (code, text) = server.run(words);
+        assert!(code == Some(2) && text.contains("write lower-case letters"), "{words:?}: {code:?} {text}");
+    }
+}
