@@ -53,6 +53,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         lifecycle::create::SCENARIO,
         lifecycle::isolation::SCENARIO,
         configuration::network_policy::SCENARIO,
+        configuration::default_deny::SCENARIO,
         lifecycle::idle_cluster::SCENARIO,
         failures::lost_member::SCENARIO,
         failures::process_crash::SCENARIO,
@@ -121,6 +122,8 @@ pub fn all_scenarios() -> Vec<Scenario> {
         operator::ownership_conflict::SCENARIO,
         installation::neighbours::SCENARIO,
         installation::gitops::SCENARIO,
+        installation::shared_cluster::SCENARIO,
+        plugin::unusable_clusters::SCENARIO,
         configuration::manual::SCENARIO,
         lifecycle::delete::SCENARIO,
         operator::leader_failover::SCENARIO,
@@ -156,7 +159,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// and the test `tls_switch` makes the changes of `tls_on_and_off` on real servers. `external_gateway`
 /// has clients that verify `host_names`. Plans and expected objects cover `pod_template`, plans cover
 /// `taints`, and simulated runs cover `purge_keys`.
-const FULL_ONLY: [&str; 37] = [
+const FULL_ONLY: [&str; 39] = [
     "alerts",
     "autoscaler",
     "backup_after_loss",
@@ -167,6 +170,7 @@ const FULL_ONLY: [&str; 37] = [
     "balance_removed",
     "chaos",
     "client_libraries",
+    "default_deny",
     "external_client_libraries",
     "external_load_balancer",
     "external_node_port",
@@ -193,6 +197,7 @@ const FULL_ONLY: [&str; 37] = [
     "switched_addresses",
     "taints",
     "tls_on_and_off",
+    "unusable_clusters",
     "worker_replacement",
 ];
 

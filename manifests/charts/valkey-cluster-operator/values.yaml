@@ -45,6 +45,44 @@ deletionProtection: true
 # Let users with the standard roles `view`, `edit` and `admin` see or change ValkeyClusters.
 teamRoles: true
 
+sharedCluster:
+  # Limit what the author of a ValkeyCluster can obtain through the operator, for a Kubernetes cluster
+  # that teams share. This installs a ValidatingAdmissionPolicy, which needs Kubernetes 1.30. Clusters
+  # without `spec.networking.allowedClients` then admit only the Pods of their namespace. In the lists
+  # below, `*` stands for any text. A value that a cluster already has stays allowed there.
+  enabled: false
+  # Namespaces in which the policy does not apply.
+  exemptNamespaces: []
+  # Allowed values of `spec.image`, besides `defaultImage`.
+  images:
+    - docker.io/valkey/valkey:*
+    - docker.io/valkey/valkey-bundle:*
+    - valkey/valkey:*
+    - valkey/valkey-bundle:*
+  # Allowed images of added containers, and of exporters other than the operator's own.
+  sidecarImages: []
+  # Names of the Secrets and ConfigMaps that a spec may refer to.
+  secrets: ["valkey-*"]
+  # Names of the ServiceAccounts that the Pods may use.
+  serviceAccounts: []
+  # Names of the PersistentVolumeClaims for backups and restores.
+  claims: ["valkey-*"]
+  # Allowed types of Services for external access: `NodePort`, `LoadBalancer` or both.
+  serviceTypes: []
+  # Allowed endpoints of storages, URLs of proxies, and addresses of imported servers. The default
+  # endpoints of Amazon, Google and Azure are always allowed.
+  endpoints: []
+  # Allowed keys of labels and annotations on Pods and Services.
+  metadataKeys: ["app.kubernetes.io/version", "prometheus.io/*"]
+  # Names of the PriorityClasses that the Pods may use.
+  priorityClasses: []
+  # Keys of the taints that the Pods may tolerate.
+  taints: []
+  # Allow rules in `spec.networking.egress`.
+  egressRules: false
+  # Allow `spec.networking.allowedClients` to admit other namespaces and IP blocks.
+  foreignClients: false
+
 # Additional labels for all objects of the chart.
 labels: {}
 
@@ -60,6 +98,10 @@ resources:
     memory: 512Mi
 
 networkPolicy:
+  # Clients of the clusters without `spec.networking.allowedClients`, as the peers of a NetworkPolicy.
+  # With `[]`, only your own policies admit clients, so that a default-deny policy stays in force. With
+  # `null`, all may connect, unless `sharedCluster.enabled` is true.
+  defaultAllowedClients: null
   # Egress of the operator's Pods, for a namespace that denies it by default. With `enabled`, they
   # may reach the members of all clusters, the ports 443 and 6443 of any address for the API server,
   # and whatever `rules` add in the form of a NetworkPolicy's `egress`.

@@ -39,6 +39,7 @@ pub use crate::actions::{logs, status};
 pub use crate::address::{IpFamily, Worker};
 use crate::build_cache::Cache;
 use crate::command::run_for_output;
+pub use crate::components::enforcer::PolicyEnforcer;
 pub use crate::components::outside::Outside;
 use crate::components::{addons, cluster, kubectl, load_images, relay};
 pub use crate::host::cgroup::PodMemory;
@@ -270,6 +271,15 @@ impl Sandbox {
     pub fn load_haproxy(&self, progress: &Progress) -> Result<()> {
         let _lock = self.instance.lock()?;
         self.import_into_running_workers(&[haproxy::haproxy_image(&Cache::open()?, progress)?]).map(drop)
+    }
+
+    /// Enforces `NetworkPolicies` for IPv4 until the result is dropped.
+    ///
+    /// # Errors
+    /// If the controller cannot be built or started.
+    pub fn enforce_policies(&self, progress: &Progress) -> Result<PolicyEnforcer> {
+        let program = golang::build_program(&golang::NETWORK_POLICIES, &Cache::open()?, progress)?;
+        PolicyEnforcer::start(&self.instance, &program, self.workers().map(Machine::Worker))
     }
 
     /// Returns the network of a client outside Kubernetes, and creates it if it is missing.

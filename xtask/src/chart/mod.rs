@@ -89,6 +89,7 @@ fn template_data(image: &str) -> Result<Vec<File>> {
     let image = json!({ "registry": registry, "repository": repository, "tag": tag, "digest": digest });
     let mut files = vec![
         File::with_data("default-image.yaml", &image)?,
+        File::with_data("default-exporter.yaml", &json!({ "image": api::DEFAULT_EXPORTER_IMAGE }))?,
         File::with_data("crd-spec.yaml", &json!(api::crd().spec))?,
         File::with_data("rbac-rules.yaml", &rbac_rules())?,
         File::with_data("deletion-policy-spec.yaml", &policy_spec())?,

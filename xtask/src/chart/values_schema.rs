@@ -42,6 +42,18 @@ fn schema_of_value(value: &ChartValue) -> Result<Value> {
             let fields = json!({ "enabled": { "type": "boolean" }, "rules": rules });
             json!({ "type": "object", "additionalProperties": false, "properties": fields })
         }
+        ("networkPolicy.defaultAllowedClients", _) => {
+            let object = json!({ "type": "object" });
+            let fields = json!({ "podSelector": object, "namespaceSelector": object, "ipBlock": object });
+            let peer = json!({ "type": "object", "minProperties": 1, "additionalProperties": false, "properties": fields });
+            json!({ "type": ["array", "null"], "items": peer })
+        }
+        ("sharedCluster.serviceTypes", _) => {
+            json!({ "type": "array", "items": { "enum": ["NodePort", "LoadBalancer"] } })
+        }
+        (name, Value::Array(_)) if name.starts_with("sharedCluster.") => {
+            json!({ "type": "array", "items": { "type": "string", "pattern": "^[!-~]+$" } })
+        }
         ("defaultImage", _) => json!({ "type": "string", "pattern": "^[\\w./:@-]*$" }),
         ("logFormat", _) => json!({ "enum": ["", "json", "text"] }),
         ("namespaces", _) => json!({ "type": "array", "items": { "type": "string" } }),

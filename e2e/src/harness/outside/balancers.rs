@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 
 use crate::harness::outside::zone::{Records, Zone};
 
-/// The annotation from which external-dns takes the name of a Service.
-const HOST_NAME: &str = "external-dns.alpha.kubernetes.io/hostname";
+/// The annotation from which external-dns 0.22 and newer takes the name of a Service.
+const HOST_NAME: &str = "external-dns.kubernetes.io/hostname";
 /// Pause between two reads of the Services.
 const PAUSE: Duration = Duration::from_millis(500);
 

@@ -1,8 +1,10 @@
 //! Scenarios of the installation: Helm, rights, the image, and other tools beside the operator.
 
 pub(crate) mod gitops;
+mod helm;
 pub(crate) mod helm_chart;
 pub(crate) mod namespaced_install;
 pub(crate) mod neighbours;
 pub(crate) mod permissions;
 pub(crate) mod reproducible_image;
+pub(crate) mod shared_cluster;

@@ -18,7 +18,7 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::full_nodes::trial::{Trial, spec_with_memory_limit, with_field};
-use crate::scenarios::transfer::steps::{back_up, delete_cluster, restoring_spec};
+use crate::scenarios::transfer::steps::{back_up, delete_cluster, patch, restoring_spec};
 
 /// The port on which the nodes of the module `search` talk to each other.
 const SEARCH_PORT: u16 = 26673;
@@ -72,6 +72,7 @@ impl Life {
             wait_for_new_primary(cluster, 0, &primary).await.map(drop)
         };
         subject.under_writes("crash of a primary", 1, crash).await?;
+        hand_over_awaits_indexes(&subject).await?;
         scale_out(&mut subject).await?;
         ensure_configured(&subject.cluster).await?;
         subject.change("scale-in", with_field(&subject.spec, "shards", 2)).await?;
@@ -116,6 +117,30 @@ async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
     let peers = search_peers(subject).await?;
     ensure!(peers == [members], "port {SEARCH_PORT} is open to {peers:?}");
     Ok(())
+}
+
+/// Requests a hand-over to a replica that is filling its indexes, which has to wait for the end of that.
+async fn hand_over_awaits_indexes(subject: &Subject<'_>) -> Result<()> {
+    let (cluster, limit) = (&subject.cluster, subject.trial.limit);
+    cluster.whole(2, 1, limit).await?;
+    let primary = cluster.primary_of(0).await?;
+    let replica = cluster.replica_of(0, &primary).await?;
+    let mut server = Server::of_pod(cluster, &replica).await?;
+    server.call(&["FT.BACKFILL"]).await?;
+    let request =
+        |pod: Option<&str>| json!({ "metadata": { "annotations": { "valkey.io/hand-over": pod } } });
+    patch(cluster, request(Some(&replica))).await?;
+    let waits = |cr: &ValkeyCluster| {
+        cr.status
+            .iter()
+            .flat_map(|status| &status.waiting)
+            .any(|step| step.message.ends_with("has filled its search indexes"))
+    };
+    cluster.says("the hand-over to wait for the indexes", limit, waits).await?;
+    ensure!(cluster.primary_of(0).await? == primary, "{replica} leads with incomplete indexes");
+    server.call(&["FT.BACKFILL"]).await?;
+    wait_for_new_primary(cluster, 0, &primary).await?;
+    patch(cluster, request(None)).await
 }
 
 /// Creates an index on both shards and adds a third one, which must wait for the index.

@@ -63,6 +63,7 @@ async fn run(context: &TestContext) -> Result<()> {
     eventually("Kubernetes to count the members as Ready", FOUND, async || {
         let all = findings(&plugin)?;
         ensure!(all.iter().all(is_expected), "a healthy installation: {all:?}");
+        ensure!(all.iter().any(|f| f.text.ends_with("follows a redirect")), "no client was tried: {all:?}");
         Ok(())
     })
     .await?;
@@ -98,7 +99,7 @@ fn findings(plugin: &Plugin) -> Result<Vec<Found>> {
 }
 
 /// Waits until a failure or warning has this text, and checks that it names a next step.
-async fn names(context: &TestContext, plugin: &Plugin, text: &str) -> Result<()> {
+pub(super) async fn names(context: &TestContext, plugin: &Plugin, text: &str) -> Result<()> {
     let wanted = format!("the finding {text:?}");
     let found = eventually(&wanted, FOUND, async || {
         let mut all = findings(plugin)?;

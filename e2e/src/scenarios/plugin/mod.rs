@@ -4,3 +4,4 @@ pub(crate) mod broken_installations;
 pub(crate) mod forecasts;
 pub(crate) mod plugin_commands;
 pub(crate) mod program;
+pub(crate) mod unusable_clusters;

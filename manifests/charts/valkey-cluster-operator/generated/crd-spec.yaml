@@ -282,6 +282,11 @@ versions:
                       !has(u.passwordSecret))
                   - message: "users: ids, allDbs and resetDbs of databases exclude each other; keep one of them"
                     rule: "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)"
+                  - message: "acl.users: password.secret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+                    rule: >-
+                      self.all(i, (!has(i.password) || !has(i.password.secret) ||
+                      !has(i.password.secret.name) ||
+                      i.password.secret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))
               type: object
               x-kubernetes-validations:
               - fieldPath: .systemUsers
@@ -445,6 +450,11 @@ versions:
                     rule: >-
                       self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every
                       \\S+|\\s*\\S+(\\s+\\S+){4}\\s*)$')
+                  - message: >-
+                      backup.schedule names a time that never comes; write minutes 0-59, hours 0-23,
+                      a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or
+                      an interval in h, m and s
+                    rule: "!self.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){0}(\\\\S*[,-])?0*([6-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){1}(\\\\S*[,-])?0*(2[4-9]|[3-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){2}(\\\\S*[,-])?0*(0|3[2-9]|[4-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){3}(\\\\S*[,-])?0*(0|1[3-9]|[2-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){4}(\\\\S*[,-])?0*([89]|[1-9][0-9]+)([^0-9]|$)') && !self.matches('(?i)/0+([^0-9]|$)') && !self.matches('(?i)^[^@]*[a-z]{3}[a-km-z]') && !self.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+)?[^@\\\\s]*[a-z]') && !self.matches('(?i)^\\\\s*(\\\\S+\\\\s+){2}(3[01]\\\\s+(0?2|feb)|31\\\\s+(0?[469]|11|apr|jun|sep|nov))\\\\s+[*?]\\\\s*$') && !self.matches('(?i)^@every [0-9.]+([dw].*)?$')"
                 serviceAccountName:
                   description: >-
                     The ServiceAccount of the Pods of backups and of the journal. Use it instead of
@@ -675,30 +685,48 @@ versions:
                   - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
                     rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                   - message: >-
+                      secretName, caSecretName and claimName are the name of an object in the
+                      namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
+                      a namespace
+                    rule: >-
+                      (!has(self.s3) || !has(self.s3.secretName) ||
+                      self.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.s3) || !has(self.s3.caSecretName)
+                      || self.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
+                      (!has(self.gcs) || !has(self.gcs.secretName) ||
+                      self.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.gcs) || !has(self.gcs.caSecretName)
+                      || self.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
+                      (!has(self.azure) || !has(self.azure.secretName) ||
+                      self.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.azure) ||
+                      !has(self.azure.caSecretName) ||
+                      self.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.encryption) || !has(self.encryption.secretName) ||
+                      self.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.proxy)
+                      || !has(self.proxy.secretName) ||
+                      self.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.persistentVolumeClaim) ||
+                      !has(self.persistentVolumeClaim.claimName) ||
+                      self.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
+                  - message: >-
                       storage.path consists of folders with letters, digits, '-', '_' and '.',
                       without a slash at either end, such as prod/demo
                     rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                   - message: >-
-                      the endpoint of a storage is a URL without a login, such as https://s3.example;
-                      put the access key into a Secret
+                      the endpoint of a storage is a URL without a login, with a port up to 65535,
+                      such as https://s3.example; put the access key into a Secret
                     rule: >-
                       (!has(self.s3) || !has(self.s3.endpoint) ||
-                      self.s3.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.gcs) || !has(self.gcs.endpoint) ||
-                      self.gcs.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.azure) ||
-                      !has(self.azure.endpoint) || self.azure.endpoint.matches('^https?://[^@?#\\s]+$'))
+                      self.s3.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.gcs) || !has(self.gcs.endpoint) || self.gcs.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.azure) || !has(self.azure.endpoint) || self.azure.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
                   - message: >-
                       bucket is only the name of the bucket, such as backups, without s3:// or a
                       slash; put a folder into storage.path
                     rule: >-
                       (!has(self.s3) || !has(self.s3.bucket) ||
-                      self.s3.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
-                      self.gcs.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$'))
+                      self.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
+                      self.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$'))
                   - message: >-
                       storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
                       put a host name into endpoint
                     rule: >-
                       (!has(self.s3) || !has(self.s3.region) ||
-                      self.s3.region.matches('^[A-Za-z0-9][-A-Za-z0-9_]*$'))
+                      self.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$'))
                   - message: >-
                       storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
                       without spaces, and needs the algorithm aws:kms
@@ -710,19 +738,19 @@ versions:
                       lower-case letters and digits; put a URL into endpoint
                     rule: >-
                       (!has(self.azure) || !has(self.azure.account) ||
-                      self.azure.account.matches('^[a-z0-9]{3,24}$'))
+                      self.azure.account.matches('^([a-z0-9]{3,24})?$'))
                   - message: >-
                       storage.azure.container is only the name of the container, with 3 to 63
                       lower-case letters, digits and '-'; put a folder into storage.path
                     rule: >-
                       (!has(self.azure) || !has(self.azure.container) ||
-                      self.azure.container.matches('^[a-z0-9][-a-z0-9]+[a-z0-9]$'))
+                      self.azure.container.matches('^([a-z0-9][-a-z0-9]+[a-z0-9])?$'))
                   - message: >-
                       storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
                       put the login into a Secret
                     rule: >-
                       (!has(self.proxy) || !has(self.proxy.url) ||
-                      self.proxy.url.matches('^https?://[^@?#\\s]+$'))
+                      self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
               required:
               - storage
               type: object
@@ -1100,6 +1128,18 @@ versions:
                   - fieldPath: .claims
                     message: "claims are not supported: write spec.exporter.resources.limits and requests alone"
                     rule: "!has(self.claims)"
+                  - message: "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit"
+                    rule: >-
+                      (!(has(self.limits) && 'memory' in self.limits &&
+                      isQuantity(string(self.limits['memory']))) ||
+                      quantity(string(self.limits['memory'])).compareTo(quantity('1Mi')) >= 0) && (!has(self.requests) || !has(self.limits) || !('memory' in
+                      self.requests) || !('memory' in self.limits) ||
+                      !isQuantity(string(self.requests['memory'])) || !isQuantity(string(self.limits['memory'])) ||
+                      quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0) &&
+                      (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in
+                      self.limits) || !isQuantity(string(self.requests['cpu'])) ||
+                      !isQuantity(string(self.limits['cpu'])) ||
+                      quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
                 securityContext:
                   description: >-
                     The security context of the exporter. Each field that you give replaces the
@@ -1154,9 +1194,9 @@ versions:
               type: string
               x-kubernetes-validations:
               - message: >-
-                  image must be one image reference without spaces, such as
+                  image must be one image reference without spaces and without https://, such as
                   docker.io/valkey/valkey:9.1
-                rule: self.matches('^[^\\s]+$')
+                rule: self.matches('^[^\\s]+$') && !self.contains('://')
             imagePullSecrets:
               description: "The Secrets of this namespace that hold the credentials for pulling images, as in a Pod: `[{name: registry}]`. A change replaces the Pods."
               items:
@@ -1175,6 +1215,11 @@ versions:
               x-kubernetes-list-map-keys:
               - name
               x-kubernetes-list-type: map
+              x-kubernetes-validations:
+              - message: "imagePullSecrets: name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+                rule: >-
+                  self.all(i, (!has(i.name) ||
+                  i.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))
             maxDisruptedShards:
               default: 1
               description: |-
@@ -1236,7 +1281,7 @@ versions:
                   type: string
                 allowedClients:
                   description: |-
-                    The peers that may connect as clients, as in a NetworkPolicy (`namespaceSelector`, `podSelector`, `ipBlock`). By default all may connect. The field has an effect only on a network that enforces NetworkPolicies. A change is applied live.
+                    The peers that may connect as clients, as in a NetworkPolicy (`namespaceSelector`, `podSelector`, `ipBlock`). Without this field all may connect, unless the operator was installed with another default. The field has an effect only on a network that enforces NetworkPolicies. A change is applied live.
                     
                     The Pods of the cluster and of the operator may always connect. If the operator runs outside the Kubernetes cluster, list its `ipBlock` here.
                   items:
@@ -1259,7 +1304,7 @@ versions:
                       networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower
                       case and without a dot at its end; leave it out for cluster.local
                     rule: >-
-                      self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$')
+                      self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.matches('(^|[.])[0-9]+$')
                 discovery:
                   description: How clients find the nodes.
                   nullable: true
@@ -1399,6 +1444,12 @@ versions:
                   required:
                   - enabled
                   type: object
+                  x-kubernetes-validations:
+                  - message: "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them"
+                    rule: >-
+                      (!has(self.members) || self.members.all(r, r.ports.all(p, !has(p.endPort) ||
+                      p.endPort >= p.port))) && (!has(self.transfers) || self.transfers.all(r,
+                      r.ports.all(p, !has(p.endPort) || p.endPort >= p.port)))
                 external:
                   description: >-
                     Lets clients outside Kubernetes connect. All clients, also those inside, are
@@ -1416,10 +1467,10 @@ versions:
                       type: string
                       x-kubernetes-validations:
                       - message: >-
-                          networking.external.domain is a DNS domain in lower case, without * and without
-                          a dot at its end, such as valkey.example.com
+                          networking.external.domain is a DNS domain and no IP address, in lower case,
+                          without * and without a dot at its end, such as valkey.example.com
                         rule: >-
-                          self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$')
+                          self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.matches('(^|[.])[0-9]+$')
                     loadBalancerClass:
                       description: >-
                         The implementation of the load balancers, such as `service.k8s.aws/nlb`, for
@@ -1439,6 +1490,13 @@ versions:
                       maxItems: 64
                       type: array
                       x-kubernetes-list-type: atomic
+                      x-kubernetes-validations:
+                      - message: >-
+                          networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
+                          with a prefix length up to 32, or up to 128 for IPv6
+                        rule: >-
+                          self.all(r,
+                          r.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))
                     mode:
                       description: >-
                         The way of clients to a node. With `SNI`, a gateway of yours passes TLS through
@@ -1986,7 +2044,17 @@ versions:
               - message: "resources: limits.memory must be at least 32Mi: with less a node is killed while it starts or copies; raise it (the suffix is Mi or Gi, not m)"
                 rule: "!(has(self.limits) && 'memory' in self.limits && isQuantity(string(self.limits['memory']))) || quantity(string(self.limits['memory'])).compareTo(quantity('32Mi')) >= 0"
               - message: "resources: requests.memory must not be above limits.memory; lower the request or raise the limit"
-                rule: "!(has(self.limits) && 'memory' in self.limits && isQuantity(string(self.limits['memory'])) && has(self.requests) && 'memory' in self.requests && isQuantity(string(self.requests['memory']))) || quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0"
+                rule: >-
+                  (!has(self.requests) || !has(self.limits) || !('memory' in self.requests) ||
+                  !('memory' in self.limits) || !isQuantity(string(self.requests['memory'])) ||
+                  !isQuantity(string(self.limits['memory'])) ||
+                  quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0)
+              - message: "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit"
+                rule: >-
+                  (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) ||
+                  !('cpu' in self.limits) || !isQuantity(string(self.requests['cpu'])) ||
+                  !isQuantity(string(self.limits['cpu'])) ||
+                  quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
             restartedAt:
               description: >-
                 Any text, such as the time `2026-01-31T12:00:00Z`. When it changes, the
@@ -2258,30 +2326,48 @@ versions:
                       - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
                         rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                       - message: >-
+                          secretName, caSecretName and claimName are the name of an object in the
+                          namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
+                          a namespace
+                        rule: >-
+                          (!has(self.s3) || !has(self.s3.secretName) ||
+                          self.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.s3) || !has(self.s3.caSecretName)
+                          || self.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
+                          (!has(self.gcs) || !has(self.gcs.secretName) ||
+                          self.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.gcs) || !has(self.gcs.caSecretName)
+                          || self.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
+                          (!has(self.azure) || !has(self.azure.secretName) ||
+                          self.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.azure) ||
+                          !has(self.azure.caSecretName) ||
+                          self.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.encryption) || !has(self.encryption.secretName) ||
+                          self.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.proxy)
+                          || !has(self.proxy.secretName) ||
+                          self.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.persistentVolumeClaim) ||
+                          !has(self.persistentVolumeClaim.claimName) ||
+                          self.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
+                      - message: >-
                           storage.path consists of folders with letters, digits, '-', '_' and '.',
                           without a slash at either end, such as prod/demo
                         rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                       - message: >-
-                          the endpoint of a storage is a URL without a login, such as https://s3.example;
-                          put the access key into a Secret
+                          the endpoint of a storage is a URL without a login, with a port up to 65535,
+                          such as https://s3.example; put the access key into a Secret
                         rule: >-
                           (!has(self.s3) || !has(self.s3.endpoint) ||
-                          self.s3.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.gcs) || !has(self.gcs.endpoint) ||
-                          self.gcs.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.azure) ||
-                          !has(self.azure.endpoint) || self.azure.endpoint.matches('^https?://[^@?#\\s]+$'))
+                          self.s3.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.gcs) || !has(self.gcs.endpoint) || self.gcs.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.azure) || !has(self.azure.endpoint) || self.azure.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
                       - message: >-
                           bucket is only the name of the bucket, such as backups, without s3:// or a
                           slash; put a folder into storage.path
                         rule: >-
                           (!has(self.s3) || !has(self.s3.bucket) ||
-                          self.s3.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
-                          self.gcs.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$'))
+                          self.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
+                          self.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$'))
                       - message: >-
                           storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
                           put a host name into endpoint
                         rule: >-
                           (!has(self.s3) || !has(self.s3.region) ||
-                          self.s3.region.matches('^[A-Za-z0-9][-A-Za-z0-9_]*$'))
+                          self.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$'))
                       - message: >-
                           storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
                           without spaces, and needs the algorithm aws:kms
@@ -2293,19 +2379,19 @@ versions:
                           lower-case letters and digits; put a URL into endpoint
                         rule: >-
                           (!has(self.azure) || !has(self.azure.account) ||
-                          self.azure.account.matches('^[a-z0-9]{3,24}$'))
+                          self.azure.account.matches('^([a-z0-9]{3,24})?$'))
                       - message: >-
                           storage.azure.container is only the name of the container, with 3 to 63
                           lower-case letters, digits and '-'; put a folder into storage.path
                         rule: >-
                           (!has(self.azure) || !has(self.azure.container) ||
-                          self.azure.container.matches('^[a-z0-9][-a-z0-9]+[a-z0-9]$'))
+                          self.azure.container.matches('^([a-z0-9][-a-z0-9]+[a-z0-9])?$'))
                       - message: >-
                           storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
                           put the login into a Secret
                         rule: >-
                           (!has(self.proxy) || !has(self.proxy.url) ||
-                          self.proxy.url.matches('^https?://[^@?#\\s]+$'))
+                          self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
                   type: object
                 excludeKeys:
                   description: >-
@@ -2557,30 +2643,48 @@ versions:
                       - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
                         rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                       - message: >-
+                          secretName, caSecretName and claimName are the name of an object in the
+                          namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
+                          a namespace
+                        rule: >-
+                          (!has(self.s3) || !has(self.s3.secretName) ||
+                          self.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.s3) || !has(self.s3.caSecretName)
+                          || self.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
+                          (!has(self.gcs) || !has(self.gcs.secretName) ||
+                          self.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.gcs) || !has(self.gcs.caSecretName)
+                          || self.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
+                          (!has(self.azure) || !has(self.azure.secretName) ||
+                          self.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.azure) ||
+                          !has(self.azure.caSecretName) ||
+                          self.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.encryption) || !has(self.encryption.secretName) ||
+                          self.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.proxy)
+                          || !has(self.proxy.secretName) ||
+                          self.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.persistentVolumeClaim) ||
+                          !has(self.persistentVolumeClaim.claimName) ||
+                          self.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
+                      - message: >-
                           storage.path consists of folders with letters, digits, '-', '_' and '.',
                           without a slash at either end, such as prod/demo
                         rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                       - message: >-
-                          the endpoint of a storage is a URL without a login, such as https://s3.example;
-                          put the access key into a Secret
+                          the endpoint of a storage is a URL without a login, with a port up to 65535,
+                          such as https://s3.example; put the access key into a Secret
                         rule: >-
                           (!has(self.s3) || !has(self.s3.endpoint) ||
-                          self.s3.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.gcs) || !has(self.gcs.endpoint) ||
-                          self.gcs.endpoint.matches('^https?://[^@?#\\s]+$')) && (!has(self.azure) ||
-                          !has(self.azure.endpoint) || self.azure.endpoint.matches('^https?://[^@?#\\s]+$'))
+                          self.s3.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.gcs) || !has(self.gcs.endpoint) || self.gcs.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.azure) || !has(self.azure.endpoint) || self.azure.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
                       - message: >-
                           bucket is only the name of the bucket, such as backups, without s3:// or a
                           slash; put a folder into storage.path
                         rule: >-
                           (!has(self.s3) || !has(self.s3.bucket) ||
-                          self.s3.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
-                          self.gcs.bucket.matches('^[A-Za-z0-9][-A-Za-z0-9_.]*$'))
+                          self.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
+                          self.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$'))
                       - message: >-
                           storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
                           put a host name into endpoint
                         rule: >-
                           (!has(self.s3) || !has(self.s3.region) ||
-                          self.s3.region.matches('^[A-Za-z0-9][-A-Za-z0-9_]*$'))
+                          self.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$'))
                       - message: >-
                           storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
                           without spaces, and needs the algorithm aws:kms
@@ -2592,19 +2696,19 @@ versions:
                           lower-case letters and digits; put a URL into endpoint
                         rule: >-
                           (!has(self.azure) || !has(self.azure.account) ||
-                          self.azure.account.matches('^[a-z0-9]{3,24}$'))
+                          self.azure.account.matches('^([a-z0-9]{3,24})?$'))
                       - message: >-
                           storage.azure.container is only the name of the container, with 3 to 63
                           lower-case letters, digits and '-'; put a folder into storage.path
                         rule: >-
                           (!has(self.azure) || !has(self.azure.container) ||
-                          self.azure.container.matches('^[a-z0-9][-a-z0-9]+[a-z0-9]$'))
+                          self.azure.container.matches('^([a-z0-9][-a-z0-9]+[a-z0-9])?$'))
                       - message: >-
                           storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
                           put the login into a Secret
                         rule: >-
                           (!has(self.proxy) || !has(self.proxy.url) ||
-                          self.proxy.url.matches('^https?://[^@?#\\s]+$'))
+                          self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
                   required:
                   - files
                   - storage
@@ -2669,9 +2773,10 @@ versions:
                       type: string
                       x-kubernetes-validations:
                       - message: >-
-                          restore.server.address is HOST:PORT without a scheme or a login, such as
-                          redis-master.old:6379; put the password into a Secret
-                        rule: self.matches('^[^@/ ]+:[0-9]{1,5}$')
+                          restore.server.address is one HOST:PORT without a scheme or a login, with a
+                          port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret
+                        rule: >-
+                          self.matches('^([-A-Za-z0-9_.]+|[\\[]?[0-9A-Fa-f:.]+[\\]]?):0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$')
                     follow:
                       default: false
                       description: >-
@@ -3314,6 +3419,10 @@ versions:
                 rule: self.all(u, !has(u.password) && !has(u.state))
               - message: "users: ids, allDbs and resetDbs of databases exclude each other; keep one of them"
                 rule: "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)"
+              - message: "users: passwordSecret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+                rule: >-
+                  self.all(i, (!has(i.passwordSecret) || !has(i.passwordSecret.name) ||
+                  i.passwordSecret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))
             valkeyConfig:
               description: "Always refused: valkeyConfig is called config here: write each of its lines as an entry of spec.config."
               type: string
@@ -3382,6 +3491,18 @@ versions:
             rule: "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard"
           - message: users and acl.users both have users; move all of them to one list
             rule: "!has(self.users) || self.users.size() == 0 || !has(self.acl) || !has(self.acl.users) || self.acl.users.size() == 0"
+          - message: >-
+              each secretName, caSecretName, serviceAccountName and priorityClassName is the
+              name of an object, with lower-case letters, digits, '-' and '.'; write it without
+              a namespace
+            rule: >-
+              (!has(self.serviceAccountName) ||
+              self.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.scheduling) ||
+              !has(self.scheduling.priorityClassName) ||
+              self.scheduling.priorityClassName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.networking) || !has(self.networking.tls) ||
+              !has(self.networking.tls.certificates) ||
+              !has(self.networking.tls.certificates.server) || !has(self.networking.tls.certificates.server.secretName) ||
+              self.networking.tls.certificates.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.backup) || !has(self.backup.serviceAccountName) || self.backup.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.restore) || !has(self.restore.serviceAccountName) || self.restore.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.restore) || !has(self.restore.server) || !has(self.restore.server.secretName) || self.restore.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.restore) || !has(self.restore.server) || !has(self.restore.server.tls) || !has(self.restore.server.tls.caSecretName) || self.restore.server.tls.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
           - message: "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance"
             rule: "!has(self.backup) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance || (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)"
           - message: "restore.rdb needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or restore.serviceAccountName"

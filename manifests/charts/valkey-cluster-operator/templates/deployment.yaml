@@ -53,6 +53,13 @@ spec:
             - name: VALKEY_OPERATOR_NAMESPACES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- if kindIs "slice" (.Values.networkPolicy).defaultAllowedClients }}
+            - name: VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS
+              value: {{ toJson .Values.networkPolicy.defaultAllowedClients | quote }}
+            {{- else if (.Values.sharedCluster).enabled }}
+            - name: VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS
+              value: '[{"podSelector":{}}]'
+            {{- end }}
             {{- with .Values.logFormat }}
             - name: VALKEY_OPERATOR_LOG_FORMAT
               value: {{ . | quote }}

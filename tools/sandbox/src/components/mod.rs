@@ -4,6 +4,7 @@ pub(crate) mod addons;
 pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub(crate) mod control_plane;
+pub(crate) mod enforcer;
 pub(crate) mod kube_proxy;
 pub(crate) mod kubeconfig;
 pub(crate) mod kubectl;

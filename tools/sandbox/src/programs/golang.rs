@@ -64,6 +64,22 @@ pub(crate) const METRICS: GoProgram = GoProgram {
     slim: None,
 };
 
+/// The policy controller of kube-router. kube-network-policies needs the `queue` statement of nftables,
+/// which small kernels lack.
+pub(crate) const NETWORK_POLICIES: GoProgram = GoProgram {
+    name: "network-policies",
+    files: &[
+        ("go.mod", include_bytes!("../../addons/network-policies/go.mod")),
+        ("go.sum", include_bytes!("../../addons/network-policies/go.sum")),
+        ("main.go", include_bytes!("../../addons/network-policies/main.go")),
+    ],
+    package: ".",
+    tags: "",
+    linker_flags: "-s -w",
+    hint: "about three minutes if Go has not built it before",
+    slim: None,
+};
+
 /// The container that holds the namespaces of a Pod.
 pub(crate) const PAUSE: GoProgram = GoProgram {
     name: "pause",

@@ -14,13 +14,14 @@ use crate::programs::debian::KEYRING;
 use crate::progress::Progress;
 
 /// Each program or file, and the package that contains it.
-const NEEDED: [(&str, &str); 9] = [
+const NEEDED: [(&str, &str); 10] = [
     (KEYRING, "debian-archive-keyring"),
     ("containerd", "containerd"),
     ("ctr", "containerd"),
     ("crun", "crun"),
     ("/usr/lib/cni/ptp", "containernetworking-plugins"),
     ("iptables", "iptables"),
+    ("ipset", "ipset"),
     ("conntrack", "conntrack"),
     ("ip", "iproute2"),
     ("nsenter", "util-linux"),

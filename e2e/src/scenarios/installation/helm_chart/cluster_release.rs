@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use sandbox::Sandbox;
 
-use super::helm::{CLUSTER, Helm};
+use crate::scenarios::installation::helm::{CLUSTER, Helm};
 
 /// Name of the release.
 const RELEASE: &str = "scaled";

@@ -4,7 +4,6 @@
 
 mod charts;
 mod cluster_release;
-mod helm;
 mod kubeconform;
 
 use std::collections::BTreeSet;
@@ -23,7 +22,7 @@ use sandbox::{HelmVersion, Sandbox};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
 
-use self::helm::{CLUSTER, Helm, OPERATOR};
+use super::helm::{CLUSTER, Helm, OPERATOR};
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};

@@ -48,6 +48,9 @@
 - {set: "monitoring.rules=true,monitoring.alerts.ValkeyMemoryFull.threshold=0.9", json: monitoring.alerts.ValkeyMemoryNearlyFull.threshold=0.7, kind: PrometheusRule, at: /spec/groups/1/rules/0/expr, ends: "> 0.7 < 0.9"}
 - {set: networkPolicy.egress.enabled=true, kind: NetworkPolicy, at: /spec/policyTypes, has: Egress}
 - {set: "networkPolicy.egress.enabled=true,networkPolicy.egress.rules[0].ports[0].port=8443", kind: NetworkPolicy, at: /spec/egress/2, has: {ports: [{port: 8443}]}}
+- {json: "networkPolicy.defaultAllowedClients=[]", set: sharedCluster.enabled=true, kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS, value: "[]"}}
+- {set: sharedCluster.enabled=true, kind: Deployment, at: /spec/template/spec/containers/0/env, has: {name: VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS, value: '[{"podSelector":{}}]'}}
+- {set: "sharedCluster.enabled=true,sharedCluster.exemptNamespaces={a}", kind: ValidatingAdmissionPolicyBinding, at: /spec/matchResources/namespaceSelector/matchExpressions, has: {key: kubernetes.io/metadata.name, operator: NotIn, values: [a]}}
 - {kind: ValkeyCluster, at: /metadata/name, has: "on"}
 - {set: name=shop, kind: ValkeyCluster, at: /metadata/name, has: shop}
 - {set: 'labels.tier=1,labels.app\.kubernetes\.io/managed-by=me', kind: ValkeyCluster, at: /metadata/labels, has: {tier: "1", app.kubernetes.io/managed-by: Helm}}

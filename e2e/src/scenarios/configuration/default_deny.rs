@@ -1,0 +1,115 @@
+//! Tests the network policies on a network that enforces them, in a namespace that denies all
+//! connections by default. No check connects from the host, which no policy admits.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::Api;
+use kube::api::PostParams;
+use sandbox::Sandbox;
+use serde_json::json;
+use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
+
+use super::outsider::{Outsider, lets_in};
+use crate::harness::backup_storage::BackupStorage;
+use crate::harness::context::TestContext;
+use crate::harness::fault_guard::BUS_PORT;
+use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
+use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
+use crate::scenarios::plugin::program::Plugin;
+use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::{back_up, patch};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "with kube-router and a default-deny policy, a cluster works, and only its clients reach it",
+    run: |context| run(context).boxed_local(),
+};
+
+const LIMIT: Duration = Duration::from_mins(3);
+const METRICS_PORT: u16 = 9121;
+/// The variable of the operator with the default for `allowedClients`.
+const DEFAULT_CLIENTS: &str = "VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS";
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("runs a policy controller on the workers")?;
+    let _enforcer = tokio::task::block_in_place(|| sandbox.enforce_policies(&context.progress))?;
+    let result = under_default_deny(context, sandbox).await;
+    set_operator_variable(context, &format!("{DEFAULT_CLIENTS}-")).await?;
+    result
+}
+
+async fn set_operator_variable(context: &TestContext, assignment: &str) -> Result<()> {
+    // No Pod with the former value may act while the new ones start.
+    operator_install::scale_operator(&context.client, 0).await?;
+    context.kubectl(&["set", "env", "-n", NAMESPACE, "deployment", DEPLOYMENT, assignment]).await?;
+    operator_install::scale_operator(&context.client, 2).await
+}
+
+async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+    let (namespace, elsewhere) = (context.namespace().await?, context.namespace().await?);
+    let deny = json!({ "metadata": { "name": "default-deny" }, "spec": { "podSelector": {}, "policyTypes": ["Ingress", "Egress"] } });
+    let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &namespace);
+    policies.create(&PostParams::default(), &serde_json::from_value(deny)?).await?;
+    let [friend, impostor] = ["friend", "impostor"].map(|name| Outsider::new(context, &elsewhere, name));
+    friend.create(json!({ "team": "shop" })).await?;
+    impostor.create(json!({ OPERATOR_LABEL.0: OPERATOR_LABEL.1 })).await?;
+
+    let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
+    let spec = json!({ "shards": 1, "replicas": 1, "exporter": { "enabled": true },
+        "backup": { "storage": volume.spec }, "networking": { "egress": { "enabled": true } } });
+    let cluster = context.apply(&namespace, "demo", spec).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    friend.address().await?;
+    impostor.address().await?;
+    admits(&friend, &cluster, [true, true, false]).await.context("without a default of the platform")?;
+
+    set_operator_variable(context, &format!("{DEFAULT_CLIENTS}=[]")).await?;
+    for outsider in [&friend, &impostor] {
+        admits(outsider, &cluster, [false; 3]).await.context("with the default that admits nobody")?;
+    }
+    let shop = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { "team": "shop" } } }]);
+    patch(&cluster, json!({ "spec": { "networking": { "allowedClients": shop } } })).await?;
+    admits(&friend, &cluster, [true, true, false]).await.context("with allowedClients")?;
+    admits(&impostor, &cluster, [false; 3]).await.context("with allowedClients")?;
+
+    keeps_working(context, sandbox, &cluster).await?;
+    nothing_leaves(context, &cluster, &friend).await
+}
+
+/// Checks the ports for clients, for metrics and for the cluster bus.
+async fn admits(from: &Outsider<'_>, cluster: &Cluster, wanted: [bool; 3]) -> Result<()> {
+    for (port, wanted) in [CLIENT_PORT, METRICS_PORT, BUS_PORT].into_iter().zip(wanted) {
+        lets_in(from, cluster, port, wanted).await?;
+    }
+    Ok(())
+}
+
+/// A key survives a scale-out and a rolling update, a backup succeeds, and `check` finds no failure.
+async fn keeps_working(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
+    let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
+    plugin.run(&["cli", "demo", "--", "set", "a", "kept"])?;
+    for change in [json!({ "shards": 2 }), json!({ "restartedAt": "now" })] {
+        patch(cluster, json!({ "spec": change })).await?;
+        cluster.ready(Instant::now(), LIMIT).await?;
+    }
+    back_up(cluster).await?;
+    let value = plugin.run(&["cli", "demo", "--", "get", "a"])?;
+    ensure!(value.trim() == "kept", "the key has the value {value:?}");
+    let checked = plugin.run(&["check", "demo"])?;
+    ensure!(checked.contains("follows a redirect"), "{checked}");
+    Ok(())
+}
+
+/// A member cannot connect to a Pod that listens, and that no policy protects.
+async fn nothing_leaves(context: &TestContext, cluster: &Cluster, listening: &Outsider<'_>) -> Result<()> {
+    let at = listening.address().await?;
+    ensure!(listening.reaches(at, CLIENT_PORT).await?, "the Pod outside does not listen");
+    for name in cluster.addresses().await?.keys() {
+        let member = Outsider::new(context, &cluster.namespace, name);
+        ensure!(!member.reaches(at, CLIENT_PORT).await?, "{name} connects to a Pod of another namespace");
+    }
+    Ok(())
+}

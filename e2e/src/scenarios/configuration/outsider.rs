@@ -1,0 +1,86 @@
+//! A Pod that is no member of a cluster, and tries to connect to one.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::PostParams;
+use serde_json::{Value, json};
+
+use crate::harness::context::TestContext;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+
+const LIMIT: Duration = Duration::from_mins(2);
+/// Limit until a network that enforces policies applies a new one.
+pub(super) const ENFORCED: Duration = Duration::from_secs(20);
+/// Seconds within which a connection is established, or never.
+const CONNECT: &str = "2";
+const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
+
+/// Waits until all members can be reached from this Pod, or none.
+pub(super) async fn lets_in(from: &Outsider<'_>, cluster: &Cluster, port: u16, wanted: bool) -> Result<()> {
+    eventually("the network to do what the policy says", ENFORCED, async || {
+        for (name, at) in cluster.addresses().await? {
+            let reached = from.reaches(at.ip(), port).await?;
+            ensure!(reached == wanted, "port {port} of {name}: reached by {}: {reached}", from.name);
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// A Pod with its own server that is not a member of the cluster.
+pub(super) struct Outsider<'a> {
+    context: &'a TestContext,
+    pods: Api<Pod>,
+    namespace: &'a str,
+    name: &'a str,
+}
+
+impl<'a> Outsider<'a> {
+    pub(super) fn new(context: &'a TestContext, namespace: &'a str, name: &'a str) -> Self {
+        Self { context, pods: Api::namespaced(context.client.clone(), namespace), namespace, name }
+    }
+
+    pub(super) async fn create(&self, mut labels: Value) -> Result<()> {
+        labels.as_object_mut().context("labels are an object")?.insert("name".to_owned(), json!(self.name));
+        let security = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
+        let container = json!({ "name": "server", "image": IMAGE, "securityContext": security,
+            "command": ["valkey-server", "--protected-mode", "no", "--save", "", "--dir", "/tmp"] });
+        let spec = json!({ "containers": [container], "terminationGracePeriodSeconds": 0, "automountServiceAccountToken": false,
+            "securityContext": { "runAsNonRoot": true, "runAsUser": 65532, "seccompProfile": { "type": "RuntimeDefault" } } });
+        let pod = json!({ "metadata": { "name": self.name, "labels": labels }, "spec": spec });
+        self.pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
+        Ok(())
+    }
+
+    /// Returns its address, once it runs.
+    pub(super) async fn address(&self) -> Result<IpAddr> {
+        eventually("a Pod that is no member to run", LIMIT, async || {
+            let status = self.pods.get(self.name).await?.status.unwrap_or_default();
+            ensure!(status.phase.as_deref() == Some("Running"), "{} is {:?}", self.name, status.phase);
+            Ok(status.pod_ip.context("it has no address")?.parse()?)
+        })
+        .await
+    }
+
+    /// Whether a connection from this Pod is established. The reply does not matter, and the bus
+    /// port sends none.
+    pub(super) async fn reaches(&self, ip: IpAddr, port: u16) -> Result<bool> {
+        let (ip, port) = (ip.to_string(), port.to_string());
+        let exec = ["exec", "-n", self.namespace, self.name, "-c", "server", "--"];
+        let ask = ["valkey-cli", "-t", CONNECT, "-h", &ip, "-p", &port, "PING"];
+        let Err(error) = self.context.kubectl(&[&exec[..], &ask[..]].concat()).await else { return Ok(true) };
+        let said = format!("{error:#}");
+        if said.contains("Could not connect") {
+            return Ok(false);
+        }
+        // An error on an established connection begins like this; kubectl's own errors begin
+        // differently.
+        ensure!(said.contains("Error: "), said);
+        Ok(true)
+    }
+}

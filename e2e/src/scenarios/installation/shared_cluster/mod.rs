@@ -1,0 +1,219 @@
+//! Goes through every field of the spec with the chart value `sharedCluster.enabled`, as an account
+//! that may only write `ValkeyClusters`. It puts a foreign value into one field at a time. The API
+//! server has to refuse that, or else the value may reach only harmless places of the objects that
+//! the operator would create.
+
+mod foreign_values;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt;
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::{Api, Client, Config};
+use sandbox::{HelmVersion, Sandbox};
+use serde_json::{Value, json};
+use testkit::every_field::{egress_specs, permitted_specs};
+use valkey_cluster_operator::api::ValkeyCluster;
+
+use self::foreign_values::{places_reached, with_foreign_values};
+use super::helm::{Helm, OPERATOR};
+use crate::harness::context::TestContext;
+use crate::harness::operator::operator_install::{apply_manifest, has_admission_policies};
+use crate::harness::results::Skipped;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "with sharedCluster.enabled, no field of the spec gives its author a further permission",
+    run: |context| run(context).boxed_local(),
+};
+
+const LIMIT: Duration = Duration::from_mins(1);
+/// The user, who exists only in a `RoleBinding`.
+const AUTHOR: &str = "author";
+/// The name of the policy and of its binding, for an operator in the namespace `shared`.
+const POLICY: &str = "valkey-shared-cluster.shared";
+/// Values of the chart that permit the specs of `testkit::every_field`.
+const PERMITTED: &str = "sharedCluster.sidecarImages={registry.example/sidecar:*},sharedCluster.serviceAccounts={valkey-*},\
+    sharedCluster.serviceTypes={LoadBalancer},sharedCluster.priorityClasses={valkey-*},sharedCluster.taints={valkey},\
+    sharedCluster.endpoints={https://storage.example,http://proxy.example:3128,old.example:6379}";
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("installs an admission policy")?;
+    if !has_admission_policies(&context.client).await? {
+        return Err(Skipped("this Kubernetes has no ValidatingAdmissionPolicy".to_owned()).into());
+    }
+    let result = check_policy(context, sandbox).await;
+    let kinds = "validatingadmissionpolicybindings,validatingadmissionpolicies";
+    context.kubectl(&["delete", kinds, POLICY, "--ignore-not-found"]).await?;
+    result
+}
+
+async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+    let (restricted, unlabelled) = (context.namespace().await?, context.namespace().await?);
+    context.kubectl(&["label", "namespace", &unlabelled, "pod-security.kubernetes.io/enforce-"]).await?;
+    let (author, elsewhere) = (
+        Author::new(context, sandbox, &restricted).await?,
+        Author::new(context, sandbox, &unlabelled).await?,
+    );
+    let earlier = json!({ "shards": 1, "paused": true, "serviceAccountName": "payments" });
+    context.apply(&restricted, "earlier", earlier).await?;
+
+    let helm =
+        tokio::task::block_in_place(|| Helm::new(HelmVersion::V4, sandbox.kubeconfig(), &context.progress))?;
+    let install = |values: &str| {
+        let values = format!("sharedCluster.enabled=true,namespaces={{{restricted},{unlabelled}}},{values}");
+        let only = "--show-only=templates/shared-cluster.yaml";
+        apply_manifest(
+            sandbox,
+            &helm.run(&["template", "a", OPERATOR, "--namespace=shared", only, "--set", &values])?,
+        )
+    };
+    install("")?;
+    let account = json!({ "shards": 1, "serviceAccountName": "valkey-member" });
+    eventually("the policy to apply", LIMIT, async || author.is_refused(&account, "serviceAccounts").await)
+        .await?;
+    only_the_switch(&author, &elsewhere).await?;
+    earlier_values_stay(&author).await?;
+
+    install(PERMITTED)?;
+    eventually("the new lists to apply", LIMIT, async || {
+        author.try_to_create(&account).await?.map_err(anyhow::Error::msg)
+    })
+    .await?;
+    every_field(context, &author).await?;
+    let sidecar =
+        json!({ "shards": 1, "containers": [{ "name": "a", "image": "registry.example/sidecar:1" }] });
+    elsewhere.is_refused(&sidecar, "enforce=restricted").await?;
+    pod_security_refuses_privileges(context, &restricted).await
+}
+
+/// Checks the defaults of the chart: an ordinary cluster works, and each kind of permission is refused.
+async fn only_the_switch(author: &Author, elsewhere: &Author) -> Result<()> {
+    let ordinary = json!({ "shards": 3, "replicas": 1, "exporter": { "enabled": true },
+        "users": [{ "name": "default", "enabled": false }, { "name": "app", "passwordSecret": { "name": "valkey-users" } }],
+        "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-bucket" } } } });
+    for who in [author, elsewhere] {
+        who.try_to_create(&ordinary).await?.map_err(anyhow::Error::msg)?;
+    }
+    let cases: Vec<(String, Value)> = serde_saphyr::from_str(include_str!("refused.yaml"))?;
+    for (words, mut spec) in cases {
+        json_patch::merge(&mut spec, &json!({ "shards": 1 }));
+        elsewhere.is_refused(&spec, &words).await?;
+    }
+    for spec in egress_specs() {
+        author.is_refused(&spec, "egressRules").await?;
+    }
+    Ok(())
+}
+
+/// A cluster from before the policy can still be changed, but gains nothing new.
+async fn earlier_values_stay(author: &Author) -> Result<()> {
+    let change = async |spec: Value| {
+        author
+            .clusters
+            .patch("earlier", &PatchParams::default().dry_run(), &Patch::Merge(json!({ "spec": spec })))
+            .await
+    };
+    change(json!({ "shards": 2 })).await.context("a change of another field")?;
+    let refusal = change(json!({ "serviceAccountName": "billing" }))
+        .await
+        .err()
+        .context("another account is admitted")?;
+    ensure!(refusal.to_string().contains(POLICY), "{refusal}");
+    Ok(())
+}
+
+async fn every_field(context: &TestContext, author: &Author) -> Result<()> {
+    let (mut tried, mut refused) = (0, 0);
+    for spec in permitted_specs() {
+        author.try_to_create(&spec).await?.map_err(anyhow::Error::msg).with_context(|| format!("{spec}"))?;
+        for (field, changed) in with_foreign_values(&spec) {
+            tried += 1;
+            match author.try_to_create(&changed).await? {
+                Ok(admitted) => {
+                    let reached = places_reached(&admitted)?;
+                    ensure!(
+                        reached.is_empty(),
+                        "a foreign value of {field} is admitted, and reaches {reached:?}"
+                    );
+                }
+                Err(why) => refused += usize::from(why.contains(POLICY)),
+            }
+        }
+    }
+    context.say(format_args!(
+        "{tried} foreign values: the policy has refused {refused}, and none has gained a permission"
+    ));
+    Ok(())
+}
+
+/// The policy leaves security contexts to Pod Security, which has to refuse the operator's Pod.
+async fn pod_security_refuses_privileges(context: &TestContext, namespace: &str) -> Result<()> {
+    let server = json!({ "name": "server", "securityContext": { "privileged": true, "allowPrivilegeEscalation": true } });
+    let cluster =
+        context.apply(namespace, "privileged", json!({ "shards": 1, "containers": [server] })).await?;
+    let is_refused =
+        |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.message.contains("PodSecurity"));
+    cluster.says("Pod Security to refuse the Pod", LIMIT, is_refused).await?;
+    ensure!(cluster.pods().await?.is_empty(), "a privileged Pod was created");
+    Ok(())
+}
+
+/// The account in one namespace.
+struct Author {
+    clusters: Api<DynamicObject>,
+}
+
+impl Author {
+    async fn new(context: &TestContext, sandbox: &Sandbox, namespace: &str) -> Result<Self> {
+        let role = [
+            "create",
+            "role",
+            AUTHOR,
+            "--verb=create,patch",
+            "--resource=valkeyclusters.valkey.io",
+            "-n",
+            namespace,
+        ];
+        context.kubectl(&role).await?;
+        context
+            .kubectl(&["create", "rolebinding", AUTHOR, "--role", AUTHOR, "--user", AUTHOR, "-n", namespace])
+            .await?;
+        let mut config = Config::from_custom_kubeconfig(
+            Kubeconfig::read_from(sandbox.kubeconfig())?,
+            &KubeConfigOptions::default(),
+        )
+        .await?;
+        config.auth_info.impersonate = Some(AUTHOR.to_owned());
+        let kind = ApiResource::erase::<ValkeyCluster>(&());
+        let author = Self { clusters: Api::namespaced_with(Client::try_from(config)?, namespace, &kind) };
+        let smallest = json!({ "shards": 1 });
+        eventually("the Role to apply", LIMIT, async || {
+            author.try_to_create(&smallest).await?.map_err(anyhow::Error::msg)
+        })
+        .await?;
+        Ok(author)
+    }
+
+    /// Returns the object that the API server would store, or its refusal.
+    async fn try_to_create(&self, spec: &Value) -> Result<Result<DynamicObject, String>> {
+        let object = DynamicObject::new("demo", &ApiResource::erase::<ValkeyCluster>(&()))
+            .data(json!({ "spec": spec }));
+        match self.clusters.create(&PostParams { dry_run: true, field_manager: None }, &object).await {
+            Ok(admitted) => Ok(Ok(admitted)),
+            Err(kube::Error::Api(status)) if status.code < 500 => Ok(Err(status.message.clone())),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Checks that the policy refuses a spec with these words.
+    async fn is_refused(&self, spec: &Value, words: &str) -> Result<()> {
+        let why = self.try_to_create(spec).await?.err().with_context(|| format!("{spec} is admitted"))?;
+        ensure!(why.contains(POLICY) && why.contains(words), "{spec} is refused without {words:?}: {why}");
+        Ok(())
+    }
+}

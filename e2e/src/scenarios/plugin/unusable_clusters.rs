@@ -1,0 +1,108 @@
+//! Changes a cluster so that it stays Ready while clients cannot use it, and expects `kubectl valkey
+//! check` to name each cause. Also shows a team its hot slots without access to the operator.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use serde_json::{Value, json};
+
+use super::broken_installations::names;
+use super::program::{ACCOUNT, Plugin};
+use crate::harness::context::TestContext;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::eventually;
+use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::patch;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    module: module_path!(),
+    about: "kubectl valkey check follows the path of a client, and names where it ends",
+    run: |context| run(context).boxed_local(),
+};
+
+const LIMIT: Duration = Duration::from_mins(2);
+
+fn spec() -> Value {
+    let app =
+        json!({ "name": "app", "commands": { "allow": ["@all"] }, "keys": { "readWrite": ["shop:*"] } });
+    json!({ "shards": 2, "users": [app, { "name": "default", "enabled": false }], "balance": { "by": "Memory", "mode": "Report" },
+        "networking": { "discovery": { "preferredEndpointType": "Hostname" } } })
+}
+
+/// Changes of the spec, and what `check` says about each.
+fn mistakes() -> Vec<(Value, &'static [&'static str])> {
+    let only = |commands: Value| json!([{ "name": "app", "commands": commands, "keys": { "readWrite": ["*"] } }, { "name": "default", "enabled": false }]);
+    let misspelt = json!([{ "podSelector": { "matchLabels": { "app": "shpo" } } }]);
+    let external = json!({ "mode": "NodePort", "domain": "valkey.cluster.local" });
+    vec![
+        (
+            json!({ "networking": { "clusterDomain": "wrong.cluster.local" } }),
+            &["svc.wrong.cluster.local:6379 and 2 more does not resolve"],
+        ),
+        (json!({ "users": [{ "name": "default", "enabled": false }] }), &["no client can log in"]),
+        (json!({ "users": only(json!({ "allow": ["@read", "@write"] })) }), &["may not run CLUSTER SLOTS"]),
+        (json!({ "imagePullSecrets": [{ "name": "absent" }] }), &["the Secret absent does not exist"]),
+        (
+            json!({ "networking": { "external": external, "allowedClients": misspelt } }),
+            &["no Pod matches", "allowedClients admits only Pods", "does not resolve"],
+        ),
+    ]
+}
+
+async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.sandbox("runs the plugin")?;
+    let namespace = context.namespace().await?;
+    context
+        .kubectl(&["create", "secret", "generic", "demo-users", "--from-literal=app=first", "-n", &namespace])
+        .await?;
+    let cluster = context.apply(&namespace, "demo", spec()).await?;
+    let plugin = Plugin::new(context, sandbox, &namespace).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    eventually("a client to work", LIMIT, async || {
+        let checked = plugin.run(&["check", "demo"])?;
+        let expected =
+            ["logs in as app", "follows a redirect", "all primaries accept writes", " 0 unchecked"];
+        ensure!(expected.iter().all(|text| checked.contains(text)), "{checked}");
+        Ok(())
+    })
+    .await?;
+    hot_slots_without_the_operator(context, &plugin).await?;
+    password_that_no_node_has(context, &plugin, &cluster).await?;
+    for (change, texts) in mistakes() {
+        let mut wrong = spec();
+        json_patch::merge(&mut wrong, &change);
+        cluster.change(wrong).await?;
+        for text in texts {
+            names(context, &plugin, text).await?;
+        }
+        cluster.change(spec()).await?;
+        cluster.ready(Instant::now(), LIMIT).await?;
+    }
+    Ok(())
+}
+
+/// The account has the role `edit` in its own namespace, and nothing else.
+async fn hot_slots_without_the_operator(context: &TestContext, plugin: &Plugin) -> Result<()> {
+    let account = format!("--serviceaccount={}:{ACCOUNT}", plugin.namespace);
+    context
+        .kubectl(&["create", "rolebinding", "team", "--clusterrole=edit", &account, "-n", &plugin.namespace])
+        .await?;
+    plugin.run(&["cli", "demo", "--user", "app", "--", "set", "shop:{a}", "1"])?;
+    eventually("the slot of the key to be shown", LIMIT, async || {
+        let shown = plugin.visit(&["top", "demo", "--slots"])?;
+        let text = String::from_utf8_lossy(&shown.stdout);
+        ensure!(shown.status.success() && text.contains("getkeysinslot 15495 10"), "{shown:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn password_that_no_node_has(context: &TestContext, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
+    patch(cluster, json!({ "spec": { "paused": true } })).await?;
+    names(context, plugin, "the cluster is paused").await?;
+    let changed = r#"{"stringData": {"app": "second"}}"#;
+    context.kubectl(&["patch", "secret", "demo-users", "-p", changed, "-n", &plugin.namespace]).await?;
+    names(context, plugin, "refuses the password in the Secret of the user app").await?;
+    patch(cluster, json!({ "spec": { "paused": null } })).await
+}

@@ -1,0 +1,1 @@
+image: docker.io/oliver006/redis_exporter:v1.80.0

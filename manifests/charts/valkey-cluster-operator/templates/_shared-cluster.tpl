@@ -1,0 +1,33 @@
+{{/*
+One limit of the policy for shared clusters, as an item of `validations`.
+
+`found` is a CEL expression over a spec `s`, and gives lists of the values that need a permission.
+Each value has to match one of the patterns in `allowed`, or be in the stored object already. An empty
+text stands for a field that is not set.
+*/}}
+{{- define "valkey-cluster-operator.limit" }}
+{{- $patterns := list "" }}
+{{- range .allowed }}
+{{- $patterns = append $patterns (regexQuoteMeta . | replace "\\*" ".*") }}
+{{- end }}
+{{- $pattern := printf "^(%s)$" (join "|" $patterns) | toJson }}
+{{- $listed := join ", " .allowed | default "none" }}
+- expression: >-
+    [variables.specs.map(s, {{ .found | trim | replace "\n" " " }})].all(found,
+    found[0].all(values, values.all(value,
+    string(value).matches({{ $pattern }}) || found[1].exists(before, value in before))))
+  reason: Forbidden
+  message: {{ printf "This Kubernetes cluster limits %s. Allowed: %s. Use that, or ask your platform team to extend sharedCluster.%s" .what $listed .value | quote }}
+{{- end }}
+
+{{/*
+One part of the spec that the policy refuses. `found` is a CEL expression over a spec `s`, and gives a
+list of such parts. Those of the stored object stay allowed, and all are allowed if `unless` is true.
+*/}}
+{{- define "valkey-cluster-operator.refusal" }}
+- expression: >-
+    {{ .unless | default "false" }} ||
+    [variables.specs.map(s, {{ .found | trim | replace "\n" " " }})].all(found, found[0].all(part, part in found[1]))
+  reason: Forbidden
+  message: {{ .message | quote }}
+{{- end }}
