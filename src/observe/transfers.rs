@@ -120,11 +120,28 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
         .filter(|waiting| !STARTING.contains(&waiting.reason.as_deref().unwrap_or_default()));
     let unscheduled =
         status.conditions.iter().flatten().find(|c| c.type_ == "PodScheduled" && c.status == "False");
-    let problem =
-        waiting.map(|w| words(&w.reason, &w.message)).or(unscheduled.map(|c| words(&c.reason, &c.message)));
+    let unscheduled = unscheduled.map(|c| explain_scheduler(&words(&c.reason, &c.message)));
+    let problem = waiting.map(|w| words(&w.reason, &w.message)).or(unscheduled);
     let late = || format!("it is still being created after a minute; kubectl describe pod {name} shows why");
     let problem = problem.or_else(|| (age_ms > SLOW_START_MS).then(late));
     TransferState::Pending(problem.map(|problem| format!("Pod {name} cannot start: {problem}")))
+}
+
+/// Adds the next step to the first sentence of the scheduler. Its other sentences are about preemption.
+fn explain_scheduler(message: &str) -> String {
+    let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
+    let says = |words: &str| verdict.to_lowercase().contains(words);
+    let next = if says("persistentvolumeclaim") {
+        "kubectl describe pvc shows why the claim has no volume"
+    } else if says("persistentvolume's node affinity") || says("volume node affinity") {
+        "the volume is only on workers that this Pod cannot use, so allow one of them in spec.scheduling, which \
+         also applies to this Pod, or name another claim"
+    } else if says("insufficient") {
+        "lower resources.requests in spec.backup or spec.restore, or add a worker"
+    } else {
+        "add a worker, or relax spec.scheduling, which also applies to this Pod"
+    };
+    format!("{verdict}; {next}")
 }
 
 fn result_of(name: &str, end: &ContainerStateTerminated) -> TransferResult {
@@ -181,6 +198,25 @@ mod tests {
         let last = TransferProgress { done: 5, lag_bytes: Some(0), ..TransferProgress::default() };
         assert_eq!(present_progress(last.clone(), Duration::from_secs(1)), last);
         assert_eq!(present_progress(last.clone(), STALE_LAG), TransferProgress { lag_bytes: None, ..last });
+    }
+
+    #[test]
+    fn a_pod_without_a_worker_has_a_next_step() {
+        for (cause, next) in [
+            ("pod has unbound immediate PersistentVolumeClaims", "kubectl describe pvc"),
+            ("1 node(s) didn't match PersistentVolume's node affinity", "the volume is only on workers"),
+            ("1 node(s) had volume node affinity conflict", "the volume is only on workers"),
+            ("3 Insufficient memory", "lower resources.requests"),
+            ("3 node(s) had untolerated taint {a: b}", "add a worker"),
+        ] {
+            let message = format!("0/3 nodes are available: {cause}. preemption: 0/3 nodes are available.");
+            let condition = json!({ "type": "PodScheduled", "status": "False", "message": message });
+            let status = serde_json::from_value(json!({ "conditions": [condition] })).unwrap();
+            let TransferState::Pending(Some(why)) = transfer_state("p", &status, 0) else {
+                panic!("{cause}")
+            };
+            assert!(why.contains(&format!("{cause}; {next}")) && !why.contains("preemption"), "{why}");
+        }
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub fn restore(
         Ok(Some(loaded)) => Ok(loaded),
         Ok(None) if may_be_missing => shards.start_empty(),
         Ok(None) => Err(Error::Refused(format!(
-            "{} has no backup; correct storage.path, or set ifMissing to StartEmpty",
+            "{} has no backup; correct storage.path, or to start without data, set ifMissing to StartEmpty",
             archive.folder
         ))),
         Err(Error::Damaged(why)) => Err(Error::Refused(format!(

@@ -11,6 +11,9 @@ use crate::error::Error;
 /// How many characters of a storage's own explanation a sentence has.
 const QUOTED: usize = 160;
 
+const API_ADVICE: &str =
+    "check that the endpoint has the scheme and the port of the API, not of a web console";
+
 /// A response that is no success.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{status}")]
@@ -43,6 +46,10 @@ pub(super) enum Failure {
     Refused(Box<Refusal>),
     /// No complete response has arrived from this host.
     NoAnswer { host: String, cause: String, is_of_tls: bool },
+    /// This host has answered a TLS handshake with something else.
+    NoTls { host: String },
+    /// A successful response is not the XML of a storage, but a web page, for example.
+    OtherApi,
     /// The file does not exist.
     Missing,
     /// The operating system has refused.
@@ -72,7 +79,15 @@ impl Failure {
         if find_cause::<HttpError>(error).is_some() {
             let host =
                 find_cause::<NoAnswer>(error).map_or("the storage", |request| &request.host).to_owned();
-            return Self::NoAnswer { host, cause, is_of_tls: io_error.is_some_and(is_of_tls) };
+            return match io_error.and_then(tls_error) {
+                Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+                    Self::NoTls { host }
+                }
+                of_tls => Self::NoAnswer { host, cause, is_of_tls: of_tls.is_some() },
+            };
+        }
+        if find_cause::<quick_xml::DeError>(error).is_some() {
+            return Self::OtherApi;
         }
         io_error.map_or(Self::Other(cause), Self::on_volume)
     }
@@ -101,7 +116,8 @@ impl Failure {
                     )
             }
             Self::NoAnswer { is_of_tls, .. } => has_answered || !is_of_tls,
-            Self::Missing | Self::OnVolume { .. } | Self::Other(_) => false,
+            Self::NoTls { .. } => has_answered,
+            Self::Missing | Self::OnVolume { .. } | Self::OtherApi | Self::Other(_) => false,
         }
     }
 
@@ -120,7 +136,7 @@ impl Failure {
         match self {
             Self::Refused(refusal) => refusal.is_of_storage && !refusal.code.is_empty(),
             Self::Missing | Self::OnVolume { .. } => true,
-            Self::NoAnswer { .. } | Self::Other(_) => false,
+            Self::NoAnswer { .. } | Self::NoTls { .. } | Self::OtherApi | Self::Other(_) => false,
         }
     }
 
@@ -135,6 +151,8 @@ impl Failure {
         match self {
             Self::Refused(refusal) => refusal.status.to_string(),
             Self::NoAnswer { cause, .. } | Self::OnVolume { cause, .. } | Self::Other(cause) => cause.clone(),
+            Self::NoTls { .. } => "no TLS".to_owned(),
+            Self::OtherApi => "not the response of a storage".to_owned(),
             Self::Missing => "not found".to_owned(),
         }
     }
@@ -174,6 +192,14 @@ impl Failure {
                  connect to them",
                 quoted(cause)
             ),
+            Self::NoTls { host } => format!(
+                "{host} does not answer with TLS; name its TLS port in the endpoint, or begin that with http://"
+            ),
+            Self::OtherApi => {
+                format!(
+                    "the Pod cannot {verb} {what}, because the response is not that of a storage; {API_ADVICE}"
+                )
+            }
             Self::OnVolume { kind, cause } => {
                 format!("the Pod cannot {verb} {what} on the volume ({cause}); {}", advice_for_volume(*kind))
             }
@@ -191,11 +217,10 @@ impl Failure {
     }
 }
 
-/// Whether `rustls` has refused the connection. Its error is wrapped in one or two of `std::io`.
-fn is_of_tls(error: &io::Error) -> bool {
-    error
-        .get_ref()
-        .is_some_and(|inner| inner.is::<rustls::Error>() || inner.downcast_ref().is_some_and(is_of_tls))
+/// Returns the error of `rustls`, which is wrapped in one or two of `std::io`.
+fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    let inner = error.get_ref()?;
+    inner.downcast_ref().or_else(|| tls_error(inner.downcast_ref()?))
 }
 
 fn is_without_bucket(refusal: &Refusal) -> bool {
@@ -222,6 +247,7 @@ fn advice_for(refusal: &Refusal, verb: &str) -> String {
         }
         (403, ..) => return format!("allow the credentials to {verb} objects"),
         (408 | 429 | 500.., ..) => "check the health and the limits of the storage",
+        (_, "", _) => API_ADVICE,
         _ => "check the endpoint and the settings of the bucket",
     };
     advice.to_owned()

@@ -1,6 +1,8 @@
 //! Buckets as they really are: slow, failing now and then, and with rules of their own.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
@@ -173,7 +175,7 @@ fn a_bucket_of_google_is_used_with_a_key_file() {
     );
     assert_refused(
         Secrets::new().open(&storage).map(drop),
-        "the Secret key does not exist or has no key key.json",
+        "the Secret key does not exist or is empty; create it with the key key.json",
     );
 }
 
@@ -225,7 +227,7 @@ fn each_refusal_is_one_sentence_with_a_remedy_and_without_a_secret() {
         ),
         (
             Fault::Reply(405, "<html><body>No</body></html>".to_owned()),
-            "(405 Method Not Allowed); check the endpoint and the settings of the bucket",
+            "(405 Method Not Allowed); check that the endpoint has the scheme and the port of the API, not of a web console",
         ),
     ] {
         let bucket = Bucket::start(move |_| Some(fault.clone()));
@@ -233,6 +235,27 @@ fn each_refusal_is_one_sentence_with_a_remedy_and_without_a_secret() {
         let error = bucket.archive().storage.get("file").unwrap_err().to_string();
         assert_eq!(error, format!("{host} has refused to read file {sentence}"));
     }
+}
+
+#[test]
+fn an_endpoint_with_another_protocol_is_named_without_the_words_of_a_library() {
+    let page = "<!doctype html><html><head><meta charset=\"utf-8\"></head></html>";
+    let console = Bucket::start(move |_| Some(Fault::Reply(200, page.to_owned())));
+    assert_refused(
+        console.archive().storage.list("").map(drop),
+        "the response is not that of a storage; check",
+    );
+
+    let plain = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("https://{}", plain.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        let (mut stream, _) = plain.accept().unwrap();
+        stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+        stream
+    });
+    let storage = s3_login().open(&s3_storage(s3_bucket(&endpoint))).unwrap().storage;
+    assert_refused(storage.get("file").map(drop), "does not answer with TLS; name its TLS port");
+    server.join().unwrap();
 }
 
 #[test]
