@@ -123,7 +123,8 @@ async fn run_operator(flags: &Flags) -> anyhow::Result<ExitCode> {
     let served = tokio::spawn(http::serve_with(listener, shown, ready.clone(), pages, stop_serving.clone()));
 
     let config = client::infer_config().await?;
-    let lease_namespace = flags.lease_namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
+    let operator_namespace = config.default_namespace.clone();
+    let lease_namespace = flags.lease_namespace.clone().unwrap_or_else(|| operator_namespace.clone());
     let clients = client::create_clients(config, flags.api_qps, Timeouts::default())?;
     let (stores, wakes, drive) = watch::start_watches(&clients.watch, &flags.namespaces, &metrics);
     let watching = tokio::spawn(drive);
@@ -138,10 +139,8 @@ async fn run_operator(flags: &Flags) -> anyhow::Result<ExitCode> {
     let identity = flags.identity()?;
     let lease = Api::namespaced(clients.lease.clone(), &lease_namespace);
     let (leadership, election) = start_election(flags, lease, &identity, &metrics);
-    let network_defaults = flags
-        .default_allowed_clients
-        .clone()
-        .map(|clients| NetworkDefaults { clients, operator_namespace: lease_namespace });
+    let network_defaults =
+        flags.default_allowed_clients.clone().map(|clients| NetworkDefaults { clients, operator_namespace });
     let ctx = Ctx::new(clients, (stores, wakes), metrics, leadership, identity);
     let ctx = Arc::new(Ctx { network_defaults, ..ctx });
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };

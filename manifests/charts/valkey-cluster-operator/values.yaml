@@ -49,7 +49,8 @@ sharedCluster:
   # Limit what the author of a ValkeyCluster can obtain through the operator, for a Kubernetes cluster
   # that teams share. This installs a ValidatingAdmissionPolicy, which needs Kubernetes 1.30. Clusters
   # without `spec.networking.allowedClients` then admit only the Pods of their namespace. In the lists
-  # below, `*` stands for any text. A value that a cluster already has stays allowed there.
+  # below, `*` at the end stands for any text, and elsewhere for letters, digits, `.`, `_` and `-`. A value
+  # that a cluster already has stays allowed there.
   enabled: false
   # Namespaces in which the policy does not apply.
   exemptNamespaces: []

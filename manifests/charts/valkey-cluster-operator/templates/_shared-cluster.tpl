@@ -2,13 +2,15 @@
 One limit of the policy for shared clusters, as an item of `validations`.
 
 `found` is a CEL expression over a spec `s`, and gives lists of the values that need a permission.
-Each value has to match one of the patterns in `allowed`, or be in the stored object already. An empty
-text stands for a field that is not set.
+Each value has to match one of the patterns in `allowed`, followed by the regular expression `suffix`, or
+be in the stored object already. An empty text stands for a field that is not set. A `*` inside a pattern
+stays within one part of a URL or an image name, so that `https://*.example.com` cannot match a path.
 */}}
 {{- define "valkey-cluster-operator.limit" }}
 {{- $patterns := list "" }}
 {{- range .allowed }}
-{{- $patterns = append $patterns (regexQuoteMeta . | replace "\\*" ".*") }}
+{{- $start := regexQuoteMeta (trimSuffix "*" .) | replace "\\*" "[A-Za-z0-9._-]*" }}
+{{- $patterns = append $patterns (print $start (ternary ".*" "" (hasSuffix "*" .)) ($.suffix | default "")) }}
 {{- end }}
 {{- $pattern := printf "^(%s)$" (join "|" $patterns) | toJson }}
 {{- $listed := join ", " .allowed | default "none" }}

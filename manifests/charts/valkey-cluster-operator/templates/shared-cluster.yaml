@@ -10,37 +10,44 @@
 {{- $added := print $containers ".filter(c, !(c.name in ['server', 'metrics-exporter']))" }}
 {{- $storages := "[s.?backup.?storage, s.?restore.?backup.?storage, s.?restore.?rdb.?storage].filter(t, t.hasValue()).map(t, t.value())" }}
 
-{{- /* A user without the name of a Secret reads NAME-users. */}}
-{{- $secrets := print `
+{{- /*
+The Secrets of a spec, by who gets their contents. Each group is a limit of its own, so that a Secret which a
+cluster already has cannot be moved into a container. A user without the name of a Secret reads NAME-users.
+*/}}
+{{- $pullSecrets := "[s.?imagePullSecrets.orValue([]).map(p, p.?name.orValue(''))]" }}
+{{- $userSecrets := `
 [
-  s.?imagePullSecrets.orValue([]).map(p, p.?name.orValue('')),
   s.?users.orValue([])
     .filter(u, u.?enabled.orValue(true) != false && u.?nopass.orValue(false) != true && u.?resetpass.orValue(false) != true)
     .map(u, u.?passwordSecret.?name.orValue('') == '' ? variables.usersSecret : u.passwordSecret.name),
   s.?acl.?users.orValue([])
     .filter(u, u.?state.orValue('') != 'Disabled' && !(u.?password.?type.orValue('') in ['Any', 'Disabled']))
-    .map(u, u.?password.?secret.?name.orValue('') == '' ? variables.usersSecret : u.password.secret.name),
-  [s.?networking.?tls.?certificates.?server.?secretName.orValue(''), s.?restore.?server.?secretName.orValue(''),
-   s.?restore.?server.?tls.?caSecretName.orValue('')]
-]
-+ [s.?networking.?tls.?clientAuth.orValue('')].filter(a, type(a) == map).map(a,
-  a.?ca.orValue([]).map(c, c.?secretName.orValue('')) + a.?ca.orValue([]).map(c, c.?configMapName.orValue('')))
+    .map(u, u.?password.?secret.?name.orValue('') == '' ? variables.usersSecret : u.password.secret.name)
+]` }}
+{{- $tlsSecrets := "[[s.?networking.?tls.?certificates.?server.?secretName.orValue('')]]" }}
+{{- $caSecrets := `
+[s.?networking.?tls.?clientAuth.orValue('')].filter(a, type(a) == map).map(a,
+  a.?ca.orValue([]).map(c, c.?secretName.orValue('')) + a.?ca.orValue([]).map(c, c.?configMapName.orValue('')))` }}
+{{- $transferSecrets := print `
+[[s.?restore.?server.?secretName.orValue(''), s.?restore.?server.?tls.?caSecretName.orValue('')]]
 + ` $storages `.map(t, [
   t.?s3.?secretName.orValue(''), t.?s3.?caSecretName.orValue(''), t.?gcs.?secretName.orValue(''),
   t.?gcs.?caSecretName.orValue(''), t.?azure.?secretName.orValue(''), t.?azure.?caSecretName.orValue(''),
-  t.?encryption.?secretName.orValue(''), t.?proxy.?secretName.orValue('')])
-+ ` $containers `.map(c,
+  t.?encryption.?secretName.orValue(''), t.?proxy.?secretName.orValue('')])` }}
+{{- $containerSecrets := print $containers `.map(c,
   c.?env.orValue([]).map(e, e.?valueFrom.?secretKeyRef.?name.orValue(''))
   + c.?env.orValue([]).map(e, e.?valueFrom.?configMapKeyRef.?name.orValue(''))
   + c.?envFrom.orValue([]).map(e, e.?secretRef.?name.orValue(''))
   + c.?envFrom.orValue([]).map(e, e.?configMapRef.?name.orValue('')))` }}
 
-{{- /* Workload Identity without a ServiceAccount uses the one named default. */}}
-{{- $accounts := print `
+{{- /* A bucket without a Secret is used with the cloud identity of the ServiceAccount, which may be default. */}}
+{{- $byIdentity := "[t.?s3, t.?gcs, t.?azure].exists(b, b.hasValue() && !has(b.value().secretName))" }}
+{{- $memberAccounts := "[[s.?serviceAccountName.orValue('')]]" }}
+{{- $transferAccounts := print `
 [
-  [s.?serviceAccountName.orValue(''), s.?backup.?serviceAccountName.orValue(''), s.?restore.?serviceAccountName.orValue('')],
-  [s.?backup.?storage.?gcs.?workloadIdentity.orValue(false) == true ? s.backup.?serviceAccountName.orValue('default') : ''],
-  ` $storages `.filter(t, has(s.restore) && t.?gcs.?workloadIdentity.orValue(false) == true)
+  [s.?backup.?serviceAccountName.orValue(''), s.?restore.?serviceAccountName.orValue('')],
+  [s.?backup.?storage.orValue({})].filter(t, ` $byIdentity `).map(t, s.backup.?serviceAccountName.orValue('default')),
+  ` $storages `.filter(t, has(s.restore) && ` $byIdentity `)
     .map(t, s.restore.?serviceAccountName.orValue(s.?backup.?serviceAccountName.orValue('default')))
 ]` }}
 
@@ -62,7 +69,8 @@
 
 {{- $keys := `
 [s.?podMetadata.?labels, s.?podMetadata.?annotations, s.?serviceMetadata.?labels, s.?serviceMetadata.?annotations,
- s.?networking.?external.?serviceAnnotations].filter(m, m.hasValue() && m.value() != null).map(m, m.value().map(key, key))` }}
+ s.?networking.?external.?serviceAnnotations].filter(m, m.hasValue() && m.value() != null).map(m,
+   m.value().map(key, string(key) + '=' + string(m.value()[key])))` }}
 
 {{- /* A toleration without a key tolerates every taint. */}}
 {{- $taints := "[s.?scheduling.?tolerations.orValue([]).map(t, t.?key.orValue('') == '' ? '*' : t.key)]" }}
@@ -102,10 +110,14 @@ spec:
           "allowed" (append $limits.images .Values.defaultImage | compact)) | indent 4 }}
     {{- include $limit (dict "what" "the images of added containers and of exporters" "value" "sidecarImages" "found" $sidecars
           "allowed" $limits.sidecarImages) | indent 4 }}
+    {{- range list $pullSecrets $userSecrets $tlsSecrets $caSecrets $transferSecrets $containerSecrets }}
     {{- include $limit (dict "what" "the Secrets and ConfigMaps that a spec refers to, including NAME-users for a user without passwordSecret.name"
-          "value" "secrets" "found" $secrets "allowed" $limits.secrets) | indent 4 }}
-    {{- include $limit (dict "what" "serviceAccountName" "value" "serviceAccounts" "found" $accounts
-          "allowed" $limits.serviceAccounts) | indent 4 }}
+          "value" "secrets" "found" . "allowed" $limits.secrets) | indent 4 }}
+    {{- end }}
+    {{- range list $memberAccounts $transferAccounts }}
+    {{- include $limit (dict "what" "serviceAccountName, which is default for a bucket without a Secret" "value" "serviceAccounts"
+          "found" . "allowed" $limits.serviceAccounts) | indent 4 }}
+    {{- end }}
     {{- include $limit (dict "what" "claimName" "value" "claims" "allowed" $limits.claims
           "found" (print "[" $storages ".map(t, t.?persistentVolumeClaim.?claimName.orValue(''))]")) | indent 4 }}
     {{- include $limit (dict "what" "spec.networking.external.mode" "value" "serviceTypes" "allowed" (prepend $limits.serviceTypes "SNI")
@@ -113,7 +125,7 @@ spec:
     {{- include $limit (dict "what" "the endpoints of storages, proxies and imported servers" "value" "endpoints" "found" $endpoints
           "allowed" $limits.endpoints) | indent 4 }}
     {{- include $limit (dict "what" "the keys of labels and annotations on Pods and Services" "value" "metadataKeys" "found" $keys
-          "allowed" $limits.metadataKeys) | indent 4 }}
+          "allowed" $limits.metadataKeys "suffix" "=(?s:.*)") | indent 4 }}
     {{- include $limit (dict "what" "priorityClassName" "value" "priorityClasses" "allowed" $limits.priorityClasses
           "found" "[[s.?scheduling.?priorityClassName.orValue('')]]") | indent 4 }}
     {{- include $limit (dict "what" "the keys of tolerations" "value" "taints" "found" $taints "allowed" $limits.taints) | indent 4 }}

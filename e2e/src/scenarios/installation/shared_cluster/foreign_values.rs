@@ -52,11 +52,11 @@ const HARMLESS: [&str; 36] = [
     "/place/s3/region",
     "/place/s3/serverSideEncryption",
     "/storage/path",
-    "/work/import/filter",
-    "/work/import/masterName",
-    "/work/import/psyncCommands",
-    "/work/loadFiles/patterns",
-    "/work/restore/choice",
+    "/import/filter",
+    "/import/masterName",
+    "/import/psyncCommands",
+    "/loadFiles/patterns",
+    "/restore/choice",
 ];
 
 /// Returns the spec with a foreign value in one field, for each field with a text and for each key of

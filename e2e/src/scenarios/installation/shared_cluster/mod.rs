@@ -39,7 +39,7 @@ const POLICY: &str = "valkey-shared-cluster.shared";
 /// Values of the chart that permit the specs of `testkit::every_field`.
 const PERMITTED: &str = "sharedCluster.sidecarImages={registry.example/sidecar:*},sharedCluster.serviceAccounts={valkey-*},\
     sharedCluster.serviceTypes={LoadBalancer},sharedCluster.priorityClasses={valkey-*},sharedCluster.taints={valkey},\
-    sharedCluster.endpoints={https://storage.example,http://proxy.example:3128,old.example:6379}";
+    sharedCluster.endpoints={https://storage.example,https://*.storage.example,http://proxy.example:3128,old.example:6379}";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("installs an admission policy")?;
@@ -59,7 +59,9 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
         Author::new(context, sandbox, &restricted).await?,
         Author::new(context, sandbox, &unlabelled).await?,
     );
-    let earlier = json!({ "shards": 1, "paused": true, "serviceAccountName": "payments" });
+    let earlier = json!({ "shards": 1, "paused": true, "imagePullSecrets": [{ "name": "registry" }],
+        "podMetadata": { "labels": { "app": "mine" } },
+        "backup": { "serviceAccountName": "payments", "storage": { "persistentVolumeClaim": { "claimName": "a" } } } });
     context.apply(&restricted, "earlier", earlier).await?;
 
     let helm =
@@ -85,6 +87,9 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     })
     .await?;
     every_field(context, &author).await?;
+    let at = |endpoint| json!({ "shards": 1, "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-a", "endpoint": endpoint } } } });
+    author.try_to_create(&at("https://eu.storage.example")).await?.map_err(anyhow::Error::msg)?;
+    author.is_refused(&at("https://other.example/.storage.example"), "endpoints").await?;
     let sidecar =
         json!({ "shards": 1, "containers": [{ "name": "a", "image": "registry.example/sidecar:1" }] });
     elsewhere.is_refused(&sidecar, "enforce=restricted").await?;
@@ -119,11 +124,15 @@ async fn earlier_values_stay(author: &Author) -> Result<()> {
             .await
     };
     change(json!({ "shards": 2 })).await.context("a change of another field")?;
-    let refusal = change(json!({ "serviceAccountName": "billing" }))
-        .await
-        .err()
-        .context("another account is admitted")?;
-    ensure!(refusal.to_string().contains(POLICY), "{refusal}");
+    for spec in [
+        json!({ "backup": { "serviceAccountName": "billing" } }),
+        json!({ "serviceAccountName": "payments" }),
+        json!({ "containers": [{ "name": "server", "envFrom": [{ "secretRef": { "name": "registry" } }] }] }),
+        json!({ "podMetadata": { "labels": { "app": "payments" } } }),
+    ] {
+        let refusal = change(spec.clone()).await.err().with_context(|| format!("{spec} is admitted"))?;
+        ensure!(refusal.to_string().contains(POLICY), "{refusal}");
+    }
     Ok(())
 }
 

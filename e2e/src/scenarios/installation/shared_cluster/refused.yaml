@@ -15,6 +15,8 @@
 - [sharedCluster.serviceAccounts, {serviceAccountName: payments}]
 - [sharedCluster.serviceAccounts, {backup: {storage: {gcs: {bucket: backups, workloadIdentity: true}}}}]
 - [sharedCluster.serviceAccounts, {restore: {backup: {storage: {gcs: {bucket: backups, workloadIdentity: true}}}}}]
+- [sharedCluster.serviceAccounts, {restore: {backup: {storage: {s3: {bucket: backups}}}}}]
+- [sharedCluster.serviceAccounts, {restore: {backup: {storage: {azure: {account: abc, container: abc}}}}}]
 - [sharedCluster.claims, {backup: {storage: {persistentVolumeClaim: {claimName: payments}}}}]
 - [sharedCluster.endpoints, {backup: {storage: {s3: {bucket: backups, endpoint: "http://s3.example", secretName: valkey-bucket}}}}]
 - [sharedCluster.endpoints, {restore: {server: {address: "valkey-cache.payments:6379"}}}]
