@@ -13,18 +13,19 @@ const OUT_OF_RANGE: [&str; 5] = [
 ];
 
 /// Regular expressions for other mistakes, without regard to case.
-const MISTAKES: [&str; 5] = [
+const MISTAKES: [&str; 4] = [
     // A step of 0.
     "/0+([^0-9]|$)",
-    // A name with more than three letters. `FRIL` is the last Friday.
-    "^[^@]*[a-z]{3}[a-km-z]",
     // A letter in the minute or the hour.
     r"^\\s*([^@\\s]+\\s+)?[^@\\s]*[a-z]",
     // A day that the month does not have.
-    r"^\\s*(\\S+\\s+){2}(3[01]\\s+(0?2|feb)|31\\s+(0?[469]|11|apr|jun|sep|nov))\\s+[*?]\\s*$",
-    // An interval without a unit, or in days or weeks.
-    "^@every [0-9.]+([dw].*)?$",
+    r"^\\s*(\\S+\\s+){2}(3[01]([,-]3[01])?\\s+(0?2|feb)|31\\s+(0?[469]|11|apr|jun|sep|nov))\\s+[*?]\\s*$",
+    // An interval without a number or without a unit, or in days, weeks or years.
+    "^@every ([^0-9]*|[0-9.]+|.*[0-9][dwy].*)$",
 ];
+
+/// The only letters that the five fields can have. `FRIL` is the last Friday, and `15W` a working day.
+const WORDS: &str = "l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
 
 pub(super) fn schedule_values() -> Placed {
     let in_field =
@@ -34,7 +35,7 @@ pub(super) fn schedule_values() -> Placed {
     rule_at(
         "backup-schedule-values",
         &["spec", "backup", "schedule"],
-        &absent.join(" && "),
+        &format!("self.matches('(?i)^(@.*|([^a-z]|{WORDS})*)$') && {}", absent.join(" && ")),
         "backup.schedule names a time that never comes; write minutes 0-59, hours 0-23, a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or an interval in h, m and s",
     )
 }

@@ -1,5 +1,5 @@
 //! Tests the network policies on a network that enforces them, in a namespace that denies all
-//! connections by default. No check connects from the host, which no policy admits.
+//! connections by default. Once the policies exclude the host, all checks connect from Pods.
 
 use std::time::{Duration, Instant};
 
@@ -66,6 +66,7 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
     impostor.address().await?;
     admits(&friend, &cluster, [true, true, false]).await.context("without a default of the platform")?;
 
+    context.forget_clusters();
     set_operator_variable(context, &format!("{DEFAULT_CLIENTS}=[]")).await?;
     for outsider in [&friend, &impostor] {
         admits(outsider, &cluster, [false; 3]).await.context("with the default that admits nobody")?;

@@ -6,8 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::PostParams;
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::model::Moment;
+use valkey_cluster_operator::model::transfer::next_scheduled;
 
 use crate::harness::context::TestContext;
 use crate::harness::valkey_cluster::Cluster;
@@ -35,6 +39,7 @@ async fn run(context: &TestContext) -> Result<()> {
         let text = format!("{error:#}");
         ensure!(text.contains(sentence), "{what} is refused without {sentence:?}: {text}");
     }
+    check_schedules(context, &namespace).await?;
     for (what, spec, words) in accepted_specs() {
         check_correction_heals(context, spec, &words).await.with_context(|| what)?;
     }
@@ -44,6 +49,30 @@ async fn run(context: &TestContext) -> Result<()> {
         refused.len(),
         accepted_specs().len()
     ));
+    Ok(())
+}
+
+/// Admission accepts exactly those of these schedules for which the operator finds a time.
+async fn check_schedules(context: &TestContext, namespace: &str) -> Result<()> {
+    let clusters: Api<ValkeyCluster> = Api::namespaced(context.client.clone(), namespace);
+    let schedules = "0 2 * * * |*/90 * * * *|0 0 L * *|0 0 15W * *|0 0 * Jul mon-WED|0 0 * * FRIL|0 0 29,30 2 *|\
+        @every 1h30m|@daily|0 24 * * *|0 0 30 2 *|0 0 30,31 2 *|0 0 30-31 feb *|30 2 * * Sunday|0 0 * * Son|\
+        */0 * * * *|@every day|@every 1h1d|@every 90";
+    for schedule in schedules.split('|') {
+        let backup =
+            json!({ "schedule": schedule, "storage": { "persistentVolumeClaim": { "claimName": "a" } } });
+        let cluster = ValkeyCluster::new(
+            "scheduled",
+            serde_json::from_value(json!({ "shards": 1, "backup": backup }))?,
+        );
+        let admission =
+            clusters.create(&PostParams { dry_run: true, field_manager: None }, &cluster).await.map(drop);
+        let next = next_scheduled(schedule, Moment(0));
+        ensure!(
+            admission.is_ok() == next.is_ok(),
+            "{schedule:?}: admission says {admission:?}, and the operator {next:?}"
+        );
+    }
     Ok(())
 }
 
