@@ -6,7 +6,6 @@ use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::acl::Passwords;
 use valkey_cluster_core::model::certificates::CertificateLogin;
 use valkey_cluster_core::model::external::ExternalMode;
-use valkey_cluster_core::model::transfer::{Place, Work};
 
 /// A mistake, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,10 +27,16 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
     let all = [
         nobody_can_log_in(desired),
         clients.and_then(|clients| outside_is_not_admitted(desired, clients)),
-        storage_is_not_reachable(desired),
         step_is_too_large(desired),
     ];
     all.into_iter().flatten().collect()
+}
+
+/// Returns what a list of `clients` leaves open: the spec does not say which Pods the gateway has.
+pub fn unchecked_gateway(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Option<String> {
+    let has_gateway = matches!(desired.access.external.as_ref()?.mode, ExternalMode::Sni(_));
+    (has_gateway && clients.is_some())
+        .then(|| "whether allowedClients admits the Pods of the gateway, as outside clients need".to_owned())
 }
 
 /// Returns the peers that the spec admits; `None` if it names none.
@@ -60,21 +65,7 @@ fn outside_is_not_admitted(desired: &Desired, clients: &[NetworkPolicyPeer]) -> 
     }
     Some(Advice::new(
         "allowedClients admits only Pods, so a network that enforces NetworkPolicies drops the clients outside Kubernetes",
-        "add an ipBlock with the addresses of the workers to spec.networking.allowedClients",
-    ))
-}
-
-fn storage_is_not_reachable(desired: &Desired) -> Option<Advice> {
-    let is_remote = |place: &Place| !matches!(place, Place::Volume(_));
-    let reads_remote = |work: &Work| work.storage().is_none_or(|storage| is_remote(&storage.place));
-    let needs_network = desired.backup.as_ref().is_some_and(|backup| is_remote(&backup.storage.place))
-        || desired.restore.as_ref().is_some_and(|restore| reads_remote(&restore.work));
-    if !needs_network || !desired.egress.as_ref()?.transfers.is_empty() {
-        return None;
-    }
-    Some(Advice::new(
-        "spec.networking.egress has no rule for the storage of backups or for an imported server",
-        "add one to spec.networking.egress.transfers, unless another NetworkPolicy allows that connection",
+        "add an ipBlock with the addresses of the workers to spec.networking.allowedClients, or to another NetworkPolicy",
     ))
 }
 

@@ -2,6 +2,7 @@
 //! topology, follows a redirect, and connects to every name that a client is given. It writes nothing.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -159,9 +160,6 @@ impl Client<'_> {
     }
 
     /// Asks for a key of the slot as this user, or else sends `PING`.
-    ///
-    /// The password goes only to addresses inside Kubernetes: an outside name
-    /// may lead to any server, and `valkey-cli` does not verify the name in a certificate.
     async fn connect(&self, endpoint: &str, asking: Option<(&AppUser, u16)>) -> Reach {
         let Some((host, port)) = endpoint.rsplit_once(':') else {
             return Reach::Failed("it has no port".to_owned());
@@ -171,9 +169,8 @@ impl Client<'_> {
         if tls.is_some() {
             arguments.extend(["--tls", "--insecure", "--sni", host]);
         }
-        let is_inside = !is_outside_name(self.desired, host);
         let request = asking
-            .filter(|_| is_inside)
+            .filter(|_| may_get_password(self.desired, host))
             .and_then(|(user, slot)| user.login.clone().ok().zip(user.unused_key(slot)));
         let login = if let Some((login, key)) = &request {
             arguments.extend(["exists", key]);
@@ -189,6 +186,13 @@ impl Client<'_> {
             Err(why) => Reach::NotTried(why.to_string()),
         }
     }
+}
+
+/// A domain from the spec may lead to any server, and `valkey-cli` does not verify the name in a
+/// certificate. Only IP addresses and the usual names of the cluster's own Service are trusted.
+pub fn may_get_password(desired: &Desired, host: &str) -> bool {
+    let (name, namespace) = (labels::nodes_name(&desired.key.name), &desired.key.namespace);
+    host.parse::<IpAddr>().is_ok() || host.ends_with(&format!(".{name}.{namespace}.svc.cluster.local"))
 }
 
 /// Whether the host, with or without a port, is in the domain of `spec.networking.external`.

@@ -11,6 +11,7 @@ pub mod client_path;
 pub mod commands;
 pub mod completion;
 pub mod connection;
+pub mod egress;
 pub mod failure;
 pub mod forecast;
 pub mod in_pod;

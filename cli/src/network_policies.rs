@@ -38,15 +38,23 @@ pub struct Admitted {
     pub is_matched: Known<bool>,
 }
 
-/// Reads the policies of the namespace. They add up, and only they show a default of the operator.
-/// Without the permission to list them, the spec stands in.
-pub async fn read_policy_facts(connection: &Connection, desired: &Desired, needs: &Needs) -> PolicyFacts {
+/// Returns the policies of the namespace.
+///
+/// # Errors
+/// Why they cannot be read.
+pub async fn read_policies(connection: &Connection) -> Known<Vec<NetworkPolicy>> {
     let api: Api<NetworkPolicy> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    Ok(known(api.list(&ListParams::default()).await, "list networkpolicies")?.items)
+}
+
+/// Evaluates the policies of the namespace. They add up, and only they show a default of the operator.
+/// If they are not known, the spec stands in.
+pub async fn read_policy_facts(connection: &Connection, desired: &Desired, needs: &Needs) -> PolicyFacts {
     let member = needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
-    let (peers, egress_policies) = match (api.list(&ListParams::default()).await, member) {
+    let (peers, egress_policies) = match (&read_policies(connection).await, member) {
         (Ok(policies), Some(member)) => {
             let labels = member.pod.labels();
-            (admitted_peers(&policies.items, labels), foreign_egress_policies(&policies.items, labels))
+            (admitted_peers(policies, labels), foreign_egress_policies(policies, labels))
         }
         _ => (clients_of_spec(desired).map(<[_]>::to_vec), Vec::new()),
     };
@@ -58,7 +66,7 @@ pub async fn read_policy_facts(connection: &Connection, desired: &Desired, needs
 }
 
 /// Returns the spec of a policy if it restricts this direction for Pods with these labels.
-fn restricting<'a>(
+pub(crate) fn restricting<'a>(
     policy: &'a NetworkPolicy,
     direction: &str,
     labels: &BTreeMap<String, String>,
@@ -80,7 +88,7 @@ pub fn admitted_peers(
     let mut peers = Vec::new();
     for rule in specs.iter().flat_map(|spec| spec.ingress.iter().flatten()) {
         let ports = rule.ports.as_deref().unwrap_or_default();
-        if ports.is_empty() || ports.iter().any(covers_client_port) {
+        if ports.is_empty() || ports.iter().any(|port| covers_port(port, CLIENT_PORT)) {
             let from = rule.from.as_ref().filter(|from| !from.is_empty())?;
             peers.extend(from.iter().filter(|peer| !is_own_peer(peer)).cloned());
         }
@@ -88,11 +96,12 @@ pub fn admitted_peers(
     Some(peers)
 }
 
-fn covers_client_port(port: &NetworkPolicyPort) -> bool {
+/// Whether a port of a rule includes this TCP port.
+pub(crate) fn covers_port(port: &NetworkPolicyPort, number: i32) -> bool {
     let has_number = match &port.port {
         None => true,
-        Some(IntOrString::String(name)) => name == "client",
-        Some(IntOrString::Int(first)) => (*first..=port.end_port.unwrap_or(*first)).contains(&CLIENT_PORT),
+        Some(IntOrString::String(name)) => name == "client" && number == CLIENT_PORT,
+        Some(IntOrString::Int(first)) => (*first..=port.end_port.unwrap_or(*first)).contains(&number),
     };
     has_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
 }
@@ -101,7 +110,7 @@ fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String,
     let foreign = policies.iter().filter(|policy| !labels::is_managed(*policy));
     foreign
         .filter(|policy| restricting(policy, "Egress", member).is_some())
-        .map(|policy| policy.name_any())
+        .map(kube::ResourceExt::name_any)
         .collect()
 }
 
@@ -128,7 +137,7 @@ async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bo
     let selected = ListParams::default().labels_from(&selector(Some(of_namespaces))?);
     let namespaces = Api::<Namespace>::all(connection.client.clone()).list_metadata(&selected).await;
     let namespaces: BTreeSet<String> =
-        known(namespaces, "list namespaces")?.iter().map(|found| found.name_any()).collect();
+        known(namespaces, "list namespaces")?.iter().map(kube::ResourceExt::name_any).collect();
     let pods = Api::<Pod>::all(connection.client.clone()).list_metadata(&matching).await;
     let is_selected = |namespace: Option<String>| namespace.is_some_and(|name| namespaces.contains(&name));
     Ok(known(pods, "list pods in all namespaces")?

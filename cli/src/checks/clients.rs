@@ -6,7 +6,7 @@ use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::external::ExternalMode;
 
 use super::{Finding, Level};
-use crate::advice::spec_advice;
+use crate::advice::{spec_advice, unchecked_gateway};
 use crate::client_path::{ClientPath, LoginTrial, Reach, is_outside_name};
 use crate::network_policies::{Admitted, PolicyFacts};
 use crate::render::text::format_count;
@@ -20,6 +20,9 @@ pub(super) fn check_admission(desired: &Desired, policies: &PolicyFacts, is_read
     for advice in spec_advice(desired, peers.as_deref()) {
         all.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
+    all.extend(
+        unchecked_gateway(desired, peers.as_deref()).map(|what| Finding::new(name, Level::Unchecked, what)),
+    );
     all.extend(policies.clients.iter().flat_map(|clients| check_peers(desired, clients)));
     if !is_ready && desired.egress.is_none() && !policies.egress_policies.is_empty() {
         let text = format!(

@@ -3,9 +3,11 @@
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use valkey_cluster_core::api::StatusReason;
 
 use super::facts::ClusterFacts;
 use super::{Finding, Level};
+use crate::render::status::remedy_for;
 use crate::render::text::format_count;
 use crate::trials::Trial;
 
@@ -24,7 +26,9 @@ pub(super) fn check_needs(found: &ClusterFacts, now: Timestamp) -> Vec<Finding> 
                 Level::Failure,
                 format!("the Service {service} is missing and cannot be created: {why}"),
             )
-            .with_next_step("raise the quota, or correct the policy that refuses it"),
+            .with_next_step(
+                remedy_for(&found.cluster, StatusReason::ApplyFailed.as_str()).unwrap_or_default(),
+            ),
         );
     }
     match &found.services {

@@ -22,7 +22,7 @@ use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::room::Shortage;
 use valkey_cluster_core::resources::pod_revision;
 
-use crate::advice::{clients_of_spec, spec_advice};
+use crate::advice::{clients_of_spec, spec_advice, unchecked_gateway};
 use crate::layouts::is_in_round;
 use crate::render::text::format_bytes;
 use slots::{Measured, forecast_slots};
@@ -170,7 +170,9 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
         ),
         (creates_pods, "whether the workers have room for all new Pods"),
     ];
-    all.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).collect()
+    let gateway = unchecked_gateway(after, clients_of_spec(after))
+        .filter(|_| differs(|a, b| a.access == b.access && a.allowed_clients == b.allowed_clients));
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).chain(gateway).collect()
 }
 
 fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {

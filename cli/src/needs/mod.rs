@@ -17,11 +17,13 @@ use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::addresses::Addresses;
 use valkey_cluster_core::model::transfer::next_scheduled;
 use valkey_cluster_core::model::{Desired, Moment};
-use valkey_cluster_core::resources::PodIds;
 use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
+use valkey_cluster_core::resources::{PodIds, labels};
 
 use self::references::try_reference;
 use crate::connection::{Connection, Known, known};
+use crate::egress::egress_obstacle;
+use crate::network_policies::read_policies;
 use crate::operator::Presence;
 use crate::trials::{Trial, dry_run};
 
@@ -74,9 +76,12 @@ pub async fn try_member_references(connection: &Connection, needs: &Needs) -> Ve
 
 /// Asks whether quotas, policies and webhooks admit one more member.
 pub async fn try_new_member(connection: &Connection, needs: &Needs) -> Trial {
-    match pods_for(needs, &[Purpose::Member]).next() {
-        Some(needed) => try_to_create(connection, needed.pod.clone()).await,
-        None => Trial::Allowed,
+    let Some(needed) = pods_for(needs, &[Purpose::Member]).next() else { return Trial::Allowed };
+    // No real Pod has this name.
+    let about_name = format!("pods {:?} is forbidden: ", needed.pod.name_any());
+    match try_to_create(connection, needed.pod.clone()).await {
+        Trial::Refused(why) => Trial::Refused(why.replace(&about_name, "")),
+        other => other,
     }
 }
 
@@ -112,8 +117,24 @@ async fn try_transfers(connection: &Connection, needs: &Needs, purposes: &[Purpo
         if !lacks_account {
             add_once(&mut all, try_transfer_pod(connection, needed).await);
         }
+        add_once(&mut all, try_egress(connection, needs, needed).await);
     }
     all
+}
+
+/// Judges the policies that the namespace has once the operator has written its own. An obstacle is only
+/// doubtful, because not every network enforces policies.
+async fn try_egress(connection: &Connection, needs: &Needs, needed: &NeededPod) -> Trial {
+    let mut policies = match read_policies(connection).await {
+        Ok(policies) => policies,
+        Err(_) if egress_obstacle(&needs.policies, needed).is_none() => return Trial::Allowed,
+        Err(why) => {
+            return Trial::NotTried(format!("whether a NetworkPolicy allows egress to the storage: {why}"));
+        }
+    };
+    policies.retain(|policy| !labels::is_managed(policy));
+    policies.extend(needs.policies.iter().cloned());
+    egress_obstacle(&policies, needed).map_or(Trial::Allowed, Trial::Doubtful)
 }
 
 async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial {
@@ -171,6 +192,11 @@ pub async fn try_missing_service(
         .services
         .iter()
         .find(|wanted| live.iter().all(|other| other.name_any() != wanted.name_any()))?;
+    // The status already names a Service of another owner that has the same name.
+    let api: Api<Service> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    if matches!(api.get_metadata_opt(&missing.name_any()).await, Ok(Some(_))) {
+        return None;
+    }
     Some((missing.name_any(), try_to_create(connection, missing.clone()).await))
 }
 

@@ -76,9 +76,15 @@ fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial {
             "the PersistentVolumeClaim {name} has lost its volume; restore that, or name another claim"
         )),
         // A storage class may wait for the first Pod.
-        Some("Pending") => Trial::Doubtful(format!(
-            "the PersistentVolumeClaim {name} has no volume yet; if that lasts, correct its storageClassName"
-        )),
+        Some("Pending") => {
+            let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
+            let class =
+                class.map_or("no StorageClass".to_owned(), |class| format!("the StorageClass {class:?}"));
+            Trial::Doubtful(format!(
+                "the PersistentVolumeClaim {name} has {class}, and no volume yet; if that lasts, create it again \
+                 with a class that kubectl get storageclass lists"
+            ))
+        }
         _ => Trial::Allowed,
     }
 }

@@ -245,6 +245,8 @@ fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style
     let mut parts =
         if is_requested && operation.kind == OperationKind::Repairing && operation.stage == "HandingOver" {
             vec!["requested failover".to_owned()]
+        } else if operation.kind.to_string() == operation.stage {
+            vec![operation.stage.clone()]
         } else {
             vec![format!("{}, {}", operation.kind, operation.stage)]
         };

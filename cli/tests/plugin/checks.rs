@@ -282,10 +282,11 @@ fn a_budget_that_holds_an_only_copy_is_no_fault() {
     assert!(!judged(&found).contains("a drain would wait"));
 }
 
+type Change = fn(&mut ClusterFacts);
+
 #[test]
-fn a_healthy_status_is_not_believed() {
-    type Change = fn(&mut ClusterFacts);
-    let cases: [(Change, &str); 24] = [
+fn a_healthy_status_does_not_hide_what_is_missing() {
+    let cases: [(Change, &str); 5] = [
         (
             |f| f.member_needs = vec![Trial::Refused("the Secret env does not exist; create it".to_owned())],
             "needed for the members: the Secret env does not exist",
@@ -293,7 +294,7 @@ fn a_healthy_status_is_not_believed() {
         (
             |f| {
                 f.missing_service =
-                    Some(("valkey-demo-0-2".to_owned(), Trial::Refused("exceeded quota".to_owned())))
+                    Some(("valkey-demo-0-2".to_owned(), Trial::Refused("exceeded quota".to_owned())));
             },
             "the Service valkey-demo-0-2 is missing and cannot be created: exceeded quota",
         ),
@@ -318,6 +319,13 @@ fn a_healthy_status_is_not_believed() {
             },
             "the next backup will fail: the Secret key does not exist",
         ),
+    ];
+    assert_each_is_named(&cases);
+}
+
+#[test]
+fn a_healthy_status_is_not_believed() {
+    let cases: [(Change, &str); 19] = [
         (
             |f| {
                 let restore =
@@ -374,6 +382,11 @@ fn a_healthy_status_is_not_believed() {
             "last loss of data",
         ),
     ];
+    assert_each_is_named(&cases);
+}
+
+/// Each change of healthy facts has to give one finding, with this text and a next step.
+fn assert_each_is_named(cases: &[(Change, &str)]) {
     for (change, expected) in cases {
         let mut found = facts(&json!([]));
         change(&mut found);

@@ -7,7 +7,9 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::ClusterFacts;
 use kubectl_valkey::checks::{Finding, Level};
-use kubectl_valkey::client_path::{ClientPath, LoginTrial, Reach, classify_connection, classify_login};
+use kubectl_valkey::client_path::{
+    ClientPath, LoginTrial, Reach, classify_connection, classify_login, may_get_password,
+};
 use kubectl_valkey::forecast::forecast_creation;
 use kubectl_valkey::in_pod::Printed;
 use kubectl_valkey::network_policies::{Admitted, admitted_peers};
@@ -19,7 +21,7 @@ use kubectl_valkey::slot_sample::load_between;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::desired;
 use valkey_cluster_core::model::Shard;
-use valkey_cluster_core::resources::build_network_policy;
+use valkey_cluster_core::resources::{build_network_policy, labels};
 
 use super::checks::{facts, judged, now};
 
@@ -53,10 +55,6 @@ fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
         (json!({ "users": [{ "name": "default", "enabled": false }] }), "no client can log in"),
         (external("NodePort", &json!([{ "podSelector": {} }])), "allowedClients admits only Pods"),
         (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once in every hour"),
-        (
-            json!({ "backup": { "storage": s3 }, "networking": { "egress": { "enabled": true } } }),
-            "has no rule for the storage",
-        ),
     ] {
         let found = with_spec(&patch);
         let status = render_status(&found.cluster, None, &Style::plain(now())).concat();
@@ -69,6 +67,39 @@ fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
         judged(&with_spec(&external("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
         ""
     );
+}
+
+#[test]
+fn a_gateway_is_not_taken_for_admitted() {
+    let mut spec = external("SNI", &json!([{ "podSelector": {} }]));
+    spec["networking"]["tls"] = json!({ "certificates": { "server": { "secretName": "tls" } } });
+    let found = with_spec(&spec);
+    for text in [judged(&found), forecast_creation(&found.cluster).unchecked.concat()] {
+        assert!(text.contains("admits the Pods of the gateway"), "{text}");
+    }
+}
+
+#[test]
+fn a_password_is_not_sent_to_a_domain_that_the_spec_chooses() {
+    let networking =
+        |domain| json!({ "discovery": { "preferredEndpointType": "Hostname" }, "clusterDomain": domain });
+    for (domain, expected) in [("cluster.local", true), ("example.com", false)] {
+        let spec = desired(&with_spec(&json!({ "networking": networking(domain) })).cluster).unwrap();
+        let host = format!("valkey-demo-0-0.{}", labels::host_domain(&spec).unwrap());
+        assert_eq!(may_get_password(&spec, &host), expected, "{host}");
+        assert!(may_get_password(&spec, "10.0.0.1"));
+    }
+}
+
+#[test]
+fn a_requested_failover_is_not_called_a_repair() {
+    let mut cluster = with_spec(&json!({})).cluster;
+    let mut status = serde_json::to_value(&cluster.status).unwrap();
+    status["operation"] = json!({ "kind": "Repairing", "stage": "HandingOver", "done": 0, "total": 0, "unit": "", "progress": "" });
+    status["handOver"] = json!({ "request": "0", "state": "Pending", "message": "" });
+    cluster.status = serde_json::from_value(status).unwrap();
+    let text = render_status(&cluster, None, &Style::plain(now())).concat();
+    assert!(text.contains("requested failover") && !text.contains("Repairing"), "{text}");
 }
 
 #[test]

@@ -1,16 +1,26 @@
 //! What `plan` says about the objects and the quota that a cluster needs.
 
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
+use kubectl_valkey::egress::egress_obstacle;
+use kubectl_valkey::forecast::obstacles::certificate_obstacle;
 use kubectl_valkey::needs::effective_spec;
 use kubectl_valkey::needs::quota::{Footprint, QuotaVerdict, judge_quotas};
 use serde_json::{Value, json};
-use valkey_cluster_core::resources::PodIds;
+use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::resources::needs::Needs;
+use valkey_cluster_core::resources::{PodIds, labels};
 
 use super::program::{Server, demo, refusal};
 
-fn footprint(spec: &Value) -> Footprint {
+fn desired_of(spec: &Value) -> Desired {
     let object = json!({ "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec });
-    let desired = effective_spec(&serde_json::from_value(object).unwrap()).unwrap();
+    effective_spec(&serde_json::from_value(object).unwrap()).unwrap()
+}
+
+fn footprint(spec: &Value) -> Footprint {
+    let desired = desired_of(spec);
     Footprint::of(&desired, &Needs::of(&desired, "operator", PodIds::default()))
 }
 
@@ -85,4 +95,66 @@ fn the_plan_names_each_missing_object_of_the_members() {
         let (found, text) = server.run(&["plan", "demo", "--set", setting]);
         assert!(found == Some(code) && text.contains(expected), "{setting}: {found:?} {text}");
     }
+}
+
+#[test]
+fn a_backup_needs_an_egress_rule_for_its_endpoint() {
+    let obstacle = |endpoint: Option<&str>, own_egress: bool, rule: Option<&Value>| {
+        let storage = json!({ "s3": { "bucket": "a", "secretName": "a", "endpoint": endpoint } });
+        let spec = json!({ "shards": 1, "backup": { "storage": storage }, "networking": { "egress": { "enabled": own_egress } } });
+        let Needs { pods, mut policies, .. } = Needs::of(&desired_of(&spec), "operator", PodIds::default());
+        policies.extend(rule.map(|rule| {
+            let spec = json!({ "podSelector": {}, "policyTypes": ["Egress"], "egress": [rule] });
+            serde_json::from_value(json!({ "metadata": { "name": "platform" }, "spec": spec })).unwrap()
+        }));
+        egress_obstacle(&policies, &pods[1])
+    };
+    assert_eq!(obstacle(None, false, None), None);
+    assert!(obstacle(None, true, None).unwrap().contains("no egress rule for port 443 of the storage"));
+
+    let pods = json!({ "to": [{ "podSelector": {} }] });
+    let dns = json!({ "ports": [{ "port": 53, "protocol": "UDP" }] });
+    let block = json!({ "cidr": "192.0.2.0/24", "except": ["192.0.2.128/25"] });
+    let https = json!({ "to": [{ "ipBlock": block }], "ports": [{ "port": 443 }] });
+    for (endpoint, rule, is_allowed) in [
+        (None, &https, true),
+        (None, &pods, false),
+        (Some("https://s3.example.com"), &https, true),
+        (Some("http://s3.example.com"), &https, false),
+        (Some("https://192.0.2.1"), &https, true),
+        (Some("https://192.0.2.200"), &https, false),
+        (Some("http://192.0.2.1:9000"), &pods, false),
+        (Some("http://minio:9000"), &pods, true),
+        (Some("http://minio.storage.svc:9000"), &dns, false),
+    ] {
+        for own_egress in [false, true] {
+            assert_eq!(
+                obstacle(endpoint, own_egress, Some(rule)).is_none(),
+                is_allowed,
+                "{endpoint:?} {rule}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_certificate_needs_the_outside_domain() {
+    let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" },
+        "tls": { "certificates": { "server": { "secretName": "tls" } } },
+        "external": { "mode": "NodePort", "domain": "example.com" } });
+    let desired = desired_of(&json!({ "shards": 1, "networking": networking }));
+    let obstacle = |outside: &str| {
+        let ca = certificates::Ca::new("ca").unwrap();
+        let names = [format!("*.{}", labels::host_domain(&desired).unwrap()), outside.to_owned()];
+        let issued = ca.issue(&certificates::request("demo", &names).unwrap()).unwrap();
+        let files = [("ca.crt", ca.pem), ("tls.crt", issued.pem), ("tls.key", issued.key)];
+        let data = files.map(|(key, pem)| (key.to_owned(), ByteString(pem.into_bytes())));
+        certificate_obstacle(
+            &desired,
+            &Secret { data: Some(data.into()), ..Secret::default() },
+            Timestamp::now(),
+        )
+    };
+    assert_eq!(obstacle("*.example.com"), None);
+    assert!(obstacle("example.com").unwrap().contains("lacks the DNS name *.example.com"));
 }

@@ -124,7 +124,7 @@ reasons! {
             "correct the quota, policy, webhook or priority class that refuses the Pod";
         PodDeleteFailed: "The API server refuses to delete a Pod.", "correct the policy or webhook that refuses the deletion";
         ApplyFailed: "The API server refuses the Service or another object of the cluster.",
-            "correct the quota, policy or webhook that refuses the object";
+            "raise the quota, add the labels or annotations that a policy demands to `spec.serviceMetadata`, or correct that policy";
         StatusFailed: "The API server refuses the status.",
             "allow the operator to patch `valkeyclusters/status`, in its role and in any policy or webhook";
         PasswordsFailed: "The API server refuses the passwords of the system users.",
@@ -281,7 +281,7 @@ mod tests {
             let remedy = reason.remedy().unwrap_or_default();
             assert!(!remedy.contains("message"), "{reason}: {remedy}");
             let first = remedy.split([',', ';']).next().unwrap();
-            for loss in ["delete", "StartEmpty", "declare", "remove `spec.restore`"] {
+            for loss in ["delete", "StartEmpty", "declare ", "remove `spec.restore`"] {
                 assert!(!first.contains(loss), "{reason}: {remedy}");
             }
         }

@@ -119,6 +119,11 @@ pub fn is_own_peer(peer: &NetworkPolicyPeer) -> bool {
     })
 }
 
+/// Whether a DNS server of a Kubernetes cluster listens on this port.
+pub fn is_dns_port(port: i32) -> bool {
+    DNS.iter().any(|(_, known)| *known == port)
+}
+
 /// Returns the rules for these ports of the members and for the DNS, followed by those of the spec.
 fn egress_rules(
     desired: &Desired,

@@ -273,6 +273,11 @@ impl TestContext {
         clusters.push(cluster.clone());
     }
 
+    /// Ends the checks of the noted clusters, for a scenario in which the host cannot reach them.
+    pub(crate) fn forget_clusters(&self) {
+        lock(&self.clusters).clear();
+    }
+
     /// Whether a node of the scenario's clusters has refused a command to one of the operator's own
     /// users.
     async fn refusals(&self) -> Result<()> {

@@ -31,7 +31,7 @@ impl Side {
     }
 }
 
-/// Tries the needs of `new`. What is missing already is no reason to refuse another change.
+/// Tries the needs of `new`. What is missing already refuses only a change that depends on it.
 pub(super) async fn try_namespace(
     connection: &Connection,
     old: Option<&ValkeyCluster>,
@@ -86,7 +86,7 @@ async fn try_members(connection: &Connection, before: Option<&Side>, after: &Sid
     match needs::try_new_member(connection, &after.needs).await {
         Trial::Allowed => {}
         Trial::Refused(why) | Trial::Doubtful(why) => {
-            cost.refused.push(format!("a new Pod is not admitted: {why}"))
+            cost.refused.push(format!("a new Pod is not admitted: {why}"));
         }
         Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
     }

@@ -50,6 +50,8 @@ pub struct NeededPod {
     pub purpose: Purpose,
     /// The Pod. That of a member has a name that no real one has.
     pub pod: Pod,
+    /// The work of a transfer; `None` for a member.
+    pub work: Option<Work>,
     /// The objects that somebody else has to provide for it.
     pub references: Vec<Reference>,
 }
@@ -73,7 +75,7 @@ impl Needs {
             let task = sample_task(desired, work);
             let pod = build_transfer_pod(desired, &task, settings, operator_image.to_owned(), ids);
             let references = with_keys_of_transfer(references_of_pod(desired, &pod), &task.work);
-            pods.push(NeededPod { purpose, pod, references });
+            pods.push(NeededPod { purpose, pod, work: Some(task.work), references });
         }
         let policies = [build_network_policy(desired)].into_iter().chain(build_transfer_policy(desired));
         Self { pods, services: services(desired), policies: policies.collect() }
@@ -118,7 +120,7 @@ fn member_pod(desired: &Desired, operator_image: &str, ids: PodIds) -> NeededPod
     };
     let pod = build_pod(&desired, &pod_revision(&desired), &plan);
     let references = [references_of_pod(&desired, &pod), read_by_operator(&desired)].concat();
-    NeededPod { purpose: Purpose::Member, pod, references }
+    NeededPod { purpose: Purpose::Member, pod, work: None, references }
 }
 
 fn transfers(desired: &Desired) -> Vec<(Purpose, Work, &PodSettings)> {

@@ -58,7 +58,7 @@ impl World {
 
     /// Returns the remedies that a text names and that exist in this world.
     fn remedies_in(&self, text: &str) -> Vec<Action> {
-        let desired = &self.resource.desired;
+        let (desired, text) = (&self.resource.desired, &text.replace('`', ""));
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
         let more_memory = says(&["raise the memory limit", "raise spec.resources.limits.memory"]);
         let limit_mib = memory_limit(desired).filter(|_| more_memory).map(|limit| limit / MIB);
