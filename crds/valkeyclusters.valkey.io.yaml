@@ -289,11 +289,6 @@ spec:
                         !has(u.passwordSecret))
                     - message: "users: ids, allDbs and resetDbs of databases exclude each other; keep one of them"
                       rule: "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)"
-                    - message: "acl.users: password.secret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
-                      rule: >-
-                        self.all(i, (!has(i.password) || !has(i.password.secret) ||
-                        !has(i.password.secret.name) ||
-                        i.password.secret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .systemUsers
@@ -431,38 +426,12 @@ spec:
                         - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
-                    x-kubernetes-validations:
-                    - message: "backup.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
-                      rule: "!(has(self.limits) && 'memory' in self.limits && isQuantity(string(self.limits['memory']))) || quantity(string(self.limits['memory'])).compareTo(quantity('32Mi')) >= 0"
-                    - message: "backup.resources: a request must not be above its limit; lower the request or raise the limit"
-                      rule: >-
-                        (!has(self.requests) || !has(self.limits) || !('memory' in self.requests) ||
-                        !('memory' in self.limits) || !isQuantity(string(self.requests['memory'])) ||
-                        !isQuantity(string(self.limits['memory'])) ||
-                        quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0) &&
-                        (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in self.limits) ||
-                        !isQuantity(string(self.requests['cpu'])) ||
-                        !isQuantity(string(self.limits['cpu'])) ||
-                        quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
                   schedule:
                     description: "When backups are made, in UTC and in the notation of a CronJob, such as `0 */6 * * *` or `@daily`. Without it, they are made only on request: by `kubectl valkey backup now`, or by a new value of the annotation `valkey.io/backup`. Times that were missed give one backup."
                     maxLength: 128
                     minLength: 1
                     nullable: true
                     type: string
-                    x-kubernetes-validations:
-                    - message: >-
-                        backup.schedule has five fields in UTC (minute, hour, day, month, weekday),
-                        such as "0 */6 * * *", or is like @hourly, @daily, @weekly or "@every 90m"
-                      rule: >-
-                        self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every
-                        \\S+|\\s*\\S+(\\s+\\S+){4}\\s*)$')
-                    - message: >-
-                        backup.schedule names a time that never comes; write minutes 0-59, hours 0-23,
-                        a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or
-                        an interval in h, m and s
-                      rule: >-
-                        self.matches('(?i)^(@.*|([^a-z]|l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)*)$') && !self.matches('(?i)^\\s*([^@\\s]+\\s+){0}(\\S*[,-])?0*([6-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\s*([^@\\s]+\\s+){1}(\\S*[,-])?0*(2[4-9]|[3-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\s*([^@\\s]+\\s+){2}(\\S*[,-])?0*(0|3[2-9]|[4-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\s*([^@\\s]+\\s+){3}(\\S*[,-])?0*(0|1[3-9]|[2-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.matches('(?i)^\\s*([^@\\s]+\\s+){4}(\\S*[,-])?0*([89]|[1-9][0-9]+)([^0-9]|$)') && !self.matches('(?i)/0+([^0-9]|$)') && !self.matches('(?i)^\\s*([^@\\s]+\\s+)?[^@\\s]*[a-z]') && !self.matches('(?i)^\\s*(\\S+\\s+){2}(3[01]([,-]3[01])?\\s+(0?2|feb)|31\\s+(0?[469]|11|apr|jun|sep|nov))\\s+[*?]\\s*$') && !self.matches('(?i)^@every ([^0-9]*|[0-9.]+|.*[0-9][dwy].*)$')
                   serviceAccountName:
                     description: >-
                       The ServiceAccount of the Pods of backups and of the journal. Use it instead of
@@ -693,48 +662,9 @@ spec:
                     - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
                       rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                     - message: >-
-                        secretName, caSecretName and claimName are the name of an object in the
-                        namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
-                        a namespace
-                      rule: >-
-                        (!has(self.s3) || !has(self.s3.secretName) ||
-                        self.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.s3) || !has(self.s3.caSecretName)
-                        || self.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
-                        (!has(self.gcs) || !has(self.gcs.secretName) ||
-                        self.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.gcs) || !has(self.gcs.caSecretName)
-                        || self.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
-                        (!has(self.azure) || !has(self.azure.secretName) ||
-                        self.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.azure) ||
-                        !has(self.azure.caSecretName) ||
-                        self.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.encryption) || !has(self.encryption.secretName) ||
-                        self.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.proxy)
-                        || !has(self.proxy.secretName) ||
-                        self.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.persistentVolumeClaim) ||
-                        !has(self.persistentVolumeClaim.claimName) ||
-                        self.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
-                    - message: >-
                         storage.path consists of folders with letters, digits, '-', '_' and '.',
                         without a slash at either end, such as prod/demo
                       rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
-                    - message: >-
-                        the endpoint of a storage is a URL without a login, with a port up to 65535,
-                        such as https://s3.example; put the access key into a Secret
-                      rule: >-
-                        (!has(self.s3) || !has(self.s3.endpoint) ||
-                        self.s3.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.gcs) || !has(self.gcs.endpoint) || self.gcs.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.azure) || !has(self.azure.endpoint) || self.azure.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
-                    - message: >-
-                        bucket is only the name of the bucket, such as backups, without s3:// or a
-                        slash; put a folder into storage.path
-                      rule: >-
-                        (!has(self.s3) || !has(self.s3.bucket) ||
-                        self.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
-                        self.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$'))
-                    - message: >-
-                        storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
-                        put a host name into endpoint
-                      rule: >-
-                        (!has(self.s3) || !has(self.s3.region) ||
-                        self.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$'))
                     - message: >-
                         storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
                         without spaces, and needs the algorithm aws:kms
@@ -1136,18 +1066,6 @@ spec:
                     - fieldPath: .claims
                       message: "claims are not supported: write spec.exporter.resources.limits and requests alone"
                       rule: "!has(self.claims)"
-                    - message: "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit"
-                      rule: >-
-                        (!(has(self.limits) && 'memory' in self.limits &&
-                        isQuantity(string(self.limits['memory']))) ||
-                        quantity(string(self.limits['memory'])).compareTo(quantity('1Mi')) >= 0) && (!has(self.requests) || !has(self.limits) || !('memory' in
-                        self.requests) || !('memory' in self.limits) ||
-                        !isQuantity(string(self.requests['memory'])) || !isQuantity(string(self.limits['memory'])) ||
-                        quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0) &&
-                        (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in
-                        self.limits) || !isQuantity(string(self.requests['cpu'])) ||
-                        !isQuantity(string(self.limits['cpu'])) ||
-                        quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
                   securityContext:
                     description: >-
                       The security context of the exporter. Each field that you give replaces the
@@ -1200,11 +1118,6 @@ spec:
                 maxLength: 512
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: >-
-                    image must be one image reference without spaces and without https://, such as
-                    docker.io/valkey/valkey:9.1
-                  rule: self.matches('^[^\\s]+$') && !self.contains('://')
               imagePullSecrets:
                 description: "The Secrets of this namespace that hold the credentials for pulling images, as in a Pod: `[{name: registry}]`. A change replaces the Pods."
                 items:
@@ -1223,11 +1136,6 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
-                x-kubernetes-validations:
-                - message: "imagePullSecrets: name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
-                  rule: >-
-                    self.all(i, (!has(i.name) ||
-                    i.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))
               maxDisruptedShards:
                 default: 1
                 description: |-
@@ -1307,12 +1215,6 @@ spec:
                     maxLength: 64
                     nullable: true
                     type: string
-                    x-kubernetes-validations:
-                    - message: >-
-                        networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower
-                        case and without a dot at its end; leave it out for cluster.local
-                      rule: >-
-                        self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.matches('(^|[.])[0-9]+$')
                   discovery:
                     description: How clients find the nodes.
                     nullable: true
@@ -1452,12 +1354,6 @@ spec:
                     required:
                     - enabled
                     type: object
-                    x-kubernetes-validations:
-                    - message: "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them"
-                      rule: >-
-                        (!has(self.members) || self.members.all(r, r.ports.all(p, !has(p.endPort) ||
-                        p.endPort >= p.port))) && (!has(self.transfers) || self.transfers.all(r,
-                        r.ports.all(p, !has(p.endPort) || p.endPort >= p.port)))
                   external:
                     description: >-
                       Lets clients outside Kubernetes connect. All clients, also those inside, are
@@ -1473,12 +1369,6 @@ spec:
                           certificate needs the DNS name `*.DOMAIN` beside that for `Hostname`.
                         maxLength: 189
                         type: string
-                        x-kubernetes-validations:
-                        - message: >-
-                            networking.external.domain is a DNS domain and no IP address, in lower case,
-                            without * and without a dot at its end, such as valkey.example.com
-                          rule: >-
-                            self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.matches('(^|[.])[0-9]+$')
                       loadBalancerClass:
                         description: >-
                           The implementation of the load balancers, such as `service.k8s.aws/nlb`, for
@@ -1498,13 +1388,6 @@ spec:
                         maxItems: 64
                         type: array
                         x-kubernetes-list-type: atomic
-                        x-kubernetes-validations:
-                        - message: >-
-                            networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
-                            with a prefix length up to 32, or up to 128 for IPv6
-                          rule: >-
-                            self.all(r,
-                            r.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))
                       mode:
                         description: >-
                           The way of clients to a node. With `SNI`, a gateway of yours passes TLS through
@@ -2057,12 +1940,6 @@ spec:
                     !('memory' in self.limits) || !isQuantity(string(self.requests['memory'])) ||
                     !isQuantity(string(self.limits['memory'])) ||
                     quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0)
-                - message: "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit"
-                  rule: >-
-                    (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) ||
-                    !('cpu' in self.limits) || !isQuantity(string(self.requests['cpu'])) ||
-                    !isQuantity(string(self.limits['cpu'])) ||
-                    quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
               restartedAt:
                 description: >-
                   Any text, such as the time `2026-01-31T12:00:00Z`. When it changes, the
@@ -2334,48 +2211,9 @@ spec:
                         - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
                           rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                         - message: >-
-                            secretName, caSecretName and claimName are the name of an object in the
-                            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
-                            a namespace
-                          rule: >-
-                            (!has(self.s3) || !has(self.s3.secretName) ||
-                            self.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.s3) || !has(self.s3.caSecretName)
-                            || self.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
-                            (!has(self.gcs) || !has(self.gcs.secretName) ||
-                            self.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.gcs) || !has(self.gcs.caSecretName)
-                            || self.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) &&
-                            (!has(self.azure) || !has(self.azure.secretName) ||
-                            self.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.azure) ||
-                            !has(self.azure.caSecretName) ||
-                            self.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.encryption) || !has(self.encryption.secretName) ||
-                            self.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.proxy)
-                            || !has(self.proxy.secretName) ||
-                            self.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.persistentVolumeClaim) ||
-                            !has(self.persistentVolumeClaim.claimName) ||
-                            self.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
-                        - message: >-
                             storage.path consists of folders with letters, digits, '-', '_' and '.',
                             without a slash at either end, such as prod/demo
                           rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
-                        - message: >-
-                            the endpoint of a storage is a URL without a login, with a port up to 65535,
-                            such as https://s3.example; put the access key into a Secret
-                          rule: >-
-                            (!has(self.s3) || !has(self.s3.endpoint) ||
-                            self.s3.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.gcs) || !has(self.gcs.endpoint) || self.gcs.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.azure) || !has(self.azure.endpoint) || self.azure.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
-                        - message: >-
-                            bucket is only the name of the bucket, such as backups, without s3:// or a
-                            slash; put a folder into storage.path
-                          rule: >-
-                            (!has(self.s3) || !has(self.s3.bucket) ||
-                            self.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
-                            self.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$'))
-                        - message: >-
-                            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
-                            put a host name into endpoint
-                          rule: >-
-                            (!has(self.s3) || !has(self.s3.region) ||
-                            self.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$'))
                         - message: >-
                             storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
                             without spaces, and needs the algorithm aws:kms
@@ -2755,19 +2593,6 @@ spec:
                         - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
-                    x-kubernetes-validations:
-                    - message: "restore.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
-                      rule: "!(has(self.limits) && 'memory' in self.limits && isQuantity(string(self.limits['memory']))) || quantity(string(self.limits['memory'])).compareTo(quantity('32Mi')) >= 0"
-                    - message: "restore.resources: a request must not be above its limit; lower the request or raise the limit"
-                      rule: >-
-                        (!has(self.requests) || !has(self.limits) || !('memory' in self.requests) ||
-                        !('memory' in self.limits) || !isQuantity(string(self.requests['memory'])) ||
-                        !isQuantity(string(self.limits['memory'])) ||
-                        quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0) &&
-                        (!has(self.requests) || !has(self.limits) || !('cpu' in self.requests) || !('cpu' in self.limits) ||
-                        !isQuantity(string(self.requests['cpu'])) ||
-                        !isQuantity(string(self.limits['cpu'])) ||
-                        quantity(string(self.requests['cpu'])).compareTo(quantity(string(self.limits['cpu']))) <= 0)
                   server:
                     description: "Imports a running Valkey or Redis (6.2 or newer): standalone, behind Sentinel, or a cluster. It is only read, as by a replica."
                     nullable: true
@@ -2779,12 +2604,6 @@ spec:
                         maxLength: 260
                         minLength: 1
                         type: string
-                        x-kubernetes-validations:
-                        - message: >-
-                            restore.server.address is one HOST:PORT without a scheme or a login, with a
-                            port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret
-                          rule: >-
-                            self.matches('^([-A-Za-z0-9_.]+|[\\[]?[0-9A-Fa-f:.]+[\\]]?):0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$')
                       follow:
                         default: false
                         description: >-
@@ -3427,10 +3246,6 @@ spec:
                   rule: self.all(u, !has(u.password) && !has(u.state))
                 - message: "users: ids, allDbs and resetDbs of databases exclude each other; keep one of them"
                   rule: "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)"
-                - message: "users: passwordSecret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
-                  rule: >-
-                    self.all(i, (!has(i.passwordSecret) || !has(i.passwordSecret.name) ||
-                    i.passwordSecret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))
               valkeyConfig:
                 description: "Always refused: valkeyConfig is called config here: write each of its lines as an entry of spec.config."
                 type: string
@@ -3499,18 +3314,6 @@ spec:
               rule: "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard"
             - message: users and acl.users both have users; move all of them to one list
               rule: "!has(self.users) || self.users.size() == 0 || !has(self.acl) || !has(self.acl.users) || self.acl.users.size() == 0"
-            - message: >-
-                each secretName, caSecretName, serviceAccountName and priorityClassName is the
-                name of an object, with lower-case letters, digits, '-' and '.'; write it without
-                a namespace
-              rule: >-
-                (!has(self.serviceAccountName) ||
-                self.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.scheduling) ||
-                !has(self.scheduling.priorityClassName) ||
-                self.scheduling.priorityClassName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.networking) || !has(self.networking.tls) ||
-                !has(self.networking.tls.certificates) ||
-                !has(self.networking.tls.certificates.server) || !has(self.networking.tls.certificates.server.secretName) ||
-                self.networking.tls.certificates.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.backup) || !has(self.backup.serviceAccountName) || self.backup.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.restore) || !has(self.restore.serviceAccountName) || self.restore.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.restore) || !has(self.restore.server) || !has(self.restore.server.secretName) || self.restore.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.restore) || !has(self.restore.server) || !has(self.restore.server.tls) || !has(self.restore.server.tls.caSecretName) || self.restore.server.tls.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
             - message: "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance"
               rule: "!has(self.backup) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance || (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)"
             - message: "restore.rdb needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or restore.serviceAccountName"
@@ -4581,6 +4384,292 @@ spec:
           rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
         - message: "metadata.name must be at most 40 characters: pods are named valkey-<name>-<shard>-<n> and host names end at 63"
           rule: self.metadata.name.size() <= 40
+        - fieldPath: .spec.image
+          message: >-
+            image must be one image reference without spaces and without https://, such as
+            docker.io/valkey/valkey:9.1
+          rule: "!has(self.spec) || !has(self.spec.image) || has(self.status) || (self.spec.image.matches('^[^\\\\s]+$') && !self.spec.image.contains('://'))"
+        - fieldPath: .spec.image
+          message: >-
+            image must be one image reference without spaces and without https://, such as
+            docker.io/valkey/valkey:9.1
+          rule: "!has(self.spec) || !has(self.spec.image) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.image)) && self.spec.image == oldSelf.spec.image) || (self.spec.image.matches('^[^\\\\s]+$') && !self.spec.image.contains('://'))"
+        - fieldPath: .spec.networking.clusterDomain
+          message: >-
+            networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower
+            case and without a dot at its end; leave it out for cluster.local
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.clusterDomain) || has(self.status) || (self.spec.networking.clusterDomain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.clusterDomain.matches('(^|[.])[0-9]+$'))"
+        - fieldPath: .spec.networking.clusterDomain
+          message: >-
+            networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower
+            case and without a dot at its end; leave it out for cluster.local
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.clusterDomain) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.clusterDomain)) && self.spec.networking.clusterDomain == oldSelf.spec.networking.clusterDomain) || (self.spec.networking.clusterDomain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.clusterDomain.matches('(^|[.])[0-9]+$'))"
+        - fieldPath: .spec.resources
+          message: "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit"
+          rule: "!has(self.spec) || !has(self.spec.resources) || has(self.status) || ((!has(self.spec.resources.requests) || !has(self.spec.resources.limits) || !('cpu' in self.spec.resources.requests) || !('cpu' in self.spec.resources.limits) || !isQuantity(string(self.spec.resources.requests['cpu'])) || !isQuantity(string(self.spec.resources.limits['cpu'])) || quantity(string(self.spec.resources.requests['cpu'])).compareTo(quantity(string(self.spec.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.resources
+          message: "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit"
+          rule: "!has(self.spec) || !has(self.spec.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.resources)) && self.spec.resources == oldSelf.spec.resources) || ((!has(self.spec.resources.requests) || !has(self.spec.resources.limits) || !('cpu' in self.spec.resources.requests) || !('cpu' in self.spec.resources.limits) || !isQuantity(string(self.spec.resources.requests['cpu'])) || !isQuantity(string(self.spec.resources.limits['cpu'])) || quantity(string(self.spec.resources.requests['cpu'])).compareTo(quantity(string(self.spec.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.exporter.resources
+          message: "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit"
+          rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.resources) || has(self.status) || ((!(has(self.spec.exporter.resources.limits) && 'memory' in self.spec.exporter.resources.limits && isQuantity(string(self.spec.exporter.resources.limits['memory']))) || quantity(string(self.spec.exporter.resources.limits['memory'])).compareTo(quantity('1Mi')) >= 0) && (!has(self.spec.exporter.resources.requests) || !has(self.spec.exporter.resources.limits) || !('memory' in self.spec.exporter.resources.requests) || !('memory' in self.spec.exporter.resources.limits) || !isQuantity(string(self.spec.exporter.resources.requests['memory'])) || !isQuantity(string(self.spec.exporter.resources.limits['memory'])) || quantity(string(self.spec.exporter.resources.requests['memory'])).compareTo(quantity(string(self.spec.exporter.resources.limits['memory']))) <= 0) && (!has(self.spec.exporter.resources.requests) || !has(self.spec.exporter.resources.limits) || !('cpu' in self.spec.exporter.resources.requests) || !('cpu' in self.spec.exporter.resources.limits) || !isQuantity(string(self.spec.exporter.resources.requests['cpu'])) || !isQuantity(string(self.spec.exporter.resources.limits['cpu'])) || quantity(string(self.spec.exporter.resources.requests['cpu'])).compareTo(quantity(string(self.spec.exporter.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.exporter.resources
+          message: "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit"
+          rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.exporter) || !has(oldSelf.spec.exporter.resources)) && self.spec.exporter.resources == oldSelf.spec.exporter.resources) || ((!(has(self.spec.exporter.resources.limits) && 'memory' in self.spec.exporter.resources.limits && isQuantity(string(self.spec.exporter.resources.limits['memory']))) || quantity(string(self.spec.exporter.resources.limits['memory'])).compareTo(quantity('1Mi')) >= 0) && (!has(self.spec.exporter.resources.requests) || !has(self.spec.exporter.resources.limits) || !('memory' in self.spec.exporter.resources.requests) || !('memory' in self.spec.exporter.resources.limits) || !isQuantity(string(self.spec.exporter.resources.requests['memory'])) || !isQuantity(string(self.spec.exporter.resources.limits['memory'])) || quantity(string(self.spec.exporter.resources.requests['memory'])).compareTo(quantity(string(self.spec.exporter.resources.limits['memory']))) <= 0) && (!has(self.spec.exporter.resources.requests) || !has(self.spec.exporter.resources.limits) || !('cpu' in self.spec.exporter.resources.requests) || !('cpu' in self.spec.exporter.resources.limits) || !isQuantity(string(self.spec.exporter.resources.requests['cpu'])) || !isQuantity(string(self.spec.exporter.resources.limits['cpu'])) || quantity(string(self.spec.exporter.resources.requests['cpu'])).compareTo(quantity(string(self.spec.exporter.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.serviceAccountName
+          message: >-
+            serviceAccountName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.serviceAccountName) || has(self.status) || (self.spec.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.serviceAccountName
+          message: >-
+            serviceAccountName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.serviceAccountName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.serviceAccountName)) && self.spec.serviceAccountName == oldSelf.spec.serviceAccountName) || (self.spec.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.scheduling.priorityClassName
+          message: >-
+            priorityClassName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.priorityClassName) || has(self.status) || (self.spec.scheduling.priorityClassName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.scheduling.priorityClassName
+          message: >-
+            priorityClassName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.priorityClassName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.scheduling) || !has(oldSelf.spec.scheduling.priorityClassName)) && self.spec.scheduling.priorityClassName == oldSelf.spec.scheduling.priorityClassName) || (self.spec.scheduling.priorityClassName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.networking.tls.certificates.server.secretName
+          message: >-
+            secretName is the name of an object, with lower-case letters, digits, '-' and
+            '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.tls) || !has(self.spec.networking.tls.certificates) || !has(self.spec.networking.tls.certificates.server) || !has(self.spec.networking.tls.certificates.server.secretName) || has(self.status) || (self.spec.networking.tls.certificates.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.networking.tls.certificates.server.secretName
+          message: >-
+            secretName is the name of an object, with lower-case letters, digits, '-' and
+            '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.tls) || !has(self.spec.networking.tls.certificates) || !has(self.spec.networking.tls.certificates.server) || !has(self.spec.networking.tls.certificates.server.secretName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.tls) || !has(oldSelf.spec.networking.tls.certificates) || !has(oldSelf.spec.networking.tls.certificates.server) || !has(oldSelf.spec.networking.tls.certificates.server.secretName)) && self.spec.networking.tls.certificates.server.secretName == oldSelf.spec.networking.tls.certificates.server.secretName) || (self.spec.networking.tls.certificates.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.backup.serviceAccountName
+          message: >-
+            serviceAccountName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.serviceAccountName) || has(self.status) || (self.spec.backup.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.backup.serviceAccountName
+          message: >-
+            serviceAccountName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.serviceAccountName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.serviceAccountName)) && self.spec.backup.serviceAccountName == oldSelf.spec.backup.serviceAccountName) || (self.spec.backup.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.restore.serviceAccountName
+          message: >-
+            serviceAccountName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.serviceAccountName) || has(self.status) || (self.spec.restore.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.restore.serviceAccountName
+          message: >-
+            serviceAccountName is the name of an object, with lower-case letters, digits,
+            '-' and '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.serviceAccountName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.serviceAccountName)) && self.spec.restore.serviceAccountName == oldSelf.spec.restore.serviceAccountName) || (self.spec.restore.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.restore.server.secretName
+          message: >-
+            secretName is the name of an object, with lower-case letters, digits, '-' and
+            '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.secretName) || has(self.status) || (self.spec.restore.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.restore.server.secretName
+          message: >-
+            secretName is the name of an object, with lower-case letters, digits, '-' and
+            '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.secretName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.server) || !has(oldSelf.spec.restore.server.secretName)) && self.spec.restore.server.secretName == oldSelf.spec.restore.server.secretName) || (self.spec.restore.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.restore.server.tls.caSecretName
+          message: >-
+            caSecretName is the name of an object, with lower-case letters, digits, '-' and
+            '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.tls) || !has(self.spec.restore.server.tls.caSecretName) || has(self.status) || (self.spec.restore.server.tls.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.restore.server.tls.caSecretName
+          message: >-
+            caSecretName is the name of an object, with lower-case letters, digits, '-' and
+            '.'; write it without a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.tls) || !has(self.spec.restore.server.tls.caSecretName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.server) || !has(oldSelf.spec.restore.server.tls) || !has(oldSelf.spec.restore.server.tls.caSecretName)) && self.spec.restore.server.tls.caSecretName == oldSelf.spec.restore.server.tls.caSecretName) || (self.spec.restore.server.tls.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
+        - fieldPath: .spec.imagePullSecrets
+          message: "imagePullSecrets: name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          rule: "!has(self.spec) || !has(self.spec.imagePullSecrets) || has(self.status) || (self.spec.imagePullSecrets.all(i, (!has(i.name) || i.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
+        - fieldPath: .spec.imagePullSecrets
+          message: "imagePullSecrets: name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          rule: "!has(self.spec) || !has(self.spec.imagePullSecrets) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.imagePullSecrets)) && self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets) || (self.spec.imagePullSecrets.all(i, (!has(i.name) || i.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
+        - fieldPath: .spec.users
+          message: "users: passwordSecret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          rule: "!has(self.spec) || !has(self.spec.users) || has(self.status) || (self.spec.users.all(i, (!has(i.passwordSecret) || !has(i.passwordSecret.name) || i.passwordSecret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
+        - fieldPath: .spec.users
+          message: "users: passwordSecret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          rule: "!has(self.spec) || !has(self.spec.users) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.users)) && self.spec.users == oldSelf.spec.users) || (self.spec.users.all(i, (!has(i.passwordSecret) || !has(i.passwordSecret.name) || i.passwordSecret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
+        - fieldPath: .spec.acl.users
+          message: "acl.users: password.secret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          rule: "!has(self.spec) || !has(self.spec.acl) || !has(self.spec.acl.users) || has(self.status) || (self.spec.acl.users.all(i, (!has(i.password) || !has(i.password.secret) || !has(i.password.secret.name) || i.password.secret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
+        - fieldPath: .spec.acl.users
+          message: "acl.users: password.secret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          rule: "!has(self.spec) || !has(self.spec.acl) || !has(self.spec.acl.users) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.acl) || !has(oldSelf.spec.acl.users)) && self.spec.acl.users == oldSelf.spec.acl.users) || (self.spec.acl.users.all(i, (!has(i.password) || !has(i.password.secret) || !has(i.password.secret.name) || i.password.secret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
+        - fieldPath: .spec.networking.external.loadBalancerSourceRanges
+          message: >-
+            networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
+            with a prefix length up to 32, or up to 128 for IPv6
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.loadBalancerSourceRanges) || has(self.status) || (self.spec.networking.external.loadBalancerSourceRanges.all(r, r.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$')))"
+        - fieldPath: .spec.networking.external.loadBalancerSourceRanges
+          message: >-
+            networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
+            with a prefix length up to 32, or up to 128 for IPv6
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.loadBalancerSourceRanges) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.external) || !has(oldSelf.spec.networking.external.loadBalancerSourceRanges)) && self.spec.networking.external.loadBalancerSourceRanges == oldSelf.spec.networking.external.loadBalancerSourceRanges) || (self.spec.networking.external.loadBalancerSourceRanges.all(r, r.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$')))"
+        - fieldPath: .spec.networking.egress
+          message: "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them"
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || has(self.status) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))))"
+        - fieldPath: .spec.networking.egress
+          message: "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them"
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.egress)) && self.spec.networking.egress == oldSelf.spec.networking.egress) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            secretName, caSecretName and claimName are the name of an object in the
+            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
+            a namespace
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.secretName) || self.spec.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.caSecretName) || self.spec.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.secretName) || self.spec.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.caSecretName) || self.spec.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.secretName) || self.spec.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.caSecretName) || self.spec.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.encryption) || !has(self.spec.backup.storage.encryption.secretName) || self.spec.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.proxy) || !has(self.spec.backup.storage.proxy.secretName) || self.spec.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.persistentVolumeClaim) || !has(self.spec.backup.storage.persistentVolumeClaim.claimName) || self.spec.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            secretName, caSecretName and claimName are the name of an object in the
+            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
+            a namespace
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.secretName) || self.spec.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.caSecretName) || self.spec.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.secretName) || self.spec.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.caSecretName) || self.spec.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.secretName) || self.spec.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.caSecretName) || self.spec.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.encryption) || !has(self.spec.backup.storage.encryption.secretName) || self.spec.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.proxy) || !has(self.spec.backup.storage.proxy.secretName) || self.spec.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.persistentVolumeClaim) || !has(self.spec.backup.storage.persistentVolumeClaim.claimName) || self.spec.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            the endpoint of a storage is a URL without a login, with a port up to 65535,
+            such as https://s3.example; put the access key into a Secret
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.endpoint) || self.spec.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.endpoint) || self.spec.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.endpoint) || self.spec.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            the endpoint of a storage is a URL without a login, with a port up to 65535,
+            such as https://s3.example; put the access key into a Secret
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.endpoint) || self.spec.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.endpoint) || self.spec.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.endpoint) || self.spec.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            bucket is only the name of the bucket, such as backups, without s3:// or a
+            slash; put a folder into storage.path
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.bucket) || self.spec.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.bucket) || self.spec.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            bucket is only the name of the bucket, such as backups, without s3:// or a
+            slash; put a folder into storage.path
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.bucket) || self.spec.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.bucket) || self.spec.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
+            put a host name into endpoint
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.region) || self.spec.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
+        - fieldPath: .spec.backup.storage
+          message: >-
+            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
+            put a host name into endpoint
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.region) || self.spec.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            secretName, caSecretName and claimName are the name of an object in the
+            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
+            a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.secretName) || self.spec.restore.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.caSecretName) || self.spec.restore.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.secretName) || self.spec.restore.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.caSecretName) || self.spec.restore.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.secretName) || self.spec.restore.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.caSecretName) || self.spec.restore.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.encryption) || !has(self.spec.restore.backup.storage.encryption.secretName) || self.spec.restore.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.proxy) || !has(self.spec.restore.backup.storage.proxy.secretName) || self.spec.restore.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.persistentVolumeClaim) || !has(self.spec.restore.backup.storage.persistentVolumeClaim.claimName) || self.spec.restore.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            secretName, caSecretName and claimName are the name of an object in the
+            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
+            a namespace
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.secretName) || self.spec.restore.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.caSecretName) || self.spec.restore.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.secretName) || self.spec.restore.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.caSecretName) || self.spec.restore.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.secretName) || self.spec.restore.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.caSecretName) || self.spec.restore.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.encryption) || !has(self.spec.restore.backup.storage.encryption.secretName) || self.spec.restore.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.proxy) || !has(self.spec.restore.backup.storage.proxy.secretName) || self.spec.restore.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.persistentVolumeClaim) || !has(self.spec.restore.backup.storage.persistentVolumeClaim.claimName) || self.spec.restore.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            the endpoint of a storage is a URL without a login, with a port up to 65535,
+            such as https://s3.example; put the access key into a Secret
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.endpoint) || self.spec.restore.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.endpoint) || self.spec.restore.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.endpoint) || self.spec.restore.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            the endpoint of a storage is a URL without a login, with a port up to 65535,
+            such as https://s3.example; put the access key into a Secret
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.endpoint) || self.spec.restore.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.endpoint) || self.spec.restore.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.endpoint) || self.spec.restore.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            bucket is only the name of the bucket, such as backups, without s3:// or a
+            slash; put a folder into storage.path
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.bucket) || self.spec.restore.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.bucket) || self.spec.restore.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            bucket is only the name of the bucket, such as backups, without s3:// or a
+            slash; put a folder into storage.path
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.bucket) || self.spec.restore.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.bucket) || self.spec.restore.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
+            put a host name into endpoint
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.region) || self.spec.restore.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
+        - fieldPath: .spec.restore.backup.storage
+          message: >-
+            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
+            put a host name into endpoint
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.region) || self.spec.restore.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
+        - fieldPath: .spec.backup.resources
+          message: "backup.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.resources) || has(self.status) || (!(has(self.spec.backup.resources.limits) && 'memory' in self.spec.backup.resources.limits && isQuantity(string(self.spec.backup.resources.limits['memory']))) || quantity(string(self.spec.backup.resources.limits['memory'])).compareTo(quantity('32Mi')) >= 0)"
+        - fieldPath: .spec.backup.resources
+          message: "backup.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.resources)) && self.spec.backup.resources == oldSelf.spec.backup.resources) || (!(has(self.spec.backup.resources.limits) && 'memory' in self.spec.backup.resources.limits && isQuantity(string(self.spec.backup.resources.limits['memory']))) || quantity(string(self.spec.backup.resources.limits['memory'])).compareTo(quantity('32Mi')) >= 0)"
+        - fieldPath: .spec.backup.resources
+          message: "backup.resources: a request must not be above its limit; lower the request or raise the limit"
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.resources) || has(self.status) || ((!has(self.spec.backup.resources.requests) || !has(self.spec.backup.resources.limits) || !('memory' in self.spec.backup.resources.requests) || !('memory' in self.spec.backup.resources.limits) || !isQuantity(string(self.spec.backup.resources.requests['memory'])) || !isQuantity(string(self.spec.backup.resources.limits['memory'])) || quantity(string(self.spec.backup.resources.requests['memory'])).compareTo(quantity(string(self.spec.backup.resources.limits['memory']))) <= 0) && (!has(self.spec.backup.resources.requests) || !has(self.spec.backup.resources.limits) || !('cpu' in self.spec.backup.resources.requests) || !('cpu' in self.spec.backup.resources.limits) || !isQuantity(string(self.spec.backup.resources.requests['cpu'])) || !isQuantity(string(self.spec.backup.resources.limits['cpu'])) || quantity(string(self.spec.backup.resources.requests['cpu'])).compareTo(quantity(string(self.spec.backup.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.backup.resources
+          message: "backup.resources: a request must not be above its limit; lower the request or raise the limit"
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.resources)) && self.spec.backup.resources == oldSelf.spec.backup.resources) || ((!has(self.spec.backup.resources.requests) || !has(self.spec.backup.resources.limits) || !('memory' in self.spec.backup.resources.requests) || !('memory' in self.spec.backup.resources.limits) || !isQuantity(string(self.spec.backup.resources.requests['memory'])) || !isQuantity(string(self.spec.backup.resources.limits['memory'])) || quantity(string(self.spec.backup.resources.requests['memory'])).compareTo(quantity(string(self.spec.backup.resources.limits['memory']))) <= 0) && (!has(self.spec.backup.resources.requests) || !has(self.spec.backup.resources.limits) || !('cpu' in self.spec.backup.resources.requests) || !('cpu' in self.spec.backup.resources.limits) || !isQuantity(string(self.spec.backup.resources.requests['cpu'])) || !isQuantity(string(self.spec.backup.resources.limits['cpu'])) || quantity(string(self.spec.backup.resources.requests['cpu'])).compareTo(quantity(string(self.spec.backup.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.restore.resources
+          message: "restore.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.resources) || has(self.status) || (!(has(self.spec.restore.resources.limits) && 'memory' in self.spec.restore.resources.limits && isQuantity(string(self.spec.restore.resources.limits['memory']))) || quantity(string(self.spec.restore.resources.limits['memory'])).compareTo(quantity('32Mi')) >= 0)"
+        - fieldPath: .spec.restore.resources
+          message: "restore.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.resources)) && self.spec.restore.resources == oldSelf.spec.restore.resources) || (!(has(self.spec.restore.resources.limits) && 'memory' in self.spec.restore.resources.limits && isQuantity(string(self.spec.restore.resources.limits['memory']))) || quantity(string(self.spec.restore.resources.limits['memory'])).compareTo(quantity('32Mi')) >= 0)"
+        - fieldPath: .spec.restore.resources
+          message: "restore.resources: a request must not be above its limit; lower the request or raise the limit"
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.resources) || has(self.status) || ((!has(self.spec.restore.resources.requests) || !has(self.spec.restore.resources.limits) || !('memory' in self.spec.restore.resources.requests) || !('memory' in self.spec.restore.resources.limits) || !isQuantity(string(self.spec.restore.resources.requests['memory'])) || !isQuantity(string(self.spec.restore.resources.limits['memory'])) || quantity(string(self.spec.restore.resources.requests['memory'])).compareTo(quantity(string(self.spec.restore.resources.limits['memory']))) <= 0) && (!has(self.spec.restore.resources.requests) || !has(self.spec.restore.resources.limits) || !('cpu' in self.spec.restore.resources.requests) || !('cpu' in self.spec.restore.resources.limits) || !isQuantity(string(self.spec.restore.resources.requests['cpu'])) || !isQuantity(string(self.spec.restore.resources.limits['cpu'])) || quantity(string(self.spec.restore.resources.requests['cpu'])).compareTo(quantity(string(self.spec.restore.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.restore.resources
+          message: "restore.resources: a request must not be above its limit; lower the request or raise the limit"
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.resources)) && self.spec.restore.resources == oldSelf.spec.restore.resources) || ((!has(self.spec.restore.resources.requests) || !has(self.spec.restore.resources.limits) || !('memory' in self.spec.restore.resources.requests) || !('memory' in self.spec.restore.resources.limits) || !isQuantity(string(self.spec.restore.resources.requests['memory'])) || !isQuantity(string(self.spec.restore.resources.limits['memory'])) || quantity(string(self.spec.restore.resources.requests['memory'])).compareTo(quantity(string(self.spec.restore.resources.limits['memory']))) <= 0) && (!has(self.spec.restore.resources.requests) || !has(self.spec.restore.resources.limits) || !('cpu' in self.spec.restore.resources.requests) || !('cpu' in self.spec.restore.resources.limits) || !isQuantity(string(self.spec.restore.resources.requests['cpu'])) || !isQuantity(string(self.spec.restore.resources.limits['cpu'])) || quantity(string(self.spec.restore.resources.requests['cpu'])).compareTo(quantity(string(self.spec.restore.resources.limits['cpu']))) <= 0))"
+        - fieldPath: .spec.backup.schedule
+          message: >-
+            backup.schedule has five fields in UTC (minute, hour, day, month, weekday),
+            such as "0 */6 * * *", or is like @hourly, @daily, @weekly or "@every 90m"
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || has(self.status) || (self.spec.backup.schedule.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every \\\\S+|\\\\s*\\\\S+(\\\\s+\\\\S+){4}\\\\s*)$'))"
+        - fieldPath: .spec.backup.schedule
+          message: >-
+            backup.schedule has five fields in UTC (minute, hour, day, month, weekday),
+            such as "0 */6 * * *", or is like @hourly, @daily, @weekly or "@every 90m"
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.schedule)) && self.spec.backup.schedule == oldSelf.spec.backup.schedule) || (self.spec.backup.schedule.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every \\\\S+|\\\\s*\\\\S+(\\\\s+\\\\S+){4}\\\\s*)$'))"
+        - fieldPath: .spec.backup.schedule
+          message: >-
+            backup.schedule names a time that never comes; write minutes 0-59, hours 0-23,
+            a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or
+            an interval in h, m and s
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || has(self.status) || (self.spec.backup.schedule.matches('(?i)^(@.*|([^a-z]|l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)*)$') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){0}(\\\\S*[,-])?0*([6-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){1}(\\\\S*[,-])?0*(2[4-9]|[3-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){2}(\\\\S*[,-])?0*(0|3[2-9]|[4-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){3}(\\\\S*[,-])?0*(0|1[3-9]|[2-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){4}(\\\\S*[,-])?0*([89]|[1-9][0-9]+)([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)/0+([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+)?[^@\\\\s]*[a-z]') && !self.spec.backup.schedule.matches('(?i)^\\\\s*(\\\\S+\\\\s+){2}(3[01]([,-]3[01])?\\\\s+(0?2|feb)|31\\\\s+(0?[469]|11|apr|jun|sep|nov))\\\\s+[*?]\\\\s*$') && !self.spec.backup.schedule.matches('(?i)^@every ([^0-9]*|[0-9.]+|.*[0-9][dwy].*)$'))"
+        - fieldPath: .spec.backup.schedule
+          message: >-
+            backup.schedule names a time that never comes; write minutes 0-59, hours 0-23,
+            a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or
+            an interval in h, m and s
+          rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.schedule)) && self.spec.backup.schedule == oldSelf.spec.backup.schedule) || (self.spec.backup.schedule.matches('(?i)^(@.*|([^a-z]|l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)*)$') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){0}(\\\\S*[,-])?0*([6-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){1}(\\\\S*[,-])?0*(2[4-9]|[3-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){2}(\\\\S*[,-])?0*(0|3[2-9]|[4-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){3}(\\\\S*[,-])?0*(0|1[3-9]|[2-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){4}(\\\\S*[,-])?0*([89]|[1-9][0-9]+)([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)/0+([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+)?[^@\\\\s]*[a-z]') && !self.spec.backup.schedule.matches('(?i)^\\\\s*(\\\\S+\\\\s+){2}(3[01]([,-]3[01])?\\\\s+(0?2|feb)|31\\\\s+(0?[469]|11|apr|jun|sep|nov))\\\\s+[*?]\\\\s*$') && !self.spec.backup.schedule.matches('(?i)^@every ([^0-9]*|[0-9.]+|.*[0-9][dwy].*)$'))"
+        - fieldPath: .spec.restore.server.address
+          message: >-
+            restore.server.address is one HOST:PORT without a scheme or a login, with a
+            port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.address) || has(self.status) || (self.spec.restore.server.address.matches('^([-A-Za-z0-9_.]+|[\\\\[]?[0-9A-Fa-f:.]+[\\\\]]?):0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$'))"
+        - fieldPath: .spec.restore.server.address
+          message: >-
+            restore.server.address is one HOST:PORT without a scheme or a login, with a
+            port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret
+          rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.address) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.server) || !has(oldSelf.spec.restore.server.address)) && self.spec.restore.server.address == oldSelf.spec.restore.server.address) || (self.spec.restore.server.address.matches('^([-A-Za-z0-9_.]+|[\\\\[]?[0-9A-Fa-f:.]+[\\\\]]?):0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$'))"
+        - fieldPath: .spec.networking.external.domain
+          message: >-
+            networking.external.domain is a DNS domain and no IP address, in lower case,
+            without * and without a dot at its end, such as valkey.example.com
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.domain) || has(self.status) || (self.spec.networking.external.domain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.external.domain.matches('(^|[.])[0-9]+$'))"
+        - fieldPath: .spec.networking.external.domain
+          message: >-
+            networking.external.domain is a DNS domain and no IP address, in lower case,
+            without * and without a dot at its end, such as valkey.example.com
+          rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.domain) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.external) || !has(oldSelf.spec.networking.external.domain)) && self.spec.networking.external.domain == oldSelf.spec.networking.external.domain) || (self.spec.networking.external.domain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.external.domain.matches('(^|[.])[0-9]+$'))"
     served: true
     storage: true
     subresources:

@@ -123,7 +123,7 @@ fn mark_as_unseen(schema: &mut JSONSchemaProps) {
 }
 
 fn place_rules(schema: &mut JSONSchemaProps) {
-    for placed in validation::all() {
+    for placed in validation::rules_of_crd() {
         if let Some(place) = schema_at(schema, placed.path) {
             place.x_kubernetes_validations.get_or_insert_default().push(placed.rule);
         }
@@ -154,7 +154,7 @@ mod tests {
     fn every_rule_found_its_place() {
         let crd = crd();
         let placed = serde_json::to_string(&crd).unwrap().matches("\"rule\":").count();
-        assert_eq!(placed, validation::all().len());
+        assert_eq!(placed, validation::rules_of_crd().len());
     }
 
     #[test]

@@ -40,7 +40,12 @@ pub(crate) fn refusals(object: &Value) -> Vec<String> {
 }
 
 fn refusals_of_change(stored: Option<&Value>, object: &Value) -> Vec<String> {
-    match Validator::new().validate_with_defaults(&judged(), object, stored) {
+    let mut schema = judged();
+    if stored.is_none() {
+        // The API server drops the status of a new object before it checks the rules.
+        schema["properties"]["status"].as_object_mut().unwrap().remove("default");
+    }
+    match Validator::new().validate_with_defaults(&schema, object, stored) {
         Ok(()) => Vec::new(),
         Err(errors) => errors.into_vec().into_iter().map(|e| e.message).collect(),
     }
@@ -79,6 +84,23 @@ fn every_rule_has_an_accepted_and_a_refused_example() {
         assert!(said[0].contains(sentence), "{id}: {said:?} does not say {sentence:?}");
     }
     assert!(rules.is_empty(), "rules without examples: {rules:?}");
+}
+
+#[test]
+fn a_stricter_rule_refuses_new_values_and_spares_a_stored_one() {
+    for id in api::validation::STRICTER_THAN_RELEASED {
+        let (_, examples) = documents(&root().join(format!("core/tests/golden/admission/{id}.yaml")));
+        let wrong = &examples[1];
+        assert_eq!(refusals(wrong).len(), 1, "{id} in a new cluster");
+
+        let mut plain = wrong.clone();
+        plain["spec"] = json!({ "shards": 1 });
+        assert_eq!(refusals_of_change(Some(&plain), wrong).len(), 1, "{id} in an added field");
+
+        let mut scaled = wrong.clone();
+        scaled["spec"]["shards"] = json!(9);
+        assert_eq!(refusals_of_change(Some(wrong), &scaled), Vec::<String>::new(), "{id} in a stored field");
+    }
 }
 
 #[test]

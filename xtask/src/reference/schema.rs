@@ -1,10 +1,13 @@
 //! The schema of the CRD as a tree of fields, with their types and limits in words.
 
+use std::sync::LazyLock;
+
 use anyhow::{Context as _, Result};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinitionVersion, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use serde_json::Value;
+use valkey_cluster_core::api::validation::{self, Placed};
 use valkey_cluster_core::api::{self, unsupported_fields};
 
 use super::page::{code, enumeration};
@@ -112,7 +115,9 @@ impl Field {
 
     /// Returns the messages of the validation rules, without those that refuse a single field.
     pub(super) fn rule_messages(&self) -> Vec<&str> {
-        let rules = self.schema.x_kubernetes_validations.iter().flatten();
+        static RULES: LazyLock<Vec<Placed>> = LazyLock::new(validation::all);
+        let rules =
+            RULES.iter().filter(|placed| placed.path.join(".") == self.path).map(|placed| &placed.rule);
         rules.filter(|rule| rule.field_path.is_none()).filter_map(|rule| rule.message.as_deref()).collect()
     }
 

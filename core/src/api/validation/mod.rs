@@ -6,12 +6,14 @@
 mod names;
 mod rule;
 mod schedule;
+mod stored_values;
 mod transfers;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 pub use self::rule::{MIN_MEMORY, Placed};
-use self::rule::{SPEC, memory_expressions, request_within_limit, rule_at};
+use self::rule::{ROOT, SPEC, memory_expressions, request_within_limit, rule_at};
+pub use self::stored_values::STRICTER_THAN_RELEASED;
 use super::config_keys::{MANAGED, ManagedClass};
 use super::{MAX_NAME, external, failover, modules, pod_template, unsupported_fields, users};
 
@@ -19,7 +21,7 @@ use super::{MAX_NAME, external, failover, modules, pod_template, unsupported_fie
 /// With more, the shards of a lost worker do not serve for minutes.
 pub const NODE_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 500..=60_000;
 
-/// Returns every rule, in the order in which the API server reports them.
+/// Returns every rule, at the field that it is about.
 pub fn all() -> Vec<Placed> {
     let mut rules = vec![name_is_a_label(), name_is_short()];
     rules.extend(unsupported_fields::FIELDS.iter().map(|f| Placed {
@@ -51,7 +53,11 @@ pub fn all() -> Vec<Placed> {
     rules
 }
 
-const ROOT: &[&str] = &[];
+/// Returns the rules in the form and at the places that they have in the CRD.
+pub(super) fn rules_of_crd() -> Vec<Placed> {
+    all().into_iter().flat_map(stored_values::sparing_stored_values).collect()
+}
+
 const IMAGE: &[&str] = &["spec", "image"];
 const MAX_DISRUPTED: &[&str] = &["spec", "maxDisruptedShards"];
 const CLUSTER_DOMAIN: &[&str] = &["spec", "networking", "clusterDomain"];

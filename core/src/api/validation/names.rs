@@ -1,32 +1,36 @@
 //! The rules for names and networks that Kubernetes would refuse later, in a Pod or a Service.
 
-use super::rule::{OBJECT_NAME, Placed, SPEC, absent_or_matches, rule_at};
+use super::rule::{OBJECT_NAME, Placed, absent_or_matches, rule_at};
 
-/// The fields of the spec that name an object, besides those of storages and in lists.
-const NAMES: [&str; 7] = [
-    "serviceAccountName",
-    "scheduling.priorityClassName",
-    "networking.tls.certificates.server.secretName",
-    "backup.serviceAccountName",
-    "restore.serviceAccountName",
-    "restore.server.secretName",
-    "restore.server.tls.caSecretName",
+/// The fields of the spec that name an object, besides those of storages and in lists: id and path.
+const NAMES: [(&str, &[&str]); 7] = [
+    ("member-account-name", &["spec", "serviceAccountName"]),
+    ("priority-class-name", &["spec", "scheduling", "priorityClassName"]),
+    ("tls-secret-name", &["spec", "networking", "tls", "certificates", "server", "secretName"]),
+    ("backup-account-name", &["spec", "backup", "serviceAccountName"]),
+    ("restore-account-name", &["spec", "restore", "serviceAccountName"]),
+    ("source-secret-name", &["spec", "restore", "server", "secretName"]),
+    ("source-ca-name", &["spec", "restore", "server", "tls", "caSecretName"]),
 ];
 
 const NAME_ADVICE: &str =
     "is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace";
 
-pub(super) fn all() -> [Placed; 6] {
-    let names = NAMES.map(|field| absent_or_matches(&format!("self.{field}"), OBJECT_NAME));
+pub(super) fn all() -> Vec<Placed> {
+    let mut rules = Vec::new();
+    for (id, path) in NAMES {
+        let sentence = format!("{} {NAME_ADVICE}", path.last().unwrap_or(&id));
+        rules.push(rule_at(id, path, &format!("self.matches('^({OBJECT_NAME})?$')"), &sentence));
+    }
+    rules.extend(names_in_lists());
+    rules.extend([source_ranges(), egress_ports()]);
+    rules
+}
+
+fn names_in_lists() -> [Placed; 3] {
     let in_each =
         |field: &str| format!("self.all(i, {})", absent_or_matches(&format!("i.{field}"), OBJECT_NAME));
     [
-        rule_at(
-            "object-names",
-            SPEC,
-            &names.join(" && "),
-            &format!("each secretName, caSecretName, serviceAccountName and priorityClassName {NAME_ADVICE}"),
-        ),
         rule_at(
             "pull-secret-names",
             &["spec", "imagePullSecrets"],
@@ -45,8 +49,6 @@ pub(super) fn all() -> [Placed; 6] {
             &in_each("password.secret.name"),
             &format!("acl.users: password.secret.name {NAME_ADVICE}"),
         ),
-        source_ranges(),
-        egress_ports(),
     ]
 }
 

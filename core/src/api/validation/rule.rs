@@ -7,6 +7,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::Validati
 /// an idle process.
 pub const MIN_MEMORY: &str = "32Mi";
 
+pub(super) const ROOT: &[&str] = &[];
 pub(super) const SPEC: &[&str] = &["spec"];
 
 /// Regular expression for the name of a Secret, a claim or a `ServiceAccount`.
@@ -44,12 +45,17 @@ pub(super) fn memory_expressions(field: &str) -> (String, String) {
     )
 }
 
-/// Returns the condition that the text at this path is absent, empty, or matches as a whole. The path
-/// begins with a variable, such as `self.s3.bucket`.
-pub(super) fn absent_or_matches(path: &str, pattern: &str) -> String {
+/// Returns the condition that a field or one of its parents is absent. The path begins with a variable,
+/// such as `self.s3.bucket`.
+pub(super) fn is_absent(path: &str) -> String {
     let ends = path.match_indices('.').map(|(at, _)| at).skip(1).chain([path.len()]);
     let absent: Vec<String> = ends.filter_map(|end| Some(format!("!has({})", path.get(..end)?))).collect();
-    format!("({} || {path}.matches('^({pattern})?$'))", absent.join(" || "))
+    absent.join(" || ")
+}
+
+/// Returns the condition that the text at this path is absent, empty, or matches as a whole.
+pub(super) fn absent_or_matches(path: &str, pattern: &str) -> String {
+    format!("({} || {path}.matches('^({pattern})?$'))", is_absent(path))
 }
 
 /// Returns the condition that the request for this resource is not above its limit.
