@@ -6,6 +6,7 @@
 use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPeer};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::external::{ExternalSpec, PerNodeServicesSpec};
 use super::schema;
@@ -240,7 +241,18 @@ pub struct CertificateRef {
 }
 
 fn peers_schema(_: &mut SchemaGenerator) -> Schema {
-    schema::atomic_list(32, &schema::open_object("One peer, as in a NetworkPolicy."))
+    schema::atomic_list(32, &peer_schema())
+}
+
+/// Declares only the field that a validation rule reads.
+fn peer_schema() -> Schema {
+    let cidr =
+        json!({ "type": "string", "maxLength": 64, "description": "The network, such as `192.0.2.0/24`." });
+    let mut block = schema::open_object("A range of IP addresses.");
+    block.insert("properties".to_owned(), json!({ "cidr": cidr }));
+    let mut peer = schema::open_object("One peer, as in a NetworkPolicy.");
+    peer.insert("properties".to_owned(), json!({ "ipBlock": block }));
+    peer
 }
 
 /// Returns the schema of rules for egress. Both fields of a rule are required: a missing one means
@@ -264,7 +276,7 @@ fn egress_rules_schema(_: &mut SchemaGenerator) -> Schema {
     let rule = json_schema!({
         "type": "object", "description": "One rule, as in a NetworkPolicy.", "required": ["ports", "to"],
         "properties": {
-            "to": list("The destinations.", schema::open_object("One peer, as in a NetworkPolicy.")),
+            "to": list("The destinations.", peer_schema()),
             "ports": list("The ports of these destinations.", port)
         }
     });

@@ -216,7 +216,8 @@ pub struct ValkeyClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_metadata: Option<MetadataSpec>,
 
-    /// More labels and annotations for the Service. A change is applied live.
+    /// More labels and annotations for the Service `valkey-NAME`, and for no other. A change is applied
+    /// live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_metadata: Option<MetadataSpec>,
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use testkit::every_field::{egress_specs, fields_without_example, leaves, permitted_specs};
+use testkit::every_field::{fields_without_example, leaves, open_network_specs, permitted_specs};
 use valkey_cluster_core::resources::PodIds;
 use valkey_cluster_core::resources::needs::Needs;
 
@@ -37,7 +37,7 @@ fn every_field_has_a_valid_example() {
     let mut missing = fields_without_example();
     missing.retain(|field| !NEVER_VALID.contains(&field.as_str()));
     assert!(missing.is_empty(), "add these to testkit::every_field: {missing:?}");
-    for spec in permitted_specs().into_iter().chain(egress_specs()) {
+    for spec in permitted_specs().into_iter().chain(open_network_specs()) {
         let object = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
             "metadata": { "name": "c" }, "spec": spec });
         assert_eq!(refusals(&object), Vec::<String>::new(), "{spec}");

@@ -24,12 +24,16 @@ pub fn permitted_specs() -> Vec<Value> {
     all
 }
 
-/// Returns the specs with the rules for egress, which a shared cluster refuses.
-pub fn egress_specs() -> [Value; 2] {
-    let port = json!({ "port": 1, "endPort": 65535, "protocol": "TCP" });
-    let rules = json!([{ "to": [{ "ipBlock": { "cidr": "0.0.0.0/0" } }], "ports": [port] }]);
-    ["members", "transfers"]
-        .map(|list| json!({ "shards": 1, "networking": { "egress": { "enabled": true, list: rules } } }))
+/// Returns the specs that open the network, which a shared cluster refuses.
+pub fn open_network_specs() -> [Value; 3] {
+    let everywhere = json!([{ "ipBlock": { "cidr": "0.0.0.0/0" } }]);
+    let rules = json!([{ "to": everywhere, "ports": [{ "port": 1, "endPort": 65535, "protocol": "TCP" }] }]);
+    let all = [
+        json!({ "egress": { "enabled": true, "members": rules } }),
+        json!({ "egress": { "enabled": true, "transfers": rules } }),
+        json!({ "allowedClients": everywhere }),
+    ];
+    all.map(|networking| json!({ "shards": 1, "networking": networking }))
 }
 
 fn resources() -> Value {
@@ -200,7 +204,7 @@ pub fn leaves(value: &Value) -> Vec<(String, &Value)> {
 pub fn fields_without_example() -> BTreeSet<String> {
     let crd = serde_json::to_value(api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
-    let specs: Vec<Value> = permitted_specs().into_iter().chain(egress_specs()).collect();
+    let specs: Vec<Value> = permitted_specs().into_iter().chain(open_network_specs()).collect();
     let mut missing = BTreeSet::new();
     collect_missing("spec", schema, &specs.iter().collect::<Vec<_>>(), &mut missing);
     for field in api::unsupported_fields::FIELDS {

@@ -4,6 +4,7 @@
 //! operator.
 
 mod names;
+mod networks;
 mod rule;
 mod schedule;
 mod stored_values;
@@ -29,7 +30,8 @@ pub fn all() -> Vec<Placed> {
         path: f.within,
         rule: f.rule(),
     }));
-    rules.extend([image_reference(), max_disrupted(), cluster_domain()]);
+    rules.extend([image_reference("image", IMAGE), image_reference("exporter-image", EXPORTER_IMAGE)]);
+    rules.extend([max_disrupted(), cluster_domain()]);
     rules.extend([pinning_excludes_spread(), pinned_zones_once(), pinning_excludes_zone_selector()]);
     rules.extend(metadata_rules());
     rules.extend([
@@ -48,6 +50,7 @@ pub fn all() -> Vec<Placed> {
     rules.extend(AMOUNTS.iter().map(|(id, path)| quantities_rule(id, path)));
     rules.extend([least_memory(), requests_within_limits(), cpu_within_limit(), exporter_resources()]);
     rules.extend(names::all());
+    rules.extend(networks::all());
     rules.extend(transfers::all());
     rules.extend(external_rules());
     rules
@@ -59,6 +62,7 @@ pub(super) fn rules_of_crd() -> Vec<Placed> {
 }
 
 const IMAGE: &[&str] = &["spec", "image"];
+const EXPORTER_IMAGE: &[&str] = &["spec", "exporter", "image"];
 const MAX_DISRUPTED: &[&str] = &["spec", "maxDisruptedShards"];
 const CLUSTER_DOMAIN: &[&str] = &["spec", "networking", "clusterDomain"];
 const SCHEDULING: &[&str] = &["spec", "scheduling"];
@@ -91,12 +95,12 @@ fn name_is_short() -> Placed {
     )
 }
 
-fn image_reference() -> Placed {
+fn image_reference(id: &str, path: &'static [&'static str]) -> Placed {
     rule_at(
-        "image",
-        IMAGE,
-        r"self.matches('^[^\\s]+$') && !self.contains('://')",
-        "image must be one image reference without spaces and without https://, such as docker.io/valkey/valkey:9.1",
+        id,
+        path,
+        r"!self.matches('\\s|://|[:/@]$|/[^:@]*[A-Z]')",
+        "image must be one image reference without spaces and without https://, with its repository in lower case, such as docker.io/valkey/valkey:9.1",
     )
 }
 
@@ -199,17 +203,8 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
             message_expression: Some(format!("self.filter(k, {ours})[0] + \" {says_why}\"")),
             ..Default::default()
         };
-        [Placed { id: format!("{id}-reserved"), path, rule: reserved }, metadata_keys(id, path)]
+        [Placed { id: format!("{id}-reserved"), path, rule: reserved }, names::metadata_keys(id, path)]
     })
-}
-
-fn metadata_keys(id: &str, path: &'static [&'static str]) -> Placed {
-    rule_at(
-        &format!("{id}-names"),
-        path,
-        "self.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))",
-        "keys of labels and annotations are letters, digits, '-', '_' and '.', at most 63, after a prefix such as example.com/ if you like",
-    )
 }
 
 fn own_containers_fixed_fields() -> Placed {

@@ -1,4 +1,4 @@
-//! The rules for names and networks that Kubernetes would refuse later, in a Pod or a Service.
+//! The rules for names that Kubernetes would refuse later, in a Pod or a Service.
 
 use super::rule::{OBJECT_NAME, Placed, absent_or_matches, rule_at};
 
@@ -13,6 +13,10 @@ const NAMES: [(&str, &[&str]); 7] = [
     ("source-ca-name", &["spec", "restore", "server", "tls", "caSecretName"]),
 ];
 
+/// Regular expression for the key of a label or an annotation.
+const QUALIFIED_NAME: &str =
+    "([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?";
+
 const NAME_ADVICE: &str =
     "is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace";
 
@@ -23,7 +27,7 @@ pub(super) fn all() -> Vec<Placed> {
         rules.push(rule_at(id, path, &format!("self.matches('^({OBJECT_NAME})?$')"), &sentence));
     }
     rules.extend(names_in_lists());
-    rules.extend([source_ranges(), egress_ports()]);
+    rules.extend(qualified_names());
     rules
 }
 
@@ -52,29 +56,25 @@ fn names_in_lists() -> [Placed; 3] {
     ]
 }
 
-/// Kubernetes 1.29 has no function `isCIDR`.
-fn source_ranges() -> Placed {
-    let byte = "(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])";
-    let ipv4 = format!("({byte}[.]){{3}}{byte}/(3[0-2]|[12]?[0-9])");
-    let ipv6 = "[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9])";
-    rule_at(
-        "external-source-range-values",
-        &["spec", "networking", "external", "loadBalancerSourceRanges"],
-        &format!("self.all(r, r.matches('^({ipv4}|{ipv6})$'))"),
-        "networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6",
-    )
+fn qualified_names() -> [Placed; 3] {
+    [
+        metadata_keys("node-selector", &["spec", "scheduling", "nodeSelector"]),
+        metadata_keys("external-annotations", &["spec", "networking", "external", "serviceAnnotations"]),
+        rule_at(
+            "external-class-name",
+            &["spec", "networking", "external", "loadBalancerClass"],
+            &format!("self.matches('^{QUALIFIED_NAME}$')"),
+            "networking.external.loadBalancerClass is a name such as example.com/internal; take it from the manual of your load balancer",
+        ),
+    ]
 }
 
-fn egress_ports() -> Placed {
-    let ascend = |list| {
-        format!(
-            "(!has(self.{list}) || self.{list}.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port)))"
-        )
-    };
+/// Returns the rule for the keys of a map of labels or annotations.
+pub(super) fn metadata_keys(id: &str, path: &'static [&'static str]) -> Placed {
     rule_at(
-        "egress-port-ranges",
-        &["spec", "networking", "egress"],
-        &["members", "transfers"].map(ascend).join(" && "),
-        "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them",
+        &format!("{id}-names"),
+        path,
+        &format!("self.all(k, k.matches('^{QUALIFIED_NAME}$'))"),
+        "keys of labels and annotations are letters, digits, '-', '_' and '.', at most 63, after a prefix such as example.com/ if you like",
     )
 }

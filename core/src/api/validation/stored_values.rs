@@ -9,7 +9,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::Validati
 use super::rule::{Placed, ROOT, is_absent};
 
 /// The rules that refuse a value which a released CRD has admitted.
-pub const STRICTER_THAN_RELEASED: [&str; 32] = [
+pub const STRICTER_THAN_RELEASED: [&str; 37] = [
     "acl-user-secret-names",
     "backup-account-name",
     "backup-bucket",
@@ -20,14 +20,19 @@ pub const STRICTER_THAN_RELEASED: [&str; 32] = [
     "backup-requests-within-limits",
     "backup-schedule",
     "backup-schedule-values",
+    "client-networks",
     "cluster-domain",
     "cpu-within-limit",
+    "egress-networks",
     "egress-port-ranges",
+    "exporter-image",
     "exporter-resources",
+    "external-annotations-names",
     "external-domain",
     "external-source-range-values",
     "image",
     "member-account-name",
+    "node-selector-names",
     "priority-class-name",
     "pull-secret-names",
     "restore-account-name",

@@ -1195,6 +1195,16 @@ versions:
                     The Pods of the cluster and of the operator may always connect. If the operator runs outside the Kubernetes cluster, list its `ipBlock` here.
                   items:
                     description: One peer, as in a NetworkPolicy.
+                    properties:
+                      ipBlock:
+                        description: A range of IP addresses.
+                        properties:
+                          cidr:
+                            description: The network, such as `192.0.2.0/24`.
+                            maxLength: 64
+                            type: string
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   maxItems: 32
@@ -1276,6 +1286,16 @@ versions:
                             description: The destinations.
                             items:
                               description: One peer, as in a NetworkPolicy.
+                              properties:
+                                ipBlock:
+                                  description: A range of IP addresses.
+                                  properties:
+                                    cidr:
+                                      description: The network, such as `192.0.2.0/24`.
+                                      maxLength: 64
+                                      type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             maxItems: 32
@@ -1331,6 +1351,16 @@ versions:
                             description: The destinations.
                             items:
                               description: One peer, as in a NetworkPolicy.
+                              properties:
+                                ipBlock:
+                                  description: A range of IP addresses.
+                                  properties:
+                                    cidr:
+                                      description: The network, such as `192.0.2.0/24`.
+                                      maxLength: 64
+                                      type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             maxItems: 32
@@ -1370,6 +1400,12 @@ versions:
                       minLength: 1
                       nullable: true
                       type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          networking.external.loadBalancerClass is a name such as example.com/internal;
+                          take it from the manual of your load balancer
+                        rule: >-
+                          self.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')
                     loadBalancerSourceRanges:
                       description: >-
                         The networks that may connect, such as `192.0.2.0/24`, for the mode
@@ -2952,7 +2988,9 @@ versions:
               nullable: true
               type: string
             serviceMetadata:
-              description: More labels and annotations for the Service. A change is applied live.
+              description: >-
+                More labels and annotations for the Service `valkey-NAME`, and for no other. A
+                change is applied live.
               nullable: true
               properties:
                 annotations:
@@ -4379,14 +4417,24 @@ versions:
         rule: self.metadata.name.size() <= 40
       - fieldPath: .spec.image
         message: >-
-          image must be one image reference without spaces and without https://, such as
-          docker.io/valkey/valkey:9.1
-        rule: "!has(self.spec) || !has(self.spec.image) || has(self.status) || (self.spec.image.matches('^[^\\\\s]+$') && !self.spec.image.contains('://'))"
+          image must be one image reference without spaces and without https://, with its
+          repository in lower case, such as docker.io/valkey/valkey:9.1
+        rule: "!has(self.spec) || !has(self.spec.image) || has(self.status) || (!self.spec.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
       - fieldPath: .spec.image
         message: >-
-          image must be one image reference without spaces and without https://, such as
-          docker.io/valkey/valkey:9.1
-        rule: "!has(self.spec) || !has(self.spec.image) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.image)) && self.spec.image == oldSelf.spec.image) || (self.spec.image.matches('^[^\\\\s]+$') && !self.spec.image.contains('://'))"
+          image must be one image reference without spaces and without https://, with its
+          repository in lower case, such as docker.io/valkey/valkey:9.1
+        rule: "!has(self.spec) || !has(self.spec.image) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.image)) && self.spec.image == oldSelf.spec.image) || (!self.spec.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
+      - fieldPath: .spec.exporter.image
+        message: >-
+          image must be one image reference without spaces and without https://, with its
+          repository in lower case, such as docker.io/valkey/valkey:9.1
+        rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.image) || has(self.status) || (!self.spec.exporter.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
+      - fieldPath: .spec.exporter.image
+        message: >-
+          image must be one image reference without spaces and without https://, with its
+          repository in lower case, such as docker.io/valkey/valkey:9.1
+        rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.image) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.exporter) || !has(oldSelf.spec.exporter.image)) && self.spec.exporter.image == oldSelf.spec.exporter.image) || (!self.spec.exporter.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
       - fieldPath: .spec.networking.clusterDomain
         message: >-
           networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower
@@ -4497,6 +4545,26 @@ versions:
       - fieldPath: .spec.acl.users
         message: "acl.users: password.secret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
         rule: "!has(self.spec) || !has(self.spec.acl) || !has(self.spec.acl.users) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.acl) || !has(oldSelf.spec.acl.users)) && self.spec.acl.users == oldSelf.spec.acl.users) || (self.spec.acl.users.all(i, (!has(i.password) || !has(i.password.secret) || !has(i.password.secret.name) || i.password.secret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
+      - fieldPath: .spec.scheduling.nodeSelector
+        message: >-
+          keys of labels and annotations are letters, digits, '-', '_' and '.', at most
+          63, after a prefix such as example.com/ if you like
+        rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.nodeSelector) || has(self.status) || (self.spec.scheduling.nodeSelector.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
+      - fieldPath: .spec.scheduling.nodeSelector
+        message: >-
+          keys of labels and annotations are letters, digits, '-', '_' and '.', at most
+          63, after a prefix such as example.com/ if you like
+        rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.nodeSelector) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.scheduling) || !has(oldSelf.spec.scheduling.nodeSelector)) && self.spec.scheduling.nodeSelector == oldSelf.spec.scheduling.nodeSelector) || (self.spec.scheduling.nodeSelector.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
+      - fieldPath: .spec.networking.external.serviceAnnotations
+        message: >-
+          keys of labels and annotations are letters, digits, '-', '_' and '.', at most
+          63, after a prefix such as example.com/ if you like
+        rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.serviceAnnotations) || has(self.status) || (self.spec.networking.external.serviceAnnotations.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
+      - fieldPath: .spec.networking.external.serviceAnnotations
+        message: >-
+          keys of labels and annotations are letters, digits, '-', '_' and '.', at most
+          63, after a prefix such as example.com/ if you like
+        rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.serviceAnnotations) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.external) || !has(oldSelf.spec.networking.external.serviceAnnotations)) && self.spec.networking.external.serviceAnnotations == oldSelf.spec.networking.external.serviceAnnotations) || (self.spec.networking.external.serviceAnnotations.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
       - fieldPath: .spec.networking.external.loadBalancerSourceRanges
         message: >-
           networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
@@ -4507,6 +4575,18 @@ versions:
           networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
           with a prefix length up to 32, or up to 128 for IPv6
         rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.loadBalancerSourceRanges) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.external) || !has(oldSelf.spec.networking.external.loadBalancerSourceRanges)) && self.spec.networking.external.loadBalancerSourceRanges == oldSelf.spec.networking.external.loadBalancerSourceRanges) || (self.spec.networking.external.loadBalancerSourceRanges.all(r, r.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$')))"
+      - fieldPath: .spec.networking.allowedClients
+        message: "networking.allowedClients: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+        rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.allowedClients) || has(self.status) || (self.spec.networking.allowedClients.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))"
+      - fieldPath: .spec.networking.allowedClients
+        message: "networking.allowedClients: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+        rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.allowedClients) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.allowedClients)) && self.spec.networking.allowedClients == oldSelf.spec.networking.allowedClients) || (self.spec.networking.allowedClients.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))"
+      - fieldPath: .spec.networking.egress
+        message: "networking.egress: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+        rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || has(self.status) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))))"
+      - fieldPath: .spec.networking.egress
+        message: "networking.egress: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+        rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.egress)) && self.spec.networking.egress == oldSelf.spec.networking.egress) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))))"
       - fieldPath: .spec.networking.egress
         message: "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them"
         rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || has(self.status) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))))"

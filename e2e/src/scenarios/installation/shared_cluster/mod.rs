@@ -14,7 +14,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config};
 use sandbox::{HelmVersion, Sandbox};
 use serde_json::{Value, json};
-use testkit::every_field::{egress_specs, permitted_specs};
+use testkit::every_field::{open_network_specs, permitted_specs};
 use valkey_cluster_operator::api::ValkeyCluster;
 
 use self::foreign_values::{places_reached, with_foreign_values};
@@ -109,8 +109,8 @@ async fn only_the_switch(author: &Author, elsewhere: &Author) -> Result<()> {
         json_patch::merge(&mut spec, &json!({ "shards": 1 }));
         elsewhere.is_refused(&spec, &words).await?;
     }
-    for spec in egress_specs() {
-        author.is_refused(&spec, "egressRules").await?;
+    for (spec, value) in open_network_specs().iter().zip(["egressRules", "egressRules", "foreignClients"]) {
+        author.is_refused(spec, value).await?;
     }
     Ok(())
 }

@@ -1,0 +1,54 @@
+//! The rules for networks and ports that Kubernetes would refuse later, in a Service or a `NetworkPolicy`.
+
+use super::rule::{Placed, rule_at};
+
+const EGRESS: &[&str] = &["spec", "networking", "egress"];
+const NETWORK_ADVICE: &str = "such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6";
+
+pub(super) fn all() -> [Placed; 4] {
+    [
+        rule_at(
+            "external-source-range-values",
+            &["spec", "networking", "external", "loadBalancerSourceRanges"],
+            &format!("self.all(r, {})", is_network("r")),
+            &format!("networking.external.loadBalancerSourceRanges are networks {NETWORK_ADVICE}"),
+        ),
+        rule_at(
+            "client-networks",
+            &["spec", "networking", "allowedClients"],
+            &have_networks("self"),
+            &format!("networking.allowedClients: the cidr of an ipBlock is a network {NETWORK_ADVICE}"),
+        ),
+        rule_at(
+            "egress-networks",
+            EGRESS,
+            &in_each_egress_rule(&have_networks("r.to")),
+            &format!("networking.egress: the cidr of an ipBlock is a network {NETWORK_ADVICE}"),
+        ),
+        rule_at(
+            "egress-port-ranges",
+            EGRESS,
+            &in_each_egress_rule("r.ports.all(p, !has(p.endPort) || p.endPort >= p.port)"),
+            "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them",
+        ),
+    ]
+}
+
+/// Kubernetes 1.29 has no function `isCIDR`.
+fn is_network(text: &str) -> String {
+    let byte = "(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])";
+    let ipv4 = format!("({byte}[.]){{3}}{byte}/(3[0-2]|[12]?[0-9])");
+    let ipv6 = "[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9])";
+    format!("{text}.matches('^({ipv4}|{ipv6})$')")
+}
+
+fn have_networks(peers: &str) -> String {
+    format!("{peers}.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && {}))", is_network("p.ipBlock.cidr"))
+}
+
+/// The condition refers to the rule as `r`.
+fn in_each_egress_rule(condition: &str) -> String {
+    ["members", "transfers"]
+        .map(|list| format!("(!has(self.{list}) || self.{list}.all(r, {condition}))"))
+        .join(" && ")
+}
