@@ -1,11 +1,19 @@
-//! Mistakes that the spec alone shows, and that keep clients or backups from working while the
+//! Mistakes in the spec that keep clients or backups from working while the
 //! cluster is Ready. `status`, `check` and `plan` all show them. Pure.
 
+use std::net::IpAddr;
+
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use kube::ResourceExt as _;
 use valkey_cluster_core::model::Desired;
-use valkey_cluster_core::model::acl::Passwords;
+use valkey_cluster_core::model::acl::{Passwords, User};
 use valkey_cluster_core::model::certificates::CertificateLogin;
 use valkey_cluster_core::model::external::ExternalMode;
+
+use crate::network_policies::contains;
+
+const ADMIT_WORKERS: &str = "add an ipBlock with the addresses of the workers to spec.networking.allowedClients, or to another NetworkPolicy";
 
 /// A mistake, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +37,8 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
         clients.and_then(|clients| outside_is_not_admitted(desired, clients)),
         step_is_too_large(desired),
     ];
-    all.into_iter().flatten().collect()
+    let of_users = desired.users.iter().map(|(name, user)| user_is_useless(name, user));
+    all.into_iter().chain(of_users).flatten().collect()
 }
 
 /// Returns what a list of `clients` leaves open: the spec does not say which Pods the gateway has.
@@ -37,11 +46,6 @@ pub fn unchecked_gateway(desired: &Desired, clients: Option<&[NetworkPolicyPeer]
     let has_gateway = matches!(desired.access.external.as_ref()?.mode, ExternalMode::Sni(_));
     (has_gateway && clients.is_some())
         .then(|| "whether allowedClients admits the Pods of the gateway, as outside clients need".to_owned())
-}
-
-/// Returns the peers that the spec admits; `None` if it names none.
-pub fn clients_of_spec(desired: &Desired) -> Option<&[NetworkPolicyPeer]> {
-    Some(desired.allowed_clients.as_slice()).filter(|clients| !clients.is_empty())
 }
 
 fn nobody_can_log_in(desired: &Desired) -> Option<Advice> {
@@ -58,6 +62,34 @@ fn nobody_can_log_in(desired: &Desired) -> Option<Advice> {
     ))
 }
 
+/// A listed user has no permission by default, not even `default`. One for monitoring needs no keys.
+fn user_is_useless(name: &str, user: &User) -> Option<Advice> {
+    if user.passwords == Passwords::None {
+        return None;
+    }
+    if !has_rule(user, &["+", "allcommands"]) {
+        return Some(Advice::new(
+            format!("the user {name} may run no command"),
+            "give it commands.allow and keys.readWrite in spec.users",
+        ));
+    }
+    let is_for_data =
+        has_rule(user, &["allcommands", "+@all", "+@read", "+@write", "+@string", "+get", "+set"]);
+    if is_for_data && !has_rule(user, &["~", "%", "allkeys", "&", "allchannels"]) {
+        return Some(Advice::new(
+            format!("the user {name} may access no key, so its reads and writes fail with NOPERM"),
+            "give it keys.readWrite or keys.readOnly in spec.users",
+        ));
+    }
+    None
+}
+
+/// Whether a rule of the user, or of one of its selectors, begins in one of these ways.
+fn has_rule(user: &User, beginnings: &[&str]) -> bool {
+    let mut rules = user.rules.iter().map(|rule| rule.trim_start_matches('(').to_ascii_lowercase());
+    rules.any(|rule| beginnings.iter().any(|beginning| rule.starts_with(beginning)))
+}
+
 fn outside_is_not_admitted(desired: &Desired, clients: &[NetworkPolicyPeer]) -> Option<Advice> {
     let mode = desired.access.external.as_ref()?.mode;
     if matches!(mode, ExternalMode::Sni(_)) || clients.iter().any(|peer| peer.ip_block.is_some()) {
@@ -65,8 +97,36 @@ fn outside_is_not_admitted(desired: &Desired, clients: &[NetworkPolicyPeer]) -> 
     }
     Some(Advice::new(
         "allowedClients admits only Pods, so a network that enforces NetworkPolicies drops the clients outside Kubernetes",
-        "add an ipBlock with the addresses of the workers to spec.networking.allowedClients, or to another NetworkPolicy",
+        ADMIT_WORKERS,
     ))
+}
+
+/// Compares the IP blocks among the `clients` with the workers. kube-proxy replaces the address of a client
+/// at a node port with that of the worker.
+pub fn workers_are_not_admitted(
+    desired: &Desired,
+    clients: &[NetworkPolicyPeer],
+    workers: &[Node],
+) -> Option<Advice> {
+    let blocks: Vec<_> = clients.iter().filter_map(|peer| peer.ip_block.as_ref()).collect();
+    if blocks.is_empty() || matches!(desired.access.external.as_ref()?.mode, ExternalMode::Sni(_)) {
+        return None;
+    }
+    for worker in workers {
+        let listed = worker.status.iter().flat_map(|status| status.addresses.iter().flatten());
+        let own: Vec<IpAddr> =
+            listed.filter(|a| a.type_ == "InternalIP").filter_map(|a| a.address.parse().ok()).collect();
+        let Some(first) = own.first() else { continue };
+        if !own.iter().any(|ip| blocks.iter().any(|block| contains(block, *ip))) {
+            let problem = format!(
+                "no ipBlock in allowedClients contains {first} of the worker {}, and clients outside Kubernetes usually \
+                 arrive with the address of a worker, not with their own",
+                worker.name_any()
+            );
+            return Some(Advice::new(problem, ADMIT_WORKERS));
+        }
+    }
+    None
 }
 
 /// A schedule such as `*/90 * * * *` is valid, but means every hour.

@@ -6,12 +6,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::ResourceExt as _;
 use serde_json::Value;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::external::ServiceTarget;
 use valkey_cluster_core::model::{ClientAuth, Desired, Slots};
 use valkey_cluster_core::resources::labels;
-use valkey_cluster_core::resources::node_services::service_name;
+use valkey_cluster_core::resources::node_services::{recorded_route, service_name};
 use valkey_cluster_core::resources::valkey_conf::{CLIENT_PORT, SOCKET};
 
 use crate::in_pod::{NoReply, Nodes, Printed};
@@ -73,42 +75,67 @@ pub enum Reach {
     NotTried(String),
 }
 
-/// Returns what a client meets; `None` if the status names no primary.
+/// Returns what a client meets; `None` if no member runs that the status names. `pods` and `services`
+/// are those of the cluster.
 pub async fn follow_client_path(
     nodes: &Nodes,
-    desired: &Desired,
-    status: &ValkeyClusterStatus,
+    (desired, status): (&Desired, &ValkeyClusterStatus),
+    (pods, services): (&[Pod], &[Service]),
     users: &[AppUser],
 ) -> Option<ClientPath> {
-    // A replica redirects also if there is only one shard.
-    let shard = status.topology.iter().find(|shard| shard.primary.is_some())?;
-    let replica = shard.replicas.iter().find(|replica| replica.in_sync).map(|replica| &replica.pod);
-    let pod = replica.or(shard.primary.as_ref().map(|primary| &primary.pod))?;
-    let client = Client { nodes: nodes.with_limit(LIMIT), desired, pod };
+    let (pod, own_ip) = starting_point(status, pods)?;
+    let client = Client { nodes: nodes.with_limit(LIMIT), desired, pod, own_ip };
+    let mut path = ClientPath { pod: pod.to_owned(), ..ClientPath::default() };
+
+    // While TLS is being switched, every connection would fail, and not because of the network.
+    let own_endpoint = format!("{own_ip}:{CLIENT_PORT}");
+    if let Reach::Failed(why) = client.connect(&own_endpoint, None).await {
+        let how = if desired.template.tls.is_some() { "with" } else { "without" };
+        let why = format!("{pod} does not answer {how} TLS at its own address: {why}");
+        path.connections.insert(own_endpoint, Reach::NotTried(why));
+        return Some(path);
+    }
 
     let logins = join_all(users.iter().take(MOST).map(|user| client.log_in(user))).await;
     let mut targets: BTreeMap<String, Option<u16>> =
-        entry_points(desired, status).into_iter().map(|endpoint| (endpoint, None)).collect();
-    let mut user = users.first();
-    if let Some((accepted, primaries)) = first_topology(users, &logins) {
-        user = Some(accepted);
+        entry_points(desired, status, services).into_iter().map(|endpoint| (endpoint, None)).collect();
+    let topology = first_topology(users, &logins).filter(|_| !client.needs_certificate());
+    if let Some((user, primaries)) = topology {
         targets.extend(primaries.iter().take(MOST).map(|(endpoint, slot)| (endpoint.clone(), Some(*slot))));
+        if let Some(slot) = slot_of_last_shard(status) {
+            path.redirected_to = client.redirect_for(user, slot).await;
+            targets.extend(path.redirected_to.clone().map(|endpoint| (endpoint, Some(slot))));
+        }
+    } else {
+        targets
+            .extend(services.iter().filter_map(stable_address).take(MOST).map(|endpoint| (endpoint, None)));
     }
-    let last_slot =
-        status.topology.iter().rev().find_map(|shard| shard.slots.parse::<Slots>().ok()?.iter().next());
-    let mut redirected_to = None;
-    if let Some((user, slot)) = user.zip(last_slot) {
-        redirected_to = client.redirect_for(user, slot).await;
-        targets.extend(redirected_to.clone().map(|endpoint| (endpoint, Some(slot))));
-    }
+    let user = topology.map(|(user, _)| user);
     let reached =
         join_all(targets.iter().map(|(endpoint, slot)| client.connect(endpoint, user.zip(*slot)))).await;
-    Some(ClientPath {
-        pod: pod.clone(),
-        logins: users.iter().map(|user| user.name.clone()).zip(logins).collect(),
-        connections: targets.into_keys().zip(reached).collect(),
-        redirected_to,
-    })
+    path.logins = users.iter().map(|user| user.name.clone()).zip(logins).collect();
+    path.connections = targets.into_keys().zip(reached).collect();
+    Some(path)
+}
+
+/// Returns the name and the IP address of the Pod in which the client runs. A replica is preferred,
+/// because it redirects even if there is only one shard.
+fn starting_point<'a>(status: &'a ValkeyClusterStatus, pods: &'a [Pod]) -> Option<(&'a str, &'a str)> {
+    let shard = status.topology.iter().find(|shard| shard.primary.is_some())?;
+    let replica = shard.replicas.iter().find(|replica| replica.in_sync).map(|replica| &replica.pod);
+    let name = replica.or(shard.primary.as_ref().map(|primary| &primary.pod))?;
+    let pod = pods.iter().find(|pod| pod.name_any() == *name)?;
+    Some((name, pod.status.as_ref()?.pod_ip.as_ref()?))
+}
+
+fn slot_of_last_shard(status: &ValkeyClusterStatus) -> Option<u16> {
+    status.topology.iter().rev().find_map(|shard| shard.slots.parse::<Slots>().ok()?.iter().next())
+}
+
+/// Returns `IP:PORT` of a Service that a node holds.
+fn stable_address(service: &Service) -> Option<String> {
+    recorded_route(service)?.holder?;
+    Some(format!("{}:{CLIENT_PORT}", service.spec.as_ref()?.cluster_ip.as_ref()?))
 }
 
 fn first_topology<'a>(
@@ -123,11 +150,13 @@ fn first_topology<'a>(
 
 /// Returns where clients begin. The domain of the host names is one too, so that it is tried even
 /// without a login.
-fn entry_points(desired: &Desired, status: &ValkeyClusterStatus) -> Vec<String> {
+fn entry_points(desired: &Desired, status: &ValkeyClusterStatus, services: &[Service]) -> Vec<String> {
     let (name, namespace) = (&desired.key.name, &desired.key.namespace);
     let mut hosts = vec![format!("{}.{namespace}.svc", labels::common_name(name))];
-    if desired.access.has_primary_service {
-        hosts.push(format!("{}.{namespace}.svc", service_name(name, ServiceTarget::Primary)));
+    let of_primary = service_name(name, ServiceTarget::Primary);
+    // Other findings say why it is missing.
+    if services.iter().any(|service| service.name_any() == of_primary) {
+        hosts.push(format!("{of_primary}.{namespace}.svc"));
     }
     hosts.extend(labels::host_domain(desired));
     hosts.into_iter().map(|host| format!("{host}:{CLIENT_PORT}")).chain(status.endpoints.clone()).collect()
@@ -137,24 +166,45 @@ struct Client<'a> {
     nodes: Nodes,
     desired: &'a Desired,
     pod: &'a str,
+    own_ip: &'a str,
 }
 
 impl Client<'_> {
-    /// Uses the socket, so that the result is the same whatever the network does.
+    fn needs_certificate(&self) -> bool {
+        self.desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+    }
+
+    /// Returns the arguments of `valkey-cli` for a connection to this host.
+    fn to_host<'h>(&self, host: &'h str) -> Vec<&'h str> {
+        let mut arguments = vec!["-t", CONNECT_S, "-h", host];
+        if self.desired.template.tls.is_some() {
+            arguments.extend(["--tls", "--insecure", "--sni", host]);
+        }
+        arguments
+    }
+
+    /// Runs a command on the node of the same Pod. Over the socket, a node names Pod addresses and the
+    /// port without TLS instead of what clients get (measured on Valkey 9.1.2), so that is the last resort.
+    async fn ask_own_node(&self, login: &Login, command: &[&str]) -> Result<Printed, NoReply> {
+        let connection =
+            if self.needs_certificate() { vec!["-s", SOCKET] } else { self.to_host(self.own_ip) };
+        self.nodes.run(self.pod, login, &[&connection, command].concat()).await
+    }
+
     async fn log_in(&self, user: &AppUser) -> LoginTrial {
         let login = match &user.login {
             Ok(login) => login,
             Err(why) => return LoginTrial::NotTried(why.clone()),
         };
-        match self.nodes.run(self.pod, login, &["-s", SOCKET, "-2", "--json", "cluster", "slots"]).await {
+        match self.ask_own_node(login, &["-2", "--json", "cluster", "slots"]).await {
             Ok(printed) => classify_login(&printed, user.key_prefix.is_some()),
             Err(why) => LoginTrial::NotTried(why.to_string()),
         }
     }
 
     async fn redirect_for(&self, user: &AppUser, slot: u16) -> Option<String> {
-        let arguments = ["-s", SOCKET, "exists", &user.unused_key(slot)?];
-        let printed = self.nodes.run(self.pod, user.login.as_ref().ok()?, &arguments).await.ok()?;
+        let command = ["exists", &user.unused_key(slot)?];
+        let printed = self.ask_own_node(user.login.as_ref().ok()?, &command).await.ok()?;
         let endpoint = printed.replies.strip_prefix("MOVED ")?.split_whitespace().nth(1)?;
         Some(endpoint.to_owned())
     }
@@ -164,11 +214,8 @@ impl Client<'_> {
         let Some((host, port)) = endpoint.rsplit_once(':') else {
             return Reach::Failed("it has no port".to_owned());
         };
-        let tls = self.desired.template.tls.as_ref();
-        let mut arguments = vec!["-t", CONNECT_S, "-h", host, "-p", port];
-        if tls.is_some() {
-            arguments.extend(["--tls", "--insecure", "--sni", host]);
-        }
+        let mut arguments = self.to_host(host);
+        arguments.extend(["-p", port]);
         let request = asking
             .filter(|_| may_get_password(self.desired, host))
             .and_then(|(user, slot)| user.login.clone().ok().zip(user.unused_key(slot)));
@@ -179,9 +226,8 @@ impl Client<'_> {
             arguments.push("ping");
             &Login::default()
         };
-        let needs_certificate = tls.is_some_and(|tls| tls.client_auth == ClientAuth::Required);
         match self.nodes.run(self.pod, login, &arguments).await {
-            Ok(printed) => classify_connection(&printed, needs_certificate),
+            Ok(printed) => classify_connection(&printed, self.needs_certificate()),
             Err(why @ NoReply::TimedOut(_)) => Reach::Failed(why.to_string()),
             Err(why) => Reach::NotTried(why.to_string()),
         }

@@ -6,8 +6,10 @@ use anyhow::{Result, anyhow, bail};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{
-    ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams,
+    ApiResource, DynamicObject, ListParams, ObjectMeta, Patch, PatchParams, PostParams, TypeMeta, WatchEvent,
+    WatchParams,
 };
 use kube::core::Status;
 use kube::{Api, Client, ResourceExt as _};
@@ -83,6 +85,23 @@ impl Connection {
         Ok(api.list(&mine).await.map_err(|e| self.explain_error(&e, "list services"))?.items)
     }
 
+    /// Counts the ready endpoints of a Service; with a `port`, only those that have it.
+    pub(crate) async fn count_ready_endpoints(
+        &self,
+        namespace: &str,
+        service: &str,
+        port: Option<i32>,
+    ) -> Known<usize> {
+        let slices: Api<EndpointSlice> = Api::namespaced(self.client.clone(), namespace);
+        let of_service = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
+        let mut slices = known(slices.list(&of_service).await, "list endpointslices")?.items;
+        slices.retain(|slice| port.is_none() || slice.ports.iter().flatten().any(|own| own.port == port));
+        let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+        Ok(endpoints
+            .filter(|endpoint| endpoint.conditions.as_ref().and_then(|c| c.ready) != Some(false))
+            .count())
+    }
+
     /// Returns a cluster.
     ///
     /// # Errors
@@ -108,9 +127,13 @@ impl Connection {
     ///
     /// # Errors
     /// If the API server refuses it, with its sentence.
-    pub async fn try_to_create(&self, name: &str, spec: Value) -> Result<ValkeyCluster, kube::Error> {
-        let object =
-            DynamicObject::new(name, &ApiResource::erase::<ValkeyCluster>(&())).data(json!({ "spec": spec }));
+    pub async fn try_to_create(
+        &self,
+        metadata: ObjectMeta,
+        spec: Value,
+    ) -> Result<ValkeyCluster, kube::Error> {
+        let types = Some(TypeMeta::resource::<ValkeyCluster>());
+        let object = DynamicObject { types, metadata, data: json!({ "spec": spec }) };
         let params = PostParams { dry_run: true, field_manager: None };
         let DynamicObject { metadata, data, .. } = self.api().create(&params, &object).await?;
         Ok(ValkeyCluster::salvage(metadata, &data).0)

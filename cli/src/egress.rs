@@ -1,63 +1,14 @@
 //! Judges whether the network policies of a namespace let the Pod of a backup, a restore or an import
 //! reach its storage or its server. Pure.
 
-use std::net::IpAddr;
-
-use http::Uri;
-use ipnet::IpNet;
-use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyPort};
+use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyPort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
-use valkey_cluster_core::model::transfer::{Place, Work};
 use valkey_cluster_core::resources::needs::NeededPod;
 use valkey_cluster_core::resources::network_policy::{is_dns_port, is_own_peer};
 
-use crate::network_policies::{covers_port, restricting};
-
-const HTTP_PORT: u16 = 80;
-const HTTPS_PORT: u16 = 443;
-
-/// Where a Pod connects to. Without a host, it is the public endpoint of a cloud.
-struct Destination {
-    host: Option<String>,
-    port: u16,
-}
-
-impl Destination {
-    /// Returns `None` for a volume.
-    fn of(work: &Work) -> Option<Self> {
-        if let Work::Import(server) = work {
-            return Self::parse(&server.address);
-        }
-        let storage = work.storage()?;
-        let endpoint = match &storage.place {
-            Place::Volume(_) => return None,
-            Place::S3(bucket) => &bucket.endpoint,
-            Place::Gcs(bucket) => &bucket.endpoint,
-            Place::Azure(container) => &container.endpoint,
-        };
-        match storage.proxy.as_ref().map(|proxy| &proxy.url).or(endpoint.as_ref()) {
-            Some(url) => Self::parse(url),
-            None => Some(Self { host: None, port: HTTPS_PORT }),
-        }
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let uri: Uri = text.parse().ok()?;
-        let usual = if uri.scheme_str() == Some("http") { HTTP_PORT } else { HTTPS_PORT };
-        Some(Self { host: Some(uri.host()?.to_owned()), port: uri.port_u16().unwrap_or(usual) })
-    }
-
-    fn ip(&self) -> Option<IpAddr> {
-        self.host.as_ref()?.trim_matches(['[', ']']).parse().ok()
-    }
-
-    /// Whether the host has the form `NAME`, `NAME.NAMESPACE` or `NAME.NAMESPACE.svc`.
-    fn may_be_service(&self) -> bool {
-        let Some(host) = &self.host else { return false };
-        self.ip().is_none() && host.split('.').nth(2).is_none_or(|third| third == "svc")
-    }
-}
+use crate::destination::Destination;
+use crate::network_policies::{contains, covers_port, restricting};
 
 /// Returns the problem and the next step if policies restrict the egress of this Pod, and none of their
 /// rules can be meant for its destination. Host names are not resolved, so any `ipBlock` may contain one.
@@ -87,7 +38,7 @@ fn may_allow(rule: &NetworkPolicyEgressRule, destination: &Destination) -> bool 
     let ports = rule.ports.as_deref().unwrap_or_default();
     let has_port = ports.is_empty() || ports.iter().any(|port| covers_port(port, destination.port.into()));
     let peers = rule.to.as_deref().unwrap_or_default();
-    if destination.may_be_service() {
+    if destination.service().is_some() {
         // A rule names the port of the Pod, which may differ from that of its Service.
         let has_other_port = has_port || !ports.iter().all(is_for_dns);
         return has_other_port && (peers.is_empty() || !peers.iter().all(is_own_peer));
@@ -99,9 +50,4 @@ fn may_allow(rule: &NetworkPolicyEgressRule, destination: &Destination) -> bool 
 
 fn is_for_dns(port: &NetworkPolicyPort) -> bool {
     matches!(port.port, Some(IntOrString::Int(number)) if is_dns_port(number))
-}
-
-fn contains(block: &IPBlock, ip: IpAddr) -> bool {
-    let has = |cidr: &String| cidr.parse::<IpNet>().is_ok_and(|network| network.contains(&ip));
-    has(&block.cidr) && !block.except.iter().flatten().any(has)
 }

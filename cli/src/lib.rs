@@ -11,6 +11,7 @@ pub mod client_path;
 pub mod commands;
 pub mod completion;
 pub mod connection;
+mod destination;
 pub mod egress;
 pub mod failure;
 pub mod forecast;

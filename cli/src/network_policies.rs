@@ -1,11 +1,13 @@
 //! Finds out whom the network policies of a namespace admit to the client port of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use futures::future::join_all;
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::networking::v1::{
-    NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
+    IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -18,7 +20,6 @@ use valkey_cluster_core::resources::needs::{Needs, Purpose};
 use valkey_cluster_core::resources::network_policy::is_own_peer;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
-use crate::advice::clients_of_spec;
 use crate::connection::{Connection, Known, known};
 
 /// What the network policies say about the members.
@@ -36,6 +37,11 @@ pub struct Admitted {
     pub peer: NetworkPolicyPeer,
     /// Whether any application matches it. An `ipBlock` counts as matched.
     pub is_matched: Known<bool>,
+}
+
+/// Returns the peers that the spec admits; `None` if it names none.
+pub fn clients_of_spec(desired: &Desired) -> Option<&[NetworkPolicyPeer]> {
+    Some(desired.allowed_clients.as_slice()).filter(|clients| !clients.is_empty())
 }
 
 /// Returns the policies of the namespace.
@@ -106,6 +112,12 @@ pub(crate) fn covers_port(port: &NetworkPolicyPort, number: i32) -> bool {
     has_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
 }
 
+/// Whether the address is in the block, and in none of its exceptions.
+pub(crate) fn contains(block: &IPBlock, ip: IpAddr) -> bool {
+    let has = |cidr: &String| cidr.parse::<IpNet>().is_ok_and(|network| network.contains(&ip));
+    has(&block.cidr) && !block.except.iter().flatten().any(has)
+}
+
 fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String, String>) -> Vec<String> {
     let foreign = policies.iter().filter(|policy| !labels::is_managed(*policy));
     foreign
@@ -143,6 +155,21 @@ async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bo
     Ok(known(pods, "list pods in all namespaces")?
         .iter()
         .any(|pod| is_application(pod) && is_selected(pod.namespace())))
+}
+
+/// Returns the selectors of a peer as `kubectl get -l` takes them.
+pub(crate) fn describe_peer(peer: &NetworkPolicyPeer) -> String {
+    let mut parts = Vec::new();
+    for (field, given) in
+        [("podSelector", &peer.pod_selector), ("namespaceSelector", &peer.namespace_selector)]
+    {
+        let Some(given) = given else { continue };
+        parts.push(match selector(Some(given)) {
+            Ok(labels) if !labels.selects_all() => format!("the {field} {labels}"),
+            _ => format!("the {field}"),
+        });
+    }
+    parts.join(" and ")
 }
 
 fn selector(given: Option<&LabelSelector>) -> Known<Selector> {

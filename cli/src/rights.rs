@@ -17,9 +17,10 @@ const FORWARD: Right = ("", "pods/portforward", &["create", "get"]);
 const EVENTS: Right = ("", "events", &["list"]);
 const SECRETS: Right = ("", "secrets", &["get"]);
 const CLAIMS: Right = ("", "persistentvolumeclaims", &["get"]);
-const REFERRED: Right = ("", "configmaps, serviceaccounts", &["get"]);
+const REFERRED: Right = ("", "configmaps, serviceaccounts, services", &["get"]);
 const SERVICES: Right = ("", "services", &["list"]);
 const NEW_SERVICE: Right = ("", "services", &["create"]);
+const ENDPOINTS: Right = ("discovery.k8s.io", "endpointslices", &["list"]);
 const POLICIES: &str = "networking.k8s.io";
 const LIST: Right = (OURS, CLUSTERS, &["list"]);
 
@@ -55,7 +56,11 @@ pub const COMMANDS: &[CommandRights] = &[
             (REFERRED, "the other objects that the spec names"),
             (("", "resourcequotas", &["list"]), "room for the Pods and Services"),
             (NEW_SERVICE, "a Service (dry run)"),
-            ((POLICIES, "networkpolicies", &["create"]), "the NetworkPolicy (dry run)"),
+            (
+                (POLICIES, "networkpolicies", &["create", "list"]),
+                "the NetworkPolicy (dry run), and egress to the storage",
+            ),
+            (ENDPOINTS, "endpoints of Services"),
             (PODS, "Pods"),
         ],
         outside: "list nodes, and with spec.balance those of top --slots",
@@ -65,7 +70,7 @@ pub const COMMANDS: &[CommandRights] = &[
         optional: &[
             (LIST, "without a name"),
             (PODS, "Pods"),
-            (("discovery.k8s.io", "endpointslices", &["list"]), "endpoints of the Service"),
+            (ENDPOINTS, "endpoints of Services"),
             (NEW_POD, "one more Pod (dry run)"),
             (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
             (SECRETS, "the Secrets that the spec names, and the logins of its users"),

@@ -151,7 +151,7 @@ async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u1
             other => return classify_write_reply(&other.map(|printed| printed.replies)),
         }
     }
-    WriteTrial::NotTried("no user whose password can be read may run DEL".to_owned())
+    WriteTrial::NotTried("no user whose password can be read may delete a test key".to_owned())
 }
 
 fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {

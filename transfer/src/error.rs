@@ -74,9 +74,15 @@ impl From<std::io::Error> for Error {
             UnexpectedEof => Self::Interrupted("the connection was closed".to_owned()),
             // A certificate, or bytes that are not of the protocol.
             InvalidData => Self::Refused(error.to_string()),
-            _ => Self::Interrupted(error.to_string()),
+            _ => Self::Interrupted(without_number(&error)),
         })
     }
+}
+
+/// Returns the words of the operating system without the `(os error 113)` that Rust adds.
+pub(crate) fn without_number(error: impl std::fmt::Display) -> String {
+    let text = error.to_string();
+    text.rsplit_once(" (os error ").map_or(text.as_str(), |(words, _)| words).to_owned()
 }
 
 impl From<RdbError> for Error {
@@ -107,6 +113,14 @@ pub(crate) fn with_attempts<T>(mut attempt: impl FnMut() -> Result<T>) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_of_the_operating_system_has_only_its_words() {
+        assert_eq!(
+            Error::from(std::io::Error::from_raw_os_error(2)).to_string(),
+            "No such file or directory"
+        );
+    }
 
     #[test]
     fn a_broken_snapshot_of_a_newer_server_names_the_likely_cause() {

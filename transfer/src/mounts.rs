@@ -64,7 +64,7 @@ impl Mounts {
     /// # Errors
     /// If a Secret is missing, or it or a setting cannot be used.
     pub fn archive(&self, storage: &Storage) -> Result<Archive> {
-        let keys = self.secret_for(storage, SecretUse::Encryption).map(|secret| {
+        let keys = self.secret_for(storage, SecretUse::Encryption)?.map(|secret| {
             Keys::new(
                 secret.bytes(secret_keys::ENCRYPTION)?,
                 &secret.entries.values().cloned().collect::<Vec<_>>(),
@@ -84,17 +84,23 @@ impl Mounts {
             return ObjectStorage::on_volume(&self.directory.join(folders::BACKUPS), &storage.path);
         }
         let logins = Logins {
-            storage: self.secret_for(storage, SecretUse::Login),
-            authority: self.secret_for(storage, SecretUse::Authority),
-            proxy: self.secret_for(storage, SecretUse::Proxy),
+            storage: self.secret_for(storage, SecretUse::Login)?,
+            authority: self.secret_for(storage, SecretUse::Authority)?,
+            proxy: self.secret_for(storage, SecretUse::Proxy)?,
             variables: &self.variables,
         };
         open_bucket(storage, &logins)
     }
 
-    fn secret_for<'a>(&self, storage: &'a Storage, purpose: SecretUse) -> Option<Secret<'a>> {
-        let need = storage.secrets().into_iter().find(|need| need.purpose == purpose)?;
-        Some(self.secret(folder_of(purpose), need.name))
+    fn secret_for<'a>(&self, storage: &'a Storage, purpose: SecretUse) -> Result<Option<Secret<'a>>> {
+        let Some(need) = storage.secrets().into_iter().find(|need| need.purpose == purpose) else {
+            return Ok(None);
+        };
+        let secret = self.secret(folder_of(purpose), need.name);
+        if secret.entries.is_empty() {
+            return Err(Error::Refused(secret.describe_absence(&need.describe_keys())));
+        }
+        Ok(Some(secret))
     }
 
     /// Returns the memory limit of the container in bytes; 0 if it is not known.

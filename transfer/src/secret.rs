@@ -24,10 +24,15 @@ impl Secret<'_> {
         entry.map(Vec::as_slice).ok_or_else(|| Error::Refused(self.describe_missing(key)))
     }
 
+    /// Returns the sentence for a Secret without entries, which needs these keys.
+    pub(crate) fn describe_absence(&self, keys: &str) -> String {
+        format!("the Secret {} does not exist or is empty; create it with {keys}", self.name)
+    }
+
     fn describe_missing(&self, key: &str) -> String {
         let name = self.name;
         if self.entries.is_empty() {
-            return format!("the Secret {name} does not exist or is empty; create it with the key {key}");
+            return self.describe_absence(&format!("the key {key}"));
         }
         if self.entries.contains_key(key) {
             return format!("the key {key} of the Secret {name} is empty; set it");

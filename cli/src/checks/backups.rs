@@ -15,6 +15,7 @@ use crate::render::backups::{
 };
 use crate::render::journal::Journal;
 use crate::render::status::remedy_for;
+use crate::render::text::format_time;
 use crate::trials::Trial;
 
 /// Time for which the warning of a restore is a warning here, in seconds. It is still shown afterwards.
@@ -30,17 +31,15 @@ pub(super) fn check_backups(
     let mut all = Vec::new();
     all.extend(status.last_restore.as_ref().map(|restore| check_restore(&found.cluster, restore, now)));
     if let Some(backups) = &status.backup {
-        let level = if backups.recent.is_empty() { Level::Warning } else { Level::Ok };
         let (last, next) = (describe_last_backup(backups, now), describe_next_backup(backups, now));
-        let wait = if backups.recent.is_empty() {
-            "see what the first one waits for: kubectl valkey status"
-        } else {
-            ""
-        };
-        all.push(
-            Finding::new(&name, level, format!("last backup: {last}; next backup: {next}"))
-                .with_next_step(wait),
-        );
+        let text = format!("last backup: {last}; next backup: {next}");
+        if let Some(newest) = backups.recent.first() {
+            all.push(Finding::new(&name, Level::Ok, text));
+            all.extend(check_changed_secrets(found, newest.finished_at.0));
+        } else if failure_of_backups(status).is_none() && status.restore.is_none() {
+            let next = "see what the first one waits for: kubectl valkey status";
+            all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
+        }
     }
     if let Some(journal) = Journal::of(status) {
         let level = if journal.is_recording { Level::Ok } else { Level::Warning };
@@ -62,25 +61,47 @@ pub(super) fn check_backups(
             );
         }
     }
-    let reported = failure_of_backups(status).unwrap_or_default();
+    all.extend(check_next_backup(found, failure_of_backups(status)));
+    all
+}
+
+/// Judges what the next backup needs. `reported` is the failure that the status names already.
+fn check_next_backup(found: &ClusterFacts, reported: Option<&str>) -> Vec<Finding> {
+    let name = found.cluster.name_any();
+    let mut all = Vec::new();
     for trial in &found.backup_needs {
         match trial {
-            Trial::Refused(why) if !reported.contains(why.as_str()) => all.push(
-                Finding::new(&name, Level::Failure, format!("the next backup will fail: {why}"))
-                    .with_next_step(
-                        remedy_for(&found.cluster, StatusReason::BackupFailed.as_str()).unwrap_or_default(),
-                    ),
-            ),
-            Trial::NotTried(_) | Trial::Doubtful(_) => all.extend(check_reference(&name, "backups", trial)),
-            Trial::Refused(_) | Trial::Allowed => {}
+            Trial::Refused(why) if reported.is_some_and(|reported| reported.contains(why)) => {}
+            Trial::Refused(_) => all.extend(check_reference(&name, "the next backup will fail", trial)),
+            _ => all.extend(check_reference(&name, "needed for backups", trial)),
         }
     }
-    if !found.backup_needs.is_empty() && found.backup_needs.iter().all(|trial| *trial == Trial::Allowed) {
-        all.push(Finding::new(
-            &name,
-            Level::Ok,
-            "what the next backup needs exists, and its Pod is admitted",
-        ));
+    if all.is_empty() && reported.is_none() && !found.backup_needs.is_empty() {
+        let text = "the objects that the next backup needs exist, and its Pod is admitted; to test the storage \
+                    itself, run kubectl valkey backup verify";
+        all.push(Finding::new(&name, Level::Ok, text));
+    }
+    all
+}
+
+/// Only the Pod of a backup can try a Secret, so a wrong one would go unnoticed until the next backup.
+fn check_changed_secrets(found: &ClusterFacts, last_backup: Timestamp) -> Vec<Finding> {
+    let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
+    let encryption = found.cluster.spec.backup.as_ref().and_then(|backup| backup.storage.encryption.as_ref());
+    let mut all = Vec::new();
+    for (secret, written) in found.backup_secrets.iter().filter(|(_, written)| **written >= last_backup) {
+        let text = format!(
+            "the Secret {secret} was written at {}, and no backup has succeeded with it since",
+            format_time(*written)
+        );
+        let mut next = format!("test it: kubectl valkey backup now {name} -n {namespace}");
+        if encryption.is_some_and(|encryption| encryption.secret_name == *secret) {
+            next.insert_str(
+                0,
+                "keep any former key in it under another name, since older backups need that; then ",
+            );
+        }
+        all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
     }
     all
 }

@@ -1,23 +1,30 @@
 //! Judges whether clients can use a cluster: its users, its network policies, and the path that
 //! [`crate::client_path`] has followed. Pure.
 
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::external::ExternalMode;
 
 use super::{Finding, Level};
-use crate::advice::{spec_advice, unchecked_gateway};
+use crate::advice::{spec_advice, unchecked_gateway, workers_are_not_admitted};
 use crate::client_path::{ClientPath, LoginTrial, Reach, is_outside_name};
-use crate::network_policies::{Admitted, PolicyFacts};
+use crate::network_policies::{Admitted, PolicyFacts, describe_peer};
 use crate::render::text::format_count;
 
 /// Returns the findings about the spec and the policies.
-pub(super) fn check_admission(desired: &Desired, policies: &PolicyFacts, is_ready: bool) -> Vec<Finding> {
+pub(super) fn check_admission(
+    desired: &Desired,
+    policies: &PolicyFacts,
+    workers: &[Node],
+    is_ready: bool,
+) -> Vec<Finding> {
     let name = &desired.key.name;
     let peers: Option<Vec<NetworkPolicyPeer>> =
         policies.clients.as_ref().map(|all| all.iter().map(|admitted| admitted.peer.clone()).collect());
     let mut all = Vec::new();
-    for advice in spec_advice(desired, peers.as_deref()) {
+    let of_workers = workers_are_not_admitted(desired, peers.as_deref().unwrap_or_default(), workers);
+    for advice in spec_advice(desired, peers.as_deref()).into_iter().chain(of_workers) {
         all.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
     all.extend(
@@ -44,7 +51,7 @@ pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
     for Admitted { peer, is_matched } in
         clients.iter().filter(|one| desired.allowed_clients.contains(&one.peer))
     {
-        let peer = serde_json::to_string(peer).unwrap_or_default();
+        let peer = describe_peer(peer);
         match is_matched {
             Ok(true) => {}
             Ok(false) => all.push(
@@ -138,7 +145,7 @@ fn check_connections(
         }
         Reach::Failed(why) => Finding::new(name, Level::Failure, format!("a client in the Pod {pod} cannot connect to {which}: {why}"))
             .with_next_step(format!(
-                "check the NetworkPolicies, kube-proxy, and the endpoints of the Services: kubectl get endpointslices -n {namespace}"
+                "check the NetworkPolicies, kube-proxy, and the traffic policy and endpoints of the Services: kubectl get endpointslices -n {namespace}"
             )),
         Reach::OtherNode => Finding::new(name, Level::Warning, format!("{which} leads to another node than the one that announces it"))
             .with_next_step(format!(

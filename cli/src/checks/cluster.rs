@@ -3,30 +3,31 @@
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use valkey_cluster_core::api::networking::AddressesSpec;
 use valkey_cluster_core::api::{
     ShardTopology, State, StatusReason, ValkeyCluster, ValkeyClusterStatus, desired,
 };
 use valkey_cluster_core::model::acl::Passwords;
 use valkey_cluster_core::model::{ClientAuth, Desired};
 use valkey_cluster_core::report::reason_of_error_reply;
-use valkey_cluster_core::resources::{labels, valkey_conf};
+use valkey_cluster_core::resources::valkey_conf;
 
 use super::backups::{check_backups, check_missing_backup};
+use super::certificate::check_certificate;
 use super::clients::{check_admission, check_path};
-use super::facts::{CertificateError, ClusterFacts, Known};
+use super::facts::{ClusterFacts, Known};
 use super::failover::check_failover;
 use super::loading::{are_all_closed, check_loading, is_closed};
 use super::needs::check_needs;
+use super::services::check_services;
 use super::{Finding, Level};
-use crate::render::status::{describe_loss, problem_conditions, remedy_for, remedy_for_condition};
-use crate::render::text::{format_count, format_duration};
+use crate::render::status::{
+    describe_loss, describe_problem, problem_conditions, remedy_for, remedy_for_condition,
+};
+use crate::render::text::format_count;
 use crate::trials::{EvictionTrial, WriteTrial};
 
 /// Use of `maxmemory` from which there is a warning, in percent.
 const FULL_PERCENT: u64 = 90;
-/// Time before the end of a certificate from which there is a warning, in seconds.
-const EXPIRY_WARNING_S: i64 = 14 * 86_400;
 /// Time for which a loss of data is a warning, in seconds. It is still shown afterwards.
 const RECENT_LOSS_S: i64 = 7 * 86_400;
 /// Reasons that a blocked network can cause.
@@ -49,21 +50,14 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         ];
     };
     let mut all = check_state(found, status);
-    all.extend(status.last_loss.as_ref().map(|loss| {
-        let is_recent = now.as_second() - loss.time.0.as_second() < RECENT_LOSS_S;
-        let next = remedy_for(&found.cluster, &loss.reason).filter(|_| is_recent);
-        let level = if next.is_some() { Level::Warning } else { Level::Ok };
-        Finding::new(&name, level, format!("last loss of data: {}", describe_loss(loss, now)))
-            .with_next_step(next.unwrap_or_default())
-    }));
+    all.extend(check_last_loss(&found.cluster, status, now));
     all.extend(check_backups(found, status, now));
     all.extend(status.restore.iter().flat_map(|restore| check_loading(&found.cluster, restore)));
-    all.extend((status.formed && !are_all_closed(status)).then(|| check_endpoints(found)));
-    all.extend(status.formed.then(|| check_addresses(&found.cluster, status)));
+    all.extend(check_services(found, status, now));
     all.extend(check_unserved_slots(&found.cluster, status));
     all.extend(check_writes(found, status));
     all.extend(found.pods.iter().flat_map(|pods| check_members(&found.cluster, status, pods)));
-    all.extend(check_needs(found, now));
+    all.extend(check_needs(found));
     all.extend(found.eviction.as_ref().map(|trial| check_eviction(&found.cluster, trial)));
     match workers {
         Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),
@@ -71,20 +65,21 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     }
     // The status names what is wrong with an invalid spec.
     if let Ok(desired) = desired(&found.cluster) {
-        all.push(if desired.replicas == 0 {
-            single_copy_warning(&name)
+        if desired.replicas == 0 {
+            all.push(single_copy_warning(&name));
         } else {
-            check_spread(&name, status)
-        });
+            all.extend(check_spread(&name, status));
+        }
         all.extend(check_failover(&name, &desired, status));
         all.extend(check_missing_backup(&name, &desired));
         all.extend(check_memory(found, &desired));
         all.extend(check_open_access(&name, &desired));
-        all.extend(check_admission(&desired, &found.policies, status.state == Some(State::Ready)));
+        let workers = workers.as_deref().unwrap_or_default();
+        all.extend(check_admission(&desired, &found.policies, workers, status.state == Some(State::Ready)));
         all.extend(found.client_path.iter().flat_map(|path| check_path(&desired, path)));
         all.extend(check_copies_while_paused(&found.cluster, &desired, status));
+        all.extend(found.certificate.iter().flat_map(|read| check_certificate(&desired, read, now)));
     }
-    all.extend(found.certificate.as_ref().map(|expires| check_certificate(&name, expires, now)));
     all.extend(found.is_protected.as_ref().map(|is_protected| check_protection(&name, is_protected)));
     all
 }
@@ -106,7 +101,7 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
             || [StatusReason::InvalidSpec, StatusReason::BackupFailed, StatusReason::JournalInterrupted]
                 .contains(&reason);
         let level = if is_failure { Level::Failure } else { Level::Warning };
-        let text = format!("{network}{} ({reason})", condition.message);
+        let text = format!("{network}{} ({reason})", describe_problem(condition));
         Finding::new(&name, level, text)
             .with_next_step(remedy_for_condition(cluster, condition).unwrap_or_default())
     });
@@ -117,6 +112,16 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
         let text = format!("the cluster is paused: nothing is repaired{backups}");
         all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
     }
+    if cluster.metadata.generation > status.observed_generation {
+        let next = format!(
+            "if this lasts, look for a refused write of the status: kubectl valkey logs {} --operator",
+            cluster_arguments(cluster)
+        );
+        all.push(
+            Finding::new(&name, Level::Warning, "the status does not describe the newest spec yet")
+                .with_next_step(next),
+        );
+    }
     match status.state {
         Some(State::Ready) if all.is_empty() => {
             all.push(Finding::new(&name, Level::Ok, "Ready, without a problem"));
@@ -124,7 +129,7 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
         // Another finding says why the shards are closed.
         Some(State::Initializing)
             if status.restore.as_ref().is_some_and(|restore| restore.progress.is_some()) => {}
-        Some(State::Initializing | State::Reconciling) => {
+        Some(State::Initializing | State::Reconciling) if status.reason != StatusReason::Paused.as_str() => {
             let next = format!("follow it: kubectl valkey status {} -w", cluster_arguments(cluster));
             all.push(
                 Finding::new(&name, Level::Warning, format!("{state}: {}", status.message))
@@ -134,6 +139,26 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
         _ => {}
     }
     all
+}
+
+fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: Timestamp) -> Option<Finding> {
+    let loss = status.last_loss.as_ref()?;
+    let refill = status.last_restore.as_ref().filter(|restore| restore.finished_at >= loss.time);
+    let next = if now.as_second() - loss.time.0.as_second() >= RECENT_LOSS_S {
+        None
+    } else if status.restore.is_some() {
+        Some(
+            "let the operator load these slots again, after correcting any failure of that restore"
+                .to_owned(),
+        )
+    } else if refill.is_some_and(|restore| restore.warning.is_none()) {
+        Some("repeat the writes that are newer than the restored data, and consider more replicas".to_owned())
+    } else {
+        remedy_for(cluster, &loss.reason)
+    };
+    let level = if next.is_some() { Level::Warning } else { Level::Ok };
+    let text = format!("last loss of data: {}", describe_loss(loss, now));
+    Some(Finding::new(&cluster.name_any(), level, text).with_next_step(next.unwrap_or_default()))
 }
 
 /// Returns name and namespace as arguments of a command.
@@ -175,40 +200,6 @@ fn check_copies_while_paused(
     Some(Finding::new(&desired.key.name, Level::Failure, text).with_next_step(next))
 }
 
-fn check_endpoints(found: &ClusterFacts) -> Finding {
-    let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
-    let service = labels::common_name(&name);
-    match &found.endpoints {
-        Ok(0) => Finding::new(&name, Level::Failure, format!("the Service {service} has no endpoint on port 6379: no new client connects"))
-            .with_next_step(format!(
-                "an active operator restores the Service unless the cluster is paused; compare its selector and its ports with the Pods: \
-                 kubectl describe service {service} -n {namespace}"
-            )),
-        Ok(ready) => Finding::new(&name, Level::Ok, format!("the Service {service} has {}", format_count(*ready, "endpoint"))),
-        Err(why) => Finding::new(&name, Level::Unchecked, format!("endpoints of the Service: {why}")),
-    }
-}
-
-/// Recommends stable addresses, unless the spec rules them out.
-fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Finding {
-    let name = cluster.name_any();
-    let asked = cluster.spec.networking.as_ref().and_then(|networking| networking.addresses);
-    match (asked, status.addresses) {
-        (Some(AddressesSpec::Pod), _) => {
-            Finding::new(&name, Level::Ok, "clients are given the addresses of Pods, as the spec asks")
-        }
-        (Some(AddressesSpec::Service), _) | (None, Some(AddressesSpec::Service)) => {
-            Finding::new(&name, Level::Ok, "clients are given stable addresses")
-        }
-        (None, Some(AddressesSpec::Pod) | None) => Finding::new(
-            &name,
-            Level::Warning,
-            "clients are given the addresses of Pods: with default settings, many lose the cluster in a rolling update",
-        )
-        .with_next_step("set spec.networking.addresses to Service, which replaces no Pod"),
-    }
-}
-
 /// Returns a finding for each primary of an open shard that does not accept a write, or one for all.
 fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let (name, place) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
@@ -235,7 +226,10 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     });
     let mut all: Vec<Finding> = judged.collect();
     all.dedup();
-    if all.is_empty() && !found.primaries.is_empty() && !are_all_closed(status) {
+    // A full node still accepts the deletion that was tried.
+    let is_full =
+        found.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
+    if all.is_empty() && !found.primaries.is_empty() && !are_all_closed(status) && !is_full {
         let which =
             if status.restore.is_some() { "the primaries of the open shards" } else { "all primaries" };
         all.push(Finding::new(&name, Level::Ok, format!("{which} accept writes")));
@@ -245,23 +239,12 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
 
 /// Returns the members of the status that have no Pod, and the Pods that finalizers hold.
 fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[Pod]) -> Vec<Finding> {
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let name = cluster.name_any();
     let has_ended = |pod: &&Pod| {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         pod.metadata.deletion_timestamp.is_some() && phase != Some("Running") && !pod.finalizers().is_empty()
     };
-    let held = pods.iter().filter(has_ended).map(|pod| {
-        let (pod, finalizers) = (pod.name_any(), pod.finalizers().join(", "));
-        Finding::new(
-            &name,
-            Level::Warning,
-            format!("the deleted Pod {pod} is held by the finalizer {finalizers}"),
-        )
-        .with_next_step(format!(
-            "if no controller removes it: kubectl patch pod {pod} -n {namespace} --type merge -p \
-             '{{\"metadata\":{{\"finalizers\":null}}}}'"
-        ))
-    });
+    let held = pods.iter().filter(has_ended).map(|pod| Finding::held_by_finalizers(&name, pod));
     let listed = status
         .topology
         .iter()
@@ -340,7 +323,7 @@ fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
 }
 
 /// Judges whether the copies of each shard are on different workers.
-fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Finding {
+fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Option<Finding> {
     let together = status.topology.iter().filter(|shard| {
         let primary = shard.primary.iter().map(|p| &p.worker);
         let mut workers: Vec<&String> = primary.chain(shard.replicas.iter().map(|r| &r.worker)).collect();
@@ -352,15 +335,19 @@ fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Finding {
     });
     let shards: Vec<String> = together.map(|shard| shard.shard.to_string()).collect();
     if shards.is_empty() {
-        return Finding::new(name, Level::Ok, "the copies of each shard are on different workers");
+        let has_copies = status.formed && status.topology.iter().all(|shard| !shard.replicas.is_empty());
+        return has_copies
+            .then(|| Finding::new(name, Level::Ok, "the copies of each shard are on different workers"));
     }
     let text = format!(
         "copies are on the same worker in {} ({})",
         format_count(shards.len(), "shard"),
         shards.join(", ")
     );
-    Finding::new(name, Level::Warning, text)
-        .with_next_step("add workers; the operator then spreads the copies")
+    Some(
+        Finding::new(name, Level::Warning, text)
+            .with_next_step("add workers; the operator then spreads the copies"),
+    )
 }
 
 /// Returns a warning for members on cordoned workers.
@@ -379,31 +366,6 @@ fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[N
         Finding::new(name, Level::Warning, text)
             .with_next_step("wait until they have moved, or uncordon the workers")
     })
-}
-
-fn check_certificate(name: &str, expires: &Result<Timestamp, CertificateError>, now: Timestamp) -> Finding {
-    let next = "renew the certificate in its Secret";
-    match expires {
-        Err(CertificateError::MissingRight(why)) => {
-            Finding::new(name, Level::Unchecked, format!("certificate: {why}"))
-        }
-        Err(CertificateError::Unusable(why)) => Finding::new(name, Level::Failure, why.clone())
-            .with_next_step("put a valid tls.crt, tls.key and ca.crt into the Secret"),
-        Ok(end) => match end.as_second() - now.as_second() {
-            ..=0 => Finding::new(name, Level::Failure, "the certificate has expired").with_next_step(next),
-            left @ ..EXPIRY_WARNING_S => Finding::new(
-                name,
-                Level::Warning,
-                format!("the certificate expires in {}", format_duration(left)),
-            )
-            .with_next_step(next),
-            left => Finding::new(
-                name,
-                Level::Ok,
-                format!("the certificate is valid for {}", format_duration(left)),
-            ),
-        },
-    }
 }
 
 /// Judges a cluster with `spec.deletionProtection`. Without the policy, nothing else would say that

@@ -1,10 +1,11 @@
 //! Reads what the checks judge. Each part that cannot be read names the right that it needs.
 
+use std::collections::BTreeMap;
+
 use futures::future::join_all;
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
 use k8s_openapi::api::core::v1::{Node, Pod, Secret, Service};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, PostParams};
@@ -61,12 +62,14 @@ pub struct ClusterFacts {
     pub new_pod: Trial,
     /// Whether a member could be evicted; `None` while the cluster is not Ready, which allows none.
     pub eviction: Option<EvictionTrial>,
-    /// When the certificate expires; `None` without TLS.
-    pub certificate: Option<Result<Timestamp, CertificateError>>,
+    /// The certificate in its Secret; `None` without TLS.
+    pub certificate: Option<Result<Certificate, CertificateError>>,
     /// Whether the API server enforces `spec.deletionProtection`; `None` unless that is true.
     pub is_protected: Option<Known<bool>>,
     /// A result for each thing that the next backup needs.
     pub backup_needs: Vec<Trial>,
+    /// When each Secret of a backup was last written, as far as that can be read.
+    pub backup_secrets: BTreeMap<String, Timestamp>,
     /// A result for each object that the members refer to.
     pub member_needs: Vec<Trial>,
     /// A result for each thing that `spec.restore` needs, until its data is loaded.
@@ -81,7 +84,15 @@ pub struct ClusterFacts {
     pub client_path: Option<ClientPath>,
 }
 
-/// Why the expiry of a certificate is not known.
+/// What clients verify of a certificate.
+pub struct Certificate {
+    /// When it expires, or one of its CAs.
+    pub expires: Timestamp,
+    /// Its DNS names.
+    pub names: Vec<String>,
+}
+
+/// Why a certificate is not known.
 #[derive(Clone, Debug)]
 pub enum CertificateError {
     /// The user lacks this right, so that nothing is known about the certificate.
@@ -172,7 +183,7 @@ pub async fn read_cluster_facts(
     let name = cluster.name_any();
     let status = cluster.status.clone().unwrap_or_default();
     let certificate = match certificate_secret(&cluster) {
-        Some(secret) => Some(read_certificate_expiry(connection, secret).await),
+        Some(secret) => Some(read_certificate(connection, secret).await),
         None => None,
     };
     let is_ready = inactive.is_none() && status.state == Some(State::Ready);
@@ -188,7 +199,9 @@ pub async fn read_cluster_facts(
     let mut found = ClusterFacts {
         pods: connection.members(&name).await.map_err(|error| format!("{error:#}")),
         services: connection.services(&name).await.map_err(|error| format!("{error:#}")),
-        endpoints: count_ready_endpoints(connection, &name).await,
+        endpoints: connection
+            .count_ready_endpoints(&connection.namespace, &labels::common_name(&name), Some(CLIENT_PORT))
+            .await,
         cluster,
         inactive,
         eviction,
@@ -198,6 +211,7 @@ pub async fn read_cluster_facts(
         new_pod: Trial::NotTried("the spec cannot be used".to_owned()),
         member_needs: Vec::new(),
         backup_needs: Vec::new(),
+        backup_secrets: BTreeMap::new(),
         restore_needs: Vec::new(),
         missing_service: None,
         policies: PolicyFacts::default(),
@@ -210,7 +224,9 @@ pub async fn read_cluster_facts(
         users = app_users(connection, &desired).await;
         // Closed shards refuse clients on purpose.
         if status.formed && status.restore.is_none() {
-            found.client_path = follow_client_path(&nodes, &desired, &status, &users).await;
+            let objects =
+                (found.pods.as_deref().unwrap_or_default(), found.services.as_deref().unwrap_or_default());
+            found.client_path = follow_client_path(&nodes, (&desired, &status), objects, &users).await;
         }
     }
     let primaries = join_all(status.topology.iter().map(|shard| read_primary(&nodes, &users, shard))).await;
@@ -227,6 +243,7 @@ async fn add_needs(
     found.new_pod = needs::try_new_member(connection, &all).await;
     found.member_needs = needs::try_member_references(connection, &all).await;
     found.backup_needs = needs::try_backup(connection, desired, &all).await;
+    found.backup_secrets = needs::read_backup_secrets(connection, &all).await;
     if !status.formed || status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create)
     {
         found.restore_needs = needs::try_restore(connection, &all).await;
@@ -254,19 +271,7 @@ async fn read_primary(nodes: &Nodes, users: &[AppUser], shard: &ShardTopology) -
     Some(Primary { shard: shard.shard, pod, memory: info.and_then(|info| info.memory()), write })
 }
 
-/// Counts the ready endpoints of the Service that lead to the port for clients.
-async fn count_ready_endpoints(connection: &Connection, cluster: &str) -> Known<usize> {
-    let slices: Api<EndpointSlice> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let of_service = format!("kubernetes.io/service-name={}", labels::common_name(cluster));
-    let slices = known(slices.list(&ListParams::default().labels(&of_service)).await, "list endpointslices")?;
-    let reaches_clients =
-        |slice: &&EndpointSlice| slice.ports.iter().flatten().any(|p| p.port == Some(CLIENT_PORT));
-    let endpoints = slices.iter().filter(reaches_clients).flat_map(|slice| &slice.endpoints);
-    Ok(endpoints.filter(|endpoint| endpoint.conditions.as_ref().and_then(|c| c.ready) != Some(false)).count())
-}
-
-/// Returns when the certificate of a Secret expires.
-async fn read_certificate_expiry(connection: &Connection, name: &str) -> Result<Timestamp, CertificateError> {
+async fn read_certificate(connection: &Connection, name: &str) -> Result<Certificate, CertificateError> {
     let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let secret = secrets.get(name).await.map_err(|error| {
         let why = describe_error(&error, "get secrets");
@@ -275,14 +280,15 @@ async fn read_certificate_expiry(connection: &Connection, name: &str) -> Result<
             _ => CertificateError::Unusable(why),
         }
     })?;
-    certificate_expiry(&secret).map_err(CertificateError::Unusable)
+    parse_certificate(&secret).map_err(CertificateError::Unusable)
 }
 
-fn certificate_expiry(secret: &Secret) -> Result<Timestamp, String> {
+fn parse_certificate(secret: &Secret) -> Result<Certificate, String> {
     let now = Moment(Timestamp::now().as_millisecond());
     let (store, trust) = certificates::read_wanted_certificates(secret, None, now)?;
     let end = store.earliest_expiry(&trust).ok_or("the certificate has no end")?;
-    Timestamp::from_millisecond(end.0).map_err(|error| error.to_string())
+    let expires = Timestamp::from_millisecond(end.0).map_err(|error| error.to_string())?;
+    Ok(Certificate { expires, names: certificates::names_of_leaf(&store, &trust.leaf).to_vec() })
 }
 
 /// Returns the name of the Secret with the certificate of a cluster, if it has TLS.

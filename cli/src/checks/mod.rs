@@ -1,6 +1,7 @@
 //! Checks of an installation and of its clusters: `facts` reads them, the others judge.
 
 mod backups;
+mod certificate;
 pub mod clients;
 pub mod cluster;
 pub mod facts;
@@ -8,7 +9,9 @@ mod failover;
 pub mod installation;
 mod loading;
 mod needs;
+mod services;
 
+use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
 
 /// Result of a check.
@@ -43,6 +46,18 @@ impl Finding {
     /// Creates a finding without a next step.
     pub fn new(about: &str, level: Level, text: impl Into<String>) -> Self {
         Self { about: about.to_owned(), level, text: text.into(), next: String::new() }
+    }
+
+    /// Creates the warning for a deleted object that does not go away.
+    fn held_by_finalizers<K: Resource<DynamicType = ()>>(about: &str, object: &K) -> Self {
+        let (kind, name, finalizers) = (K::kind(&()), object.name_any(), object.finalizers().join(", "));
+        let text = format!("the deleted {kind} {name} is held by the finalizer {finalizers}");
+        Self::new(about, Level::Warning, text).with_next_step(format!(
+            "if no controller removes it: kubectl patch {} {name} -n {} --type merge -p \
+             '{{\"metadata\":{{\"finalizers\":null}}}}'",
+            kind.to_lowercase(),
+            object.namespace().unwrap_or_default()
+        ))
     }
 
     /// Adds the next step.

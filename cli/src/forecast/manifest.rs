@@ -1,7 +1,8 @@
 //! Reads a file as kubectl does, and finds the manifest of a cluster in it. Pure.
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use encoding_rs::{Encoding, UTF_8};
+use anyhow::{Result, anyhow, bail, ensure};
+use encoding_rs::UTF_8;
+use kube::api::ObjectMeta;
 use serde_json::Value;
 use serde_saphyr::{DuplicateKeyPolicy, UserMessageFormatter};
 
@@ -23,11 +24,30 @@ const TOP_FIELDS: [&str; 5] = ["apiVersion", "kind", "metadata", "spec", "status
 /// # Errors
 /// A sentence with the line and the column of a mistake.
 pub fn parse_documents(bytes: &[u8]) -> Result<Vec<Value>> {
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
-    let text = encoding
-        .decode_without_bom_handling_and_without_replacement(bytes.get(mark..).unwrap_or_default())
-        .context("it is no text in UTF-8 or UTF-16; save it as UTF-8")?;
-    if let Ok(documents) = serde_json::Deserializer::from_str(&text).into_iter().collect() {
+    // As in kubectl, a byte of another encoding becomes U+FFFD, which does no harm in a comment.
+    let (text, ..) = UTF_8.decode(bytes);
+    ensure!(!text.contains('\0'), "it is no text in UTF-8 or UTF-16; save it as UTF-8");
+    let mut documents = parse_text(&text)?;
+    documents.iter_mut().for_each(make_whole_numbers);
+    Ok(documents)
+}
+
+/// kubectl sends `2.0` as `2`.
+fn make_whole_numbers(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(make_whole_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(make_whole_numbers),
+        Value::Number(number) => {
+            if let Some(Ok(whole)) = number.to_string().strip_suffix(".0").map(str::parse::<i64>) {
+                *number = whole.into();
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::String(_) => {}
+    }
+}
+
+fn parse_text(text: &str) -> Result<Vec<Value>> {
+    if let Ok(documents) = serde_json::Deserializer::from_str(text).into_iter().collect() {
         return Ok(documents);
     }
     let options = serde_saphyr::options! {
@@ -35,7 +55,7 @@ pub fn parse_documents(bytes: &[u8]) -> Result<Vec<Value>> {
         legacy_octal_numbers: true,
         with_snippet: false,
     };
-    serde_saphyr::from_str_multiple_with_options(&text, options).map_err(|error| {
+    serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| {
         anyhow!("it is no valid YAML: {}", error.render_with_formatter(&UserMessageFormatter))
     })
 }
@@ -51,6 +71,7 @@ pub fn refusals_of_kubectl(manifest: &Value) -> Vec<String> {
             all.push(format!("unknown field {field}; remove it, or indent it below spec"));
         }
     }
+    all.extend(manifest.get("metadata").into_iter().flat_map(unknown_metadata));
     for map in ["labels", "annotations"] {
         let entries = manifest.pointer(&format!("/metadata/{map}")).and_then(Value::as_object);
         for (key, value) in
@@ -60,6 +81,19 @@ pub fn refusals_of_kubectl(manifest: &Value) -> Vec<String> {
         }
     }
     all.extend(manifest.get("spec").into_iter().flat_map(wrong_types::explain_wrong_types));
+    all
+}
+
+fn unknown_metadata(given: &Value) -> Vec<String> {
+    let Ok(known) = serde_json::from_value::<ObjectMeta>(given.clone()).and_then(serde_json::to_value) else {
+        return Vec::new();
+    };
+    let mut all = Vec::new();
+    for (field, value) in given.as_object().into_iter().flatten() {
+        if !value.is_null() && known.get(field).is_none() {
+            all.push(format!("unknown field metadata.{field}; correct its name or its indentation"));
+        }
+    }
     all
 }
 
@@ -84,6 +118,10 @@ pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option
     if let (Some(own), Some(given)) = (text_at(only, "/metadata/namespace"), namespace) {
         ensure!(own == given, "the ValkeyCluster is for namespace {own}, not {given}");
     }
+    ensure!(
+        documents.iter().all(|document| document.is_null() || text_at(document, "/kind").is_some()),
+        "one of its documents has no kind, so kubectl refuses it; look for a stray line with ---"
+    );
     Ok(only.clone())
 }
 
@@ -95,8 +133,9 @@ fn contained_objects(document: &Value) -> Vec<&Value> {
     }
 }
 
-fn text_at<'a>(object: &'a Value, path: &str) -> Option<&'a str> {
-    object.pointer(path)?.as_str()
+/// Returns the text at a JSON pointer. To Kubernetes, an empty one is the same as none.
+pub(crate) fn text_at<'a>(object: &'a Value, path: &str) -> Option<&'a str> {
+    object.pointer(path)?.as_str().filter(|text| !text.is_empty())
 }
 
 fn describe_objects(objects: &[&Value]) -> String {

@@ -22,8 +22,9 @@ use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::room::Shortage;
 use valkey_cluster_core::resources::pod_revision;
 
-use crate::advice::{clients_of_spec, spec_advice, unchecked_gateway};
+use crate::advice::{spec_advice, unchecked_gateway};
 use crate::layouts::is_in_round;
+use crate::network_policies::clients_of_spec;
 use crate::render::text::format_bytes;
 use slots::{Measured, forecast_slots};
 

@@ -3,7 +3,9 @@
 
 pub mod quota;
 mod references;
+mod source_service;
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
@@ -20,7 +22,8 @@ use valkey_cluster_core::model::{Desired, Moment};
 use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
 use valkey_cluster_core::resources::{PodIds, labels};
 
-use self::references::try_reference;
+use self::references::{secret_written_at, try_reference};
+use self::source_service::try_source_service;
 use crate::connection::{Connection, Known, known};
 use crate::egress::egress_obstacle;
 use crate::network_policies::read_policies;
@@ -97,6 +100,20 @@ pub async fn try_backup(connection: &Connection, desired: &Desired, needs: &Need
     all
 }
 
+/// Returns when each Secret of a backup was last written. [`try_backup`] names those that cannot be read.
+pub async fn read_backup_secrets(connection: &Connection, needs: &Needs) -> BTreeMap<String, Timestamp> {
+    let mut all = BTreeMap::new();
+    for reference in pods_for(needs, &[Purpose::Backup]).flat_map(|needed| &needed.references) {
+        if reference.kind == ReferenceKind::Secret
+            && !reference.is_optional
+            && let Some(at) = secret_written_at(connection, &reference.name).await
+        {
+            all.insert(reference.name.clone(), at);
+        }
+    }
+    all
+}
+
 /// Returns a result for each thing that a restore or an import needs; none without `spec.restore`.
 pub async fn try_restore(connection: &Connection, needs: &Needs) -> Vec<Trial> {
     try_transfers(connection, needs, &[Purpose::Restore]).await
@@ -117,6 +134,7 @@ async fn try_transfers(connection: &Connection, needs: &Needs, purposes: &[Purpo
         if !lacks_account {
             add_once(&mut all, try_transfer_pod(connection, needed).await);
         }
+        add_once(&mut all, try_source_service(connection, needed).await);
         add_once(&mut all, try_egress(connection, needs, needed).await);
     }
     all

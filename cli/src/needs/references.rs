@@ -5,7 +5,8 @@ use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, ServiceAccount};
-use kube::{Api, Resource};
+use k8s_openapi::jiff::Timestamp;
+use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use valkey_cluster_core::resources::needs::{Reference, ReferenceKind};
 
@@ -44,6 +45,20 @@ where
             Trial::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
         }
     }
+}
+
+/// Returns when a Secret was created, or last changed by somebody who manages its data.
+pub(super) async fn secret_written_at(connection: &Connection, name: &str) -> Option<Timestamp> {
+    let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    let secret = secrets.get_metadata(name).await.ok()?;
+    let mut newest = secret.creation_timestamp()?.0;
+    for entry in secret.managed_fields() {
+        let (Some(fields), Some(time)) = (&entry.fields_v1, &entry.time) else { continue };
+        if fields.0.get("f:data").is_some() || fields.0.get("f:stringData").is_some() {
+            newest = newest.max(time.0);
+        }
+    }
+    Some(newest)
 }
 
 /// A key with an empty value counts as missing.

@@ -23,8 +23,9 @@ use super::text::{
     Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
 };
 use super::{Style, Tone};
-use crate::advice::{Advice, clients_of_spec, spec_advice};
+use crate::advice::{Advice, spec_advice};
 use crate::layouts::is_in_round;
+use crate::network_policies::clients_of_spec;
 
 /// Number of shards up to which all members are listed. Of more, only incomplete shards are.
 const LISTED: usize = 20;
@@ -128,13 +129,20 @@ fn refusal_label(step: &DelayedStep) -> &'static str {
 }
 
 fn problem_entry(condition: &Condition) -> Entry {
-    if condition.type_ == "BackupReady" {
-        return Entry::new(Tone::Bad, "Problem", format!("the backup fails: {}", condition.message));
-    }
     match cause_of(condition).severity() {
-        Severity::Notice => Entry::new(Tone::Busy, "Warning", condition.message.as_str()),
-        _ => Entry::new(Tone::Bad, "Problem", condition.message.as_str()),
+        Severity::Notice => Entry::new(Tone::Busy, "Warning", describe_problem(condition)),
+        _ => Entry::new(Tone::Bad, "Problem", describe_problem(condition)),
     }
+}
+
+/// Returns the message of a condition, with its subject if only the reason has that.
+pub fn describe_problem(condition: &Condition) -> String {
+    let subject = match cause_of(condition) {
+        StatusReason::BackupFailed => "the backup fails: ",
+        StatusReason::RestoreFailed => "the data cannot be loaded: ",
+        _ => "",
+    };
+    format!("{subject}{}", condition.message)
 }
 
 /// Returns the reason that has the severity and the remedy of a condition. For `Unbalanced` that is
@@ -148,9 +156,13 @@ fn cause_of(condition: &Condition) -> StatusReason {
 
 /// Returns what a user has to do about a condition; `None` if the operator continues by itself.
 pub fn remedy_for_condition(cluster: &ValkeyCluster, condition: &Condition) -> Option<String> {
-    let cause = cause_of(condition);
-    let awaits_round = cause == StatusReason::Unbalanced && condition.reason == "Waiting";
-    remedy_for(cluster, cause.as_str()).filter(|_| !awaits_round)
+    let is_loading = cluster.status.as_ref().is_some_and(|status| status.restore.is_some());
+    match cause_of(condition) {
+        StatusReason::Unbalanced if condition.reason == "Waiting" => None,
+        // No backup is made of closed shards, so the restore comes first.
+        StatusReason::BackupFailed | StatusReason::JournalInterrupted if is_loading => None,
+        cause => remedy_for(cluster, cause.as_str()),
+    }
 }
 
 fn describe_round(cluster: &ValkeyCluster) -> String {
@@ -303,16 +315,20 @@ fn action_entries(
     newer: bool,
 ) -> Vec<Entry> {
     let paused = status.conditions.iter().filter(|c| c.type_ == "Paused" && c.status == "True");
-    let remedies = problem_conditions(status).chain(paused).map(|c| remedy_for_condition(cluster, c));
+    let (notices, problems): (Vec<_>, Vec<_>) =
+        problem_conditions(status).partition(|c| cause_of(c).severity() == Severity::Notice);
+    // The most urgent come first.
+    let mut remedies: Vec<String> =
+        problems.into_iter().chain(paused).filter_map(|c| remedy_for_condition(cluster, c)).collect();
+    remedies.extend(status.refused.iter().filter_map(|step| remedy_for(cluster, &step.reason)));
+    remedies.extend(advice.into_iter().map(|advice| advice.next));
+    remedies.extend(notices.into_iter().filter_map(|c| remedy_for_condition(cluster, c)));
     let mut all: Vec<String> = Vec::new();
-    for remedy in
-        remedies.chain(status.refused.iter().map(|step| remedy_for(cluster, &step.reason))).flatten()
-    {
+    for remedy in remedies {
         if !all.contains(&remedy) {
             all.push(remedy);
         }
     }
-    all.extend(advice.into_iter().map(|advice| advice.next));
     let remedies = all.into_iter().map(|remedy| Entry::new(Tone::Bad, "Action", remedy));
     let actions: Vec<Entry> = remedies.chain(import_action(cluster)).collect();
     if !actions.is_empty() {

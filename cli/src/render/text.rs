@@ -3,6 +3,7 @@
 use console::measure_text_width;
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
+pub use valkey_cluster_core::resources::quantity::format_bytes;
 
 use super::{Style, Tone};
 
@@ -87,19 +88,6 @@ pub fn format_duration(seconds: i64) -> String {
     let units = [(86_400, "d"), (3600, "h"), (60, "min")];
     let unit = units.into_iter().find(|(length, _)| seconds >= 2 * length);
     unit.map_or_else(|| format!("{seconds} s"), |(length, name)| format!("{} {name}", seconds / length))
-}
-
-/// Returns an amount of memory with one decimal, such as `4.8 GiB`.
-pub fn format_bytes(amount: u64) -> String {
-    let units = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    let unit = units.into_iter().find(|(size, _): &(u64, _)| amount >= *size);
-    unit.map_or_else(
-        || format!("{amount} B"),
-        |(size, name)| {
-            let tenths = u128::from(amount) * 10 / u128::from(size);
-            format!("{}.{} {name}", tenths / 10, tenths % 10)
-        },
-    )
 }
 
 /// Returns a number with its unit, such as `1 Pod` or `3 Pods`.

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kubectl_valkey::checks::cluster::check_cluster;
-use kubectl_valkey::checks::facts::{ClusterFacts, Installation, Primary};
+use kubectl_valkey::checks::facts::{Certificate, ClusterFacts, Installation, Primary};
 use kubectl_valkey::checks::installation::check_installation;
 use kubectl_valkey::checks::{Finding, Level};
 use kubectl_valkey::network_policies::PolicyFacts;
@@ -166,7 +166,7 @@ pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
     let replicas = json!([{ "pod": "valkey-demo-0-1", "worker": "w2", "inSync": true }]);
     let topology = json!([{ "shard": 0, "slots": "0-16383", "primary": primary, "replicas": replicas }]);
     let spec = json!({ "shards": 1, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } },
-        "users": [{ "name": "default" }], "config": { "maxmemory-policy": "allkeys-lru" } });
+        "users": [{ "name": "default", "permissions": "+@all ~*" }], "config": { "maxmemory-policy": "allkeys-lru" } });
     let object = json!({
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec,
@@ -177,6 +177,7 @@ pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
         cluster: serde_json::from_value(object).unwrap(),
         inactive: None,
         backup_needs: Vec::new(),
+        backup_secrets: [].into(),
         member_needs: Vec::new(),
         restore_needs: Vec::new(),
         services: Ok(Vec::new()),
@@ -224,7 +225,10 @@ fn each_fault_of_a_cluster_is_named() {
     }
     for (seconds, expected) in [(-1, "Failure: the certificate has expired"), (7 * 86_400, "Warning: ")] {
         let end = Timestamp::from_second(NOW + seconds).unwrap();
-        let text = judged(&ClusterFacts { certificate: Some(Ok(end)), ..facts(&none) });
+        let text = judged(&ClusterFacts {
+            certificate: Some(Ok(Certificate { expires: end, names: vec!["*.shop.svc".to_owned()] })),
+            ..facts(&none)
+        });
         assert!(text.starts_with(expected), "{text}");
     }
     let cordoned = json!({ "metadata": { "name": "w2" }, "spec": { "unschedulable": true } });
@@ -238,11 +242,11 @@ fn a_backup_that_fails_is_a_failure_and_is_named_once() {
     let failed = json!([{ "type": "BackupReady", "status": "False", "reason": "BackupFailed",
         "message": "no Secret", "lastTransitionTime": now() }]);
     let found = ClusterFacts { backup_needs: vec![Trial::Refused("no Secret".to_owned())], ..facts(&failed) };
-    assert_eq!(judged(&found), "Failure: no Secret (BackupFailed)");
+    assert_eq!(judged(&found), "Failure: the backup fails: no Secret (BackupFailed)");
 }
 
 /// Returns the facts about a cluster whose only shard is closed for this reason.
-fn closed(reason: &str, import: &Value) -> ClusterFacts {
+pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
     let mut found = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
     found.primaries[0].write = WriteTrial::Refused("NOPERM No permissions to access a key".to_owned());
     let server = json!({ "server": { "address": "old:6379", "follow": true } });
@@ -282,7 +286,7 @@ fn a_budget_that_holds_an_only_copy_is_no_fault() {
     assert!(!judged(&found).contains("a drain would wait"));
 }
 
-type Change = fn(&mut ClusterFacts);
+pub(crate) type Change = fn(&mut ClusterFacts);
 
 #[test]
 fn a_healthy_status_does_not_hide_what_is_missing() {
@@ -314,8 +318,10 @@ fn a_healthy_status_does_not_hide_what_is_missing() {
         ),
         (
             |f| {
-                f.backup_needs =
-                    vec![Trial::Allowed, Trial::Refused("the Secret key does not exist".to_owned())];
+                f.backup_needs = vec![
+                    Trial::Allowed,
+                    Trial::Refused("the Secret key does not exist; create it".to_owned()),
+                ];
             },
             "the next backup will fail: the Secret key does not exist",
         ),
@@ -386,7 +392,7 @@ fn a_healthy_status_is_not_believed() {
 }
 
 /// Each change of healthy facts has to give one finding, with this text and a next step.
-fn assert_each_is_named(cases: &[(Change, &str)]) {
+pub(crate) fn assert_each_is_named(cases: &[(Change, &str)]) {
     for (change, expected) in cases {
         let mut found = facts(&json!([]));
         change(&mut found);

@@ -53,6 +53,8 @@ fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
     let s3 = json!({ "s3": { "bucket": "a", "secretName": "a" } });
     for (patch, expected) in [
         (json!({ "users": [{ "name": "default", "enabled": false }] }), "no client can log in"),
+        (json!({ "users": [{ "name": "default" }] }), "the user default may run no command"),
+        (json!({ "users": [{ "name": "app", "commands": { "allow": ["@write"] } }] }), "may access no key"),
         (external("NodePort", &json!([{ "podSelector": {} }])), "allowedClients admits only Pods"),
         (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once in every hour"),
     ] {
@@ -67,6 +69,26 @@ fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
         judged(&with_spec(&external("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
         ""
     );
+}
+
+#[test]
+fn node_ports_need_the_addresses_of_the_workers_and_not_of_the_clients() {
+    let status = json!({ "addresses": [{ "type": "InternalIP", "address": "10.0.0.7" }] });
+    let workers =
+        Ok(vec![serde_json::from_value(json!({ "metadata": { "name": "w1" }, "status": status })).unwrap()]);
+    for (block, is_missing) in [
+        (json!({ "cidr": "10.0.0.0/24" }), false),
+        (json!({ "cidr": "192.0.2.0/24" }), true),
+        (json!({ "cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"] }), true),
+    ] {
+        let found = with_spec(&external("NodePort", &json!([{ "ipBlock": block }])));
+        let all = check_cluster(&found, &workers, now());
+        assert_eq!(
+            all.iter().any(|finding| finding.text.contains("10.0.0.7 of the worker w1")),
+            is_missing,
+            "{block}"
+        );
+    }
 }
 
 #[test]
@@ -109,10 +131,7 @@ fn a_peer_without_a_pod_is_named() {
     );
     assert_eq!(judged(&found), "");
     found.policies.clients.as_mut().unwrap()[0].is_matched = Ok(false);
-    assert!(
-        judged(&found)
-            .starts_with(r#"Warning: no Pod matches {"podSelector":{"matchLabels":{"app":"shpo"}}}"#)
-    );
+    assert!(judged(&found).starts_with("Warning: no Pod matches the podSelector app=shpo in"));
     let mut by_default = with_spec(&json!({}));
     by_default.policies.clients = Some(Vec::new());
     assert!(judged(&by_default).contains("admit no application"));

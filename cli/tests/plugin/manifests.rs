@@ -1,6 +1,6 @@
 //! `plan -f` reads a file as kubectl does.
 
-use kubectl_valkey::forecast::manifest::{parse_documents, refusals_of_kubectl};
+use kubectl_valkey::forecast::manifest::{parse_documents, refusals_of_kubectl, select_cluster};
 use serde_json::json;
 
 use super::program::{Server, refusal};
@@ -18,7 +18,8 @@ fn every_encoding_with_a_byte_order_mark_is_read() {
     for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
         assert_eq!(parse_documents(&bytes).unwrap(), [json!({ "note": "größer" })]);
     }
-    assert!(parse_documents(b"note: gr\xf6sser").unwrap_err().to_string().ends_with("save it as UTF-8"));
+    assert_eq!(parse_documents(b"a: 1 # gr\xf6sser").unwrap(), [json!({ "a": 1 })]);
+    assert!(parse_documents(b"a\0:\0").unwrap_err().to_string().ends_with("save it as UTF-8"));
 }
 
 #[test]
@@ -29,6 +30,7 @@ fn values_mean_what_they_mean_to_kubectl() {
         [json!({ "a": 2, "b": 8, "c": false, "d": "no" })]
     );
     assert_eq!(read("{\"a\": 1}\n{\"a\": 2}"), [json!({ "a": 1 }), json!({ "a": 2 })]);
+    assert_eq!(read("a: [2.0, 1e1, 0.5]"), [json!({ "a": [2, 10, 0.5] })]);
     let error = parse_documents(b"a:\n  b: 1\n c: [").unwrap_err().to_string();
     assert!(error.starts_with("it is no valid YAML") && error.contains("line 3"), "{error}");
 }
@@ -42,11 +44,35 @@ fn what_kubectl_refuses_is_refused() {
         ("spec: {image: 9.1}", "spec.image cannot be 9.1"),
         ("spec: {shards: 1}\nreplicas: 1", "unknown field replicas"),
         ("metadata: {name: a, labels: {tier: 1}}", "metadata.labels.tier cannot be 1"),
+        ("metadata: {name: a, lables: {a: b}}", "unknown field metadata.lables"),
         ("apiVersion: valkey.io/v1", "apiVersion must be valkey.io/v1alpha1"),
     ] {
         let said = refusals(&format!("{HEAD}{rest}"));
         assert!(said.contains(expected), "{rest}: {said}");
     }
+}
+
+#[test]
+fn an_empty_namespace_is_none_and_every_document_needs_a_kind() {
+    let select = |rest: &str| {
+        select_cluster(&parse_documents(format!("{HEAD}{rest}").as_bytes()).unwrap(), None, Some("shop"))
+    };
+    select("metadata: {name: a, namespace: ''}\n---\n# the end").unwrap();
+    assert!(select("---\nspec: {shards: 1}").unwrap_err().to_string().contains("has no kind"));
+}
+
+#[test]
+fn the_api_server_judges_the_labels_of_a_manifest() {
+    let server = Server::with_bodies(|method, _, body| match method {
+        "POST" => refusal(422, body),
+        _ => (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string()),
+    });
+    let file = std::env::temp_dir().join(format!("labelled-{}.yaml", std::process::id()));
+    std::fs::write(&file, [HEAD, "metadata: {name: a, labels: {team: my shop}}\nspec: {shards: 1}"].concat())
+        .unwrap();
+    let (code, text) = server.run(&["plan", "-f", file.to_str().unwrap()]);
+    std::fs::remove_file(file).unwrap();
+    assert!(code == Some(1) && text.contains(r#""team":"my shop""#), "{code:?} {text}");
 }
 
 #[test]

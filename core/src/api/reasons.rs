@@ -109,7 +109,7 @@ reasons! {
         CrashLoop: "New Pods fail again and again. The message has their last log line.",
             "correct `spec.image`, `spec.modules` or `spec.config`, which is tried at once; the whole log is in `kubectl valkey logs NAME -n NAMESPACE`";
         NoWorker: "No worker may take a member, or a member breaks a `Required` rule. The members keep serving.",
-            "add or uncordon a worker, or relax `spec.scheduling`";
+            "correct `spec.scheduling`, or add, label or uncordon a worker";
         PrimariesUneven: "`spread.primaries` is `Required`, and no hand-over can satisfy it.",
             "add replicas, or set `spread.primaries` to `Preferred`";
         PodUnschedulable: "The scheduler finds no worker for a Pod.",
@@ -121,10 +121,10 @@ reasons! {
         SlowStart: "A Pod has not started after 10 s. The message has its last event.",
             "wait, or read the events of the Pod: `kubectl get events -n NAMESPACE`";
         PodCreateFailed: "The API server refuses a new Pod.",
-            "correct the quota, policy, webhook or priority class that refuses the Pod";
+            "adapt the spec to the quota, LimitRange, policy or webhook that refuses the Pod, or change that; create a missing ServiceAccount or PriorityClass";
         PodDeleteFailed: "The API server refuses to delete a Pod.", "correct the policy or webhook that refuses the deletion";
         ApplyFailed: "The API server refuses the Service or another object of the cluster.",
-            "raise the quota, add the labels or annotations that a policy demands to `spec.serviceMetadata`, or correct that policy";
+            "raise the quota that refuses the object, or exempt the operator from the policy; if the object is invalid, correct `spec.networking`";
         StatusFailed: "The API server refuses the status.",
             "allow the operator to patch `valkeyclusters/status`, in its role and in any policy or webhook";
         PasswordsFailed: "The API server refuses the passwords of the system users.",
@@ -135,11 +135,11 @@ reasons! {
         CredentialsLost: "The Secret of the system users is gone, and the operator does not know its contents.",
             "restore the Secret, or delete the Pods and with them the data";
         ForeignOperator: "An object with a name that the cluster needs was not made by this operator. It is neither changed nor deleted.",
-            "give the cluster another name, or delete the conflicting object if nothing else uses it";
+            "remove the conflicting object if nothing else uses it; a cluster that has no data yet can also get another name";
         Refilling: "A shard that has lost all copies is loaded from the newest backup and the journal. Its clients get `NOPERM` meanwhile.",
             "wait until the shard is loaded: `kubectl valkey status NAME -n NAMESPACE -w`";
         RestoreFailed: "A restore, import or refill has failed. The shards stay closed, and the operator tries again.",
-            "correct the source, the Secret or the size in the spec; the operator then tries again by itself, and the shards stay closed until they have their data";
+            "correct the source, its Secret or the field of the spec; the operator then tries again by itself, and the shards stay closed until they have their data";
         StepFails: "A step has failed again and again for 15 s. The operator keeps trying.",
             "read why in the log of the operator: `kubectl valkey logs NAME -n NAMESPACE --operator`";
         NoProgress: "The operator has waited for longer than that stage should take.",
@@ -156,12 +156,12 @@ reasons! {
         ExternalRefused: "`spec.networking.external` would expose an open cluster, or needs a newer Valkey. The nodes keep their names, and an exposed cluster stays closed.",
             "give every user a password or require client certificates; for a port other than 6379, set `spec.image` to Valkey 9.0 or newer";
         AddressUnusable: "A Service for clients cannot be created, or does not lead to its node. That node announces the address of its Pod instead.",
-            "allow the Services in the quota or policy of the namespace, or set `spec.networking.addresses` to `Pod`";
+            "let the operator write its Services and EndpointSlices: raise the quota that refuses them, exempt the operator from the policy, or remove a foreign Service of the same name; otherwise set `spec.networking.addresses` to `Pod`";
         UsersACLError: "The name of `UserRefused` in the condition `UsersReady`.", "correct the user or its Secret";
     }
     Notice {
         KnownFault: "The running version of Valkey has a known fault, or the change to `spec.image` has.",
-            "set `spec.image` to a release that has the fix";
+            "to avoid the known fault, set `spec.image` to a release that has the fix";
         FunctionsDiffer: "Primaries have different states of a function library.",
             "load the right function library on all primaries, or delete it on all";
         MemoryOvercommitted: "With `spec.config`, a node may exceed its memory limit.",
@@ -219,7 +219,7 @@ reasons! {
         OlderBackupRestored: "`spec.restore.backup.name` has named a backup although the folder has newer ones.",
             "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
         RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, without its search indexes, without the last writes of its journal, or from an older backup because the newest is damaged.",
-            "read `status.lastRestore.warning`; if you need the keys, restore into a new cluster";
+            "if you need the missing keys, create a new cluster whose `spec.restore` names the right folder and backup";
         HandOverRefused: "The request in the annotation `valkey.io/hand-over` is impossible.", "correct the annotation";
         VouchRefused: "A node in the annotation `valkey.io/gone` may still run.", "remove its id from the annotation";
     }

@@ -219,7 +219,7 @@ fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
             messages.push(&problem.message);
         }
     }
-    Some(draft_condition("Degraded", true, worst.reason.as_str(), messages.join("; ")))
+    Some(draft_condition("Degraded", true, worst.reason.as_str(), messages.join("; also: ")))
 }
 
 fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {

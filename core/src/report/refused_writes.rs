@@ -8,6 +8,7 @@ use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
 use crate::plan::analysis::fences::is_closed;
 use crate::plan::analysis::forks;
+use crate::resources::quantity::format_bytes;
 use crate::resources::valkey_conf;
 use crate::view::{ClusterView, Member};
 
@@ -130,7 +131,7 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
         let (member, node) = v.primary(shard)?;
         let before = v.snapshot.history.full.contains(&member.pod.uid);
         let memory = node.memory.filter(|memory| memory.is_full(before))?;
-        Some(format!("shard {shard} ({} bytes)", memory.limit))
+        Some(format!("shard {shard} ({})", format_bytes(memory.limit)))
     };
     let shards: Vec<String> = v.shards().filter_map(|(shard, _)| full(shard)).collect();
     (!shards.is_empty()).then(|| {

@@ -20,7 +20,7 @@ pub fn ownership_conflict(kind: &str, object: &ObjectMeta, cluster_uid: &str) ->
         (None, None) => "was not made by this operator".to_owned(),
     };
     let name = object.name.as_deref().unwrap_or_default();
-    Some(format!("{kind} {name} {whose}, so it is not changed; delete it, or give the cluster another name"))
+    Some(format!("{kind} {name} {whose}, so it is not changed; remove it if nothing else uses it"))
 }
 
 /// Returns why an object of this operator must be left alone: it belongs to a cluster with another

@@ -36,6 +36,19 @@ pub fn format_binary(bytes: u64) -> String {
     fits.map_or_else(|| bytes.to_string(), |(shift, unit)| format!("{}{unit}", bytes >> shift))
 }
 
+/// Returns an amount of memory with one decimal, such as `4.8 GiB`.
+pub fn format_bytes(amount: u64) -> String {
+    let units = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+    let unit = units.into_iter().find(|(size, _): &(u64, _)| amount >= *size);
+    unit.map_or_else(
+        || format!("{amount} B"),
+        |(size, name)| {
+            let tenths = u128::from(amount) * 10 / u128::from(size);
+            format!("{}.{} {name}", tenths / 10, tenths % 10)
+        },
+    )
+}
+
 fn div_ceil(a: i128, b: i128) -> i128 {
     a / b + i128::from(a % b != 0)
 }

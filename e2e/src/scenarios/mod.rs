@@ -159,7 +159,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
 /// and the test `tls_switch` makes the changes of `tls_on_and_off` on real servers. `external_gateway`
 /// has clients that verify `host_names`. Plans and expected objects cover `pod_template`, plans cover
 /// `taints`, and simulated runs cover `purge_keys`.
-const FULL_ONLY: [&str; 39] = [
+const FULL_ONLY: [&str; 38] = [
     "alerts",
     "autoscaler",
     "backup_after_loss",
@@ -197,7 +197,6 @@ const FULL_ONLY: [&str; 39] = [
     "switched_addresses",
     "taints",
     "tls_on_and_off",
-    "unusable_clusters",
     "worker_replacement",
 ];
 

@@ -71,7 +71,8 @@ impl ClosedShards<'_> {
             failure.map_or(Ok(shards), Err)
         })?;
         let why = format!(
-            "{} has no backup for this cluster, so the shards have started empty",
+            "{} has no backup for this cluster, so the shards have started empty; after a change of the name or \
+             namespace, storage.path has to name the former folder, by default NAMESPACE/NAME",
             self.archive.folder
         );
         Ok(summary_of(String::new(), &shards, Some(why)))

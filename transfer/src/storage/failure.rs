@@ -6,7 +6,7 @@ use std::io;
 use object_store::client::HttpError;
 use reqwest::StatusCode;
 
-use crate::error::Error;
+use crate::error::{Error, without_number};
 
 /// How many characters of a storage's own explanation a sentence has.
 const QUOTED: usize = 160;
@@ -75,7 +75,7 @@ impl Failure {
             return Self::Missing;
         }
         let (io_error, cause) = (find_cause::<io::Error>(error), causes(error).last());
-        let cause = cause.map(ToString::to_string).unwrap_or_default();
+        let cause = cause.map(without_number).unwrap_or_default();
         if find_cause::<HttpError>(error).is_some() {
             let host =
                 find_cause::<NoAnswer>(error).map_or("the storage", |request| &request.host).to_owned();
@@ -93,7 +93,7 @@ impl Failure {
     }
 
     pub(super) fn on_volume(error: &io::Error) -> Self {
-        Self::OnVolume { kind: error.kind(), cause: error.to_string() }
+        Self::OnVolume { kind: error.kind(), cause: without_number(error) }
     }
 
     /// Returns the failure of a request to which nothing has happened at all.

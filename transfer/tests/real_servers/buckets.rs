@@ -165,6 +165,13 @@ fn a_virtual_hosted_bucket_is_reached_through_a_proxy_with_a_login() {
 }
 
 #[test]
+fn a_missing_secret_is_named_with_all_its_keys() {
+    let (server, _) = recording();
+    let opened = Secrets::new().open(&s3_storage(s3_bucket(&server.endpoint)));
+    assert_refused(opened.map(drop), "create it with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+}
+
+#[test]
 fn a_bucket_of_google_is_used_with_a_key_file() {
     let (server, _) = recording();
     let key = r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
 use kube::ResourceExt as _;
+use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 use valkey_cluster_core::model::{Version, known_faults};
@@ -47,7 +48,7 @@ pub async fn run(
         ),
         None => None,
     };
-    let given = |path: &str| manifest.as_ref().and_then(|manifest| manifest.pointer(path)?.as_str());
+    let given = |path: &str| manifest.as_ref().and_then(|manifest| manifest::text_at(manifest, path));
     let name = arguments.name.as_deref().or(given("/metadata/name")).context("no name is given")?;
     let namespace = given("/metadata/namespace").unwrap_or(&connection.namespace).to_owned();
     check_name("namespace", &namespace)?;
@@ -65,7 +66,8 @@ pub async fn run(
     change::add_assignments(&mut patch, &arguments.assignments());
     let refused = manifest.as_ref().map(manifest::refusals_of_kubectl).unwrap_or_default();
     let cost = if refused.is_empty() {
-        Box::pin(forecast_patch(connection, name, old.as_ref(), &patch)).await?
+        let metadata = metadata_of(name, manifest.as_ref());
+        Box::pin(forecast_patch(connection, &metadata, old.as_ref(), &patch)).await?
     } else {
         Forecast { refused, ..Forecast::default() }
     };
@@ -98,6 +100,13 @@ fn read_manifest(path: &Path, name: Option<&str>, namespace: Option<&str>) -> Re
     manifest::select_cluster(&documents, name, namespace)
 }
 
+/// Returns the name with the labels and annotations of a manifest, which the API server and its policies judge too.
+fn metadata_of(name: &str, manifest: Option<&Value>) -> ObjectMeta {
+    let given = manifest.and_then(|manifest| serde_json::from_value(manifest.get("metadata")?.clone()).ok());
+    let ObjectMeta { labels, annotations, .. } = given.unwrap_or_default();
+    ObjectMeta { name: Some(name.to_owned()), labels, annotations, ..ObjectMeta::default() }
+}
+
 /// Returns the patch that `kubectl apply` would make of the spec in a manifest.
 fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
     let before =
@@ -109,7 +118,7 @@ fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
 /// Returns what this patch of the spec costs; without a cluster, it is the spec of a new one.
 async fn forecast_patch(
     connection: &Connection,
-    name: &str,
+    metadata: &ObjectMeta,
     old: Option<&ValkeyCluster>,
     patch: &Value,
 ) -> Result<Forecast> {
@@ -117,7 +126,7 @@ async fn forecast_patch(
     if !unknown.is_empty() {
         return Ok(Forecast { refused: unknown, ..Forecast::default() });
     }
-    let (new, unchecked) = match dry_run_patch(connection, name, old, patch).await? {
+    let (new, unchecked) = match dry_run_patch(connection, metadata, old, patch).await? {
         Ok(admitted) => admitted,
         Err(refusal) => return Ok(Forecast { refused: vec![refusal], ..Forecast::default() }),
     };
@@ -143,10 +152,11 @@ async fn forecast_patch(
 /// or why it is refused.
 async fn dry_run_patch(
     connection: &Connection,
-    name: &str,
+    metadata: &ObjectMeta,
     old: Option<&ValkeyCluster>,
     patch: &Value,
 ) -> Result<Result<(ValkeyCluster, Option<String>), String>> {
+    let name = metadata.name.as_deref().unwrap_or_default();
     let mut empty = ValkeyCluster::new(name, ValkeyClusterSpec::default());
     (empty.metadata.namespace, empty.metadata.uid) =
         (Some(connection.namespace.clone()), Some("new".to_owned()));
@@ -159,8 +169,10 @@ async fn dry_run_patch(
     };
     let spec = change::with_types(patch, &serde_json::to_value(&local.spec)?);
     let (result, verb) = match old {
-        Some(_) => (connection.patch(name, &json!({ "spec": spec }), true).await, "patch"),
-        None => (connection.try_to_create(name, spec).await, "create"),
+        Some(_) => {
+            (connection.patch(name, &json!({ "metadata": metadata, "spec": spec }), true).await, "patch")
+        }
+        None => (connection.try_to_create(metadata.clone(), spec).await, "create"),
     };
     match result {
         Ok(admitted) => Ok(Ok((ValkeyCluster { spec: admitted.spec, ..local }, None))),

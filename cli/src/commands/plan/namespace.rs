@@ -9,9 +9,10 @@ use valkey_cluster_core::model::{Desired, known_faults};
 use valkey_cluster_core::protocol::rdb::unknown_release_warning;
 use valkey_cluster_core::resources::needs::{Needs, Purpose};
 
+use crate::advice::workers_are_not_admitted;
 use crate::checks::Level;
 use crate::checks::clients::check_peers;
-use crate::connection::{Connection, describe_error};
+use crate::connection::{Connection, Known, known};
 use crate::forecast::{Forecast, obstacles};
 use crate::needs::quota::{Footprint, judge_quotas};
 use crate::needs::{self, effective_spec};
@@ -90,12 +91,15 @@ async fn try_members(connection: &Connection, before: Option<&Side>, after: &Sid
         }
         Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
     }
-    match Api::<Node>::all(connection.client.clone()).list(&ListParams::default()).await {
-        Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(&after.desired, &workers.items)),
-        Err(error) => {
-            cost.unchecked.push(format!("whether the workers fit: {}", describe_error(&error, "list nodes")));
-        }
+    match list_workers(connection).await {
+        Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(&after.desired, &workers)),
+        Err(why) => cost.unchecked.push(format!("whether the workers fit: {why}")),
     }
+}
+
+async fn list_workers(connection: &Connection) -> Known<Vec<Node>> {
+    let workers = Api::<Node>::all(connection.client.clone()).list(&ListParams::default()).await;
+    Ok(known(workers, "list nodes")?.items)
 }
 
 /// Checks a certificate that is new, or has to cover other names. The references of the members
@@ -135,6 +139,16 @@ async fn try_network(connection: &Connection, before: Option<&Side>, after: &Sid
     {
         let list = if finding.level == Level::Unchecked { &mut cost.unchecked } else { &mut cost.notes };
         list.push(finding.text);
+    }
+    if after.desired.access.external.is_none() {
+        return;
+    }
+    match list_workers(connection).await {
+        Ok(workers) => {
+            let advice = workers_are_not_admitted(&after.desired, &after.desired.allowed_clients, &workers);
+            cost.notes.extend(advice.map(|advice| format!("{}; {}", advice.problem, advice.next)));
+        }
+        Err(why) => cost.unchecked.push(format!("whether allowedClients admits the workers: {why}")),
     }
 }
 

@@ -166,7 +166,16 @@ impl SecretNeed<'_> {
                  create it from your copy of the key"
             );
         }
-        format!("the Secret {name} does not exist, and the storage cannot be used without it; create it")
+        let keys = self.describe_keys();
+        format!(
+            "the Secret {name} does not exist, and the storage cannot be used without it; create it with {keys}"
+        )
+    }
+
+    /// Returns all keys that it needs, such as `the keys username and password`.
+    pub fn describe_keys(&self) -> String {
+        let all: Vec<String> = self.keys.iter().map(|alternatives| alternatives.join(" or ")).collect();
+        format!("the {} {}", if all.len() == 1 { "key" } else { "keys" }, all.join(" and "))
     }
 }
 

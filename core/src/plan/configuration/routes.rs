@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use crate::model::addresses::{Holder, Route};
 use crate::model::external::ServiceTarget;
 use crate::model::{
-    ApiStep, BlockReason, NodeReport, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Stage,
+    ApiStep, BlockReason, NodeReport, Object, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard,
+    Stage,
 };
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::connections::{end_of_route, has_closed_after};
@@ -256,11 +257,15 @@ fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
     }
     if let Some(member) = overdue.first() {
         let cause = match addresses::wanted_for(v, member) {
+            Some(_) if v.snapshot.kubernetes.outdated_objects.contains(&Object::Endpoints) => {
+                "the EndpointSlice for its host name is not written; allow the operator to write it"
+                    .to_owned()
+            }
             Some(address) => format!(
                 "the operator does not reach it through Service {}; check kube-proxy and the NetworkPolicies",
                 service_name(&v.snapshot.desired.key.name, address.target())
             ),
-            None => "its shard has no free Service; check the quota and the events".to_owned(),
+            None => "its shard has no free Service; let the operator create one".to_owned(),
         };
         let message = format!(
             "{} has no stable address, because {cause}, or set spec.networking.addresses to Pod",

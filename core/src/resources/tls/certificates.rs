@@ -261,6 +261,11 @@ pub fn check_outside_names(store: &CertificateStore, leaf: &Fingerprint, domain:
     check_wildcard(store, leaf, domain, "networking.external")
 }
 
+/// Returns the DNS names of a certificate in the store.
+pub fn names_of_leaf<'a>(store: &'a CertificateStore, leaf: &Fingerprint) -> &'a [String] {
+    store.leaves.get(leaf).map_or(&[], |leaf| &leaf.names)
+}
+
 fn check_wildcard(
     store: &CertificateStore,
     leaf: &Fingerprint,
@@ -268,8 +273,7 @@ fn check_wildcard(
     field: &str,
 ) -> Result<(), String> {
     let name = format!("*.{domain}");
-    let names = store.leaves.get(leaf).into_iter().flat_map(|leaf| &leaf.names);
-    if names.into_iter().any(|n| n.eq_ignore_ascii_case(&name)) {
+    if names_of_leaf(store, leaf).iter().any(|n| n.eq_ignore_ascii_case(&name)) {
         return Ok(());
     }
     Err(format!("{CERTIFICATE} lacks the DNS name {name}, which {field} needs: issue it with that name"))

@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::FutureExt;
+use sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use super::broken_installations::names;
 use super::program::{ACCOUNT, Plugin};
+use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -59,14 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.apply(&namespace, "demo", spec()).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    eventually("a client to work", LIMIT, async || {
-        let checked = plugin.run(&["check", "demo"])?;
-        let expected =
-            ["logs in as app", "follows a redirect", "all primaries accept writes", " 0 unchecked"];
-        ensure!(expected.iter().all(|text| checked.contains(text)), "{checked}");
-        Ok(())
-    })
-    .await?;
+    is_usable(&plugin, &["logs in as app", "follows a redirect", "all primaries accept writes"]).await?;
     hot_slots_without_the_operator(context, &plugin).await?;
     password_that_no_node_has(context, &plugin, &cluster).await?;
     for (change, texts) in mistakes() {
@@ -79,7 +74,73 @@ async fn run(context: &TestContext) -> Result<()> {
         cluster.change(spec()).await?;
         cluster.ready(Instant::now(), LIMIT).await?;
     }
+    storage_without_a_server(context, &plugin).await?;
+    for client_auth in ["Optional", "Required"] {
+        stable_addresses_with_tls(context, sandbox, client_auth).await?;
+    }
     Ok(())
+}
+
+/// Waits until `check` succeeds with these texts, and leaves nothing unchecked.
+async fn is_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
+    eventually("a client to work", LIMIT, async || {
+        let checked = plugin.run(&["check", "demo"])?;
+        ensure!(texts.iter().chain(&[" 0 unchecked"]).all(|text| checked.contains(text)), "{checked}");
+        Ok(())
+    })
+    .await
+}
+
+/// `plan` and `check` share this trial, and `plan` starts no backup.
+async fn storage_without_a_server(context: &TestContext, plugin: &Plugin) -> Result<()> {
+    context.kubectl(&["create", "service", "clusterip", "s3", "--tcp=9000", "-n", &plugin.namespace]).await?;
+    for (endpoint, expected) in [
+        ("http://s3:9000", "has no ready endpoint"),
+        ("http://s3", "has no port 80"),
+        ("http://s3.nowhere.svc:9000", "the Service s3 in the namespace nowhere does not exist"),
+    ] {
+        let backup = json!({ "storage": { "s3": { "bucket": "backups", "secretName": "demo-users", "endpoint": endpoint } } });
+        let planned = plugin.output(&["plan", "demo", "--set", &format!("backup={backup}")])?;
+        ensure!(String::from_utf8_lossy(&planned.stdout).contains(expected), "{endpoint}: {planned:?}");
+    }
+    Ok(())
+}
+
+/// The client has to use the TLS port and the address of a Service, as an application does.
+async fn stable_addresses_with_tls(
+    context: &TestContext,
+    sandbox: &Sandbox,
+    client_auth: &str,
+) -> Result<()> {
+    let namespace = context.namespace().await?;
+    let pki = Pki::new(&namespace, "demo")?;
+    pki.issue(&context.client, pki.first()).await?;
+    let mut networking = pki.networking();
+    json_patch::merge(
+        &mut networking,
+        &json!({ "addresses": "Service", "tls": { "clientAuth": client_auth } }),
+    );
+    let cluster = context.apply(&namespace, "demo", json!({ "shards": 2, "networking": networking })).await?;
+    let plugin = Plugin::new(context, sandbox, &namespace).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    is_usable(&plugin, &["a client reaches 3 endpoints"]).await?;
+
+    patch(&cluster, json!({ "spec": { "paused": true } })).await?;
+    names(context, &plugin, "the cluster is paused").await?;
+    let nowhere = r#"{"spec": {"ports": [{"port": 6379, "targetPort": 1}]}}"#;
+    let arguments = [
+        "patch",
+        "service",
+        "valkey-demo-1-0",
+        "-p",
+        nowhere,
+        "-o=jsonpath={.spec.clusterIP}",
+        "-n",
+        &namespace,
+    ];
+    let address = context.kubectl(&arguments).await?;
+    names(context, &plugin, &format!("cannot connect to {}:6379", address.trim())).await?;
+    patch(&cluster, json!({ "spec": { "paused": null } })).await
 }
 
 /// The account has the role `edit` in its own namespace, and nothing else.

@@ -1,0 +1,68 @@
+//! Judges the certificate of a cluster as a client would. Pure.
+
+use k8s_openapi::jiff::Timestamp;
+use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::resources::labels;
+
+use super::facts::{Certificate, CertificateError};
+use super::{Finding, Level};
+use crate::render::text::format_duration;
+
+/// Time before the end of a certificate from which there is a warning, in seconds.
+const EXPIRY_WARNING_S: i64 = 14 * 86_400;
+
+pub(super) fn check_certificate(
+    desired: &Desired,
+    read: &Result<Certificate, CertificateError>,
+    now: Timestamp,
+) -> Vec<Finding> {
+    let name = &desired.key.name;
+    match read {
+        Err(CertificateError::MissingRight(why)) => {
+            vec![Finding::new(name, Level::Unchecked, format!("certificate: {why}"))]
+        }
+        Err(CertificateError::Unusable(why)) => vec![
+            Finding::new(name, Level::Failure, why.clone())
+                .with_next_step("put a valid tls.crt, tls.key and ca.crt into the Secret"),
+        ],
+        Ok(certificate) => {
+            let mut all = vec![check_expiry(name, certificate.expires.as_second() - now.as_second())];
+            all.extend(check_service_name(desired, &certificate.names));
+            all
+        }
+    }
+}
+
+fn check_expiry(name: &str, left_s: i64) -> Finding {
+    let next = "renew the certificate in its Secret";
+    if left_s <= 0 {
+        return Finding::new(name, Level::Failure, "the certificate has expired").with_next_step(next);
+    }
+    let left = format_duration(left_s);
+    if left_s < EXPIRY_WARNING_S {
+        return Finding::new(name, Level::Warning, format!("the certificate expires in {left}"))
+            .with_next_step(next);
+    }
+    Finding::new(name, Level::Ok, format!("the certificate is valid for {left}"))
+}
+
+/// Neither the nodes nor `valkey-cli` verify names, so only applications would notice a wrong one.
+fn check_service_name(desired: &Desired, names: &[String]) -> Option<Finding> {
+    let short = format!("{}.{}.svc", labels::common_name(&desired.key.name), desired.key.namespace);
+    let full = format!("{short}.{}", desired.access.cluster_domain);
+    if names.iter().any(|name| covers(name, &short) || covers(name, &full)) {
+        return None;
+    }
+    let text =
+        format!("the certificate is not valid for {short}, so clients that verify this name refuse it");
+    let next = format!("issue it with the DNS names {short} and {full}");
+    Some(Finding::new(&desired.key.name, Level::Warning, text).with_next_step(next))
+}
+
+/// A wildcard stands for exactly one label (RFC 9525).
+fn covers(name: &str, host: &str) -> bool {
+    match name.strip_prefix("*.") {
+        Some(domain) => host.split_once('.').is_some_and(|(_, parent)| parent.eq_ignore_ascii_case(domain)),
+        None => host.eq_ignore_ascii_case(name),
+    }
+}

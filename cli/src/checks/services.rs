@@ -1,0 +1,155 @@
+//! Judges the Services through which clients reach a cluster. Pure.
+
+use k8s_openapi::api::core::v1::{Service, ServiceSpec};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::networking::AddressesSpec;
+use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
+use valkey_cluster_core::resources::labels;
+
+use super::facts::ClusterFacts;
+use super::loading::are_all_closed;
+use super::{Finding, Level};
+use crate::render::status::{problem_conditions, remedy_for};
+use crate::render::text::format_count;
+use crate::trials::Trial;
+
+/// Seconds after which a load balancer without an address is a failure. Clouds take up to a few minutes.
+const BALANCER_S: i64 = 300;
+
+pub(super) fn check_services(
+    found: &ClusterFacts,
+    status: &ValkeyClusterStatus,
+    now: Timestamp,
+) -> Vec<Finding> {
+    let name = &found.cluster.name_any();
+    let mut all = Vec::new();
+    if status.formed && !are_all_closed(status) {
+        all.push(check_endpoints(found));
+    }
+    let lacks_address =
+        problem_conditions(status).any(|c| c.reason == StatusReason::AddressUnusable.as_str());
+    if status.formed && !lacks_address {
+        all.push(check_addresses(&found.cluster, status));
+    }
+    all.extend(check_missing(found, status));
+    match &found.services {
+        Ok(services) => {
+            all.extend(check_balancers(name, services, now));
+            all.extend(check_traffic_policies(name, services));
+            all.extend(services.iter().find_map(|service| check_deleted(name, service)));
+        }
+        Err(why) => all.push(Finding::new(name, Level::Unchecked, format!("Services: {why}"))),
+    }
+    all
+}
+
+fn check_endpoints(found: &ClusterFacts) -> Finding {
+    let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
+    let service = labels::common_name(&name);
+    match &found.endpoints {
+        Ok(0) => Finding::new(&name, Level::Failure, format!("the Service {service} has no endpoint on port 6379: no new client connects"))
+            .with_next_step(format!(
+                "an active operator restores the Service unless the cluster is paused; compare its selector and its ports with the Pods: \
+                 kubectl describe service {service} -n {namespace}"
+            )),
+        Ok(ready) => Finding::new(&name, Level::Ok, format!("the Service {service} has {}", format_count(*ready, "endpoint"))),
+        Err(why) => Finding::new(&name, Level::Unchecked, format!("endpoints of the Service: {why}")),
+    }
+}
+
+/// Recommends stable addresses, unless the spec rules them out.
+fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Finding {
+    let name = cluster.name_any();
+    let asked = cluster.spec.networking.as_ref().and_then(|networking| networking.addresses);
+    match (asked, status.addresses) {
+        (Some(AddressesSpec::Pod), _) => {
+            Finding::new(&name, Level::Ok, "clients are given the addresses of Pods, as the spec asks")
+        }
+        (Some(AddressesSpec::Service), _) | (None, Some(AddressesSpec::Service)) => {
+            Finding::new(&name, Level::Ok, "clients are given stable addresses")
+        }
+        (None, Some(AddressesSpec::Pod) | None) => Finding::new(
+            &name,
+            Level::Warning,
+            "clients are given the addresses of Pods: with default settings, many lose the cluster in a rolling update",
+        )
+        .with_next_step("set spec.networking.addresses to Service, which replaces no Pod"),
+    }
+}
+
+/// Names a missing Service that the operator will not create, unless the status does.
+fn check_missing(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<Finding> {
+    let (service, trial) = found.missing_service.as_ref()?;
+    let (cause, reason) = match trial {
+        Trial::Refused(why) if problem_conditions(status).any(|c| c.message.contains(why)) => return None,
+        Trial::Refused(why) => (format!("cannot be created: {why}"), StatusReason::ApplyFailed),
+        _ if status.conditions.iter().any(|c| c.type_ == "Paused" && c.status == "True") => {
+            ("is not created while the cluster is paused".to_owned(), StatusReason::Paused)
+        }
+        _ => return None,
+    };
+    let text = format!("the Service {service} is missing and {cause}");
+    let next = remedy_for(&found.cluster, reason.as_str()).unwrap_or_default();
+    Some(Finding::new(&found.cluster.name_any(), Level::Failure, text).with_next_step(next))
+}
+
+/// The operator leaves these fields alone, so that it does not fight a webhook that sets them.
+fn check_traffic_policies(name: &str, services: &[Service]) -> Option<Finding> {
+    let mut local =
+        services.iter().filter_map(|service| Some((service, local_policy(service.spec.as_ref()?)?)));
+    let (first, field) = local.next()?;
+    let more = match local.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    let text = format!(
+        "{field} is Local in the Service {}{more}, which drops connections on every worker but that of its Pod",
+        first.name_any()
+    );
+    let next =
+        format!("set {field} back to Cluster, and exempt these Services from any webhook that changes it");
+    Some(Finding::new(name, Level::Warning, text).with_next_step(next))
+}
+
+/// Returns the name of a traffic policy that is `Local`. kube-proxy ignores a headless Service.
+fn local_policy(spec: &ServiceSpec) -> Option<&'static str> {
+    if spec.cluster_ip.as_deref() == Some("None") {
+        None
+    } else if spec.internal_traffic_policy.as_deref() == Some("Local") {
+        Some("internalTrafficPolicy")
+    } else if spec.external_traffic_policy.as_deref() == Some("Local") {
+        Some("externalTrafficPolicy")
+    } else {
+        None
+    }
+}
+
+fn check_deleted(name: &str, service: &Service) -> Option<Finding> {
+    service.metadata.deletion_timestamp.as_ref()?;
+    Some(Finding::held_by_finalizers(name, service))
+}
+
+fn check_balancers(name: &str, services: &[Service], now: Timestamp) -> Option<Finding> {
+    let pending: Vec<&Service> = services.iter().filter(|service| awaits_address(service)).collect();
+    let oldest = pending.iter().min_by_key(|service| service.creation_timestamp())?;
+    let is_late =
+        oldest.creation_timestamp().is_some_and(|at| now.as_second() - at.0.as_second() > BALANCER_S);
+    let text = format!("no address has been assigned to {}", format_count(pending.len(), "load balancer"));
+    let class = oldest.spec.as_ref().and_then(|spec| spec.load_balancer_class.as_ref());
+    let class = class.map_or("without a class".to_owned(), |class| format!("of the class {class}"));
+    let next = format!(
+        "check that a controller serves load balancers {class}, or choose the mode SNI or NodePort; see kubectl \
+         describe service {} -n {}",
+        oldest.name_any(),
+        oldest.namespace().unwrap_or_default()
+    );
+    Some(Finding::new(name, if is_late { Level::Failure } else { Level::Warning }, text).with_next_step(next))
+}
+
+fn awaits_address(service: &Service) -> bool {
+    let is_balancer = service.spec.as_ref().is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer"));
+    let addresses =
+        service.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    is_balancer && addresses.is_none_or(Vec::is_empty)
+}

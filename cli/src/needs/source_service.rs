@@ -1,0 +1,51 @@
+//! Tries the Service of a storage or an imported server that runs in the same Kubernetes cluster.
+
+use k8s_openapi::api::core::v1::{Service, ServiceSpec};
+use kube::Api;
+use valkey_cluster_core::resources::needs::NeededPod;
+
+use crate::connection::{Connection, known};
+use crate::destination::{Destination, ServiceName};
+use crate::trials::Trial;
+
+pub(super) async fn try_source_service(connection: &Connection, needed: &NeededPod) -> Trial {
+    let Some(destination) = needed.work.as_ref().and_then(Destination::of) else { return Trial::Allowed };
+    let Some(ServiceName { name, namespace, may_be_public }) = destination.service() else {
+        return Trial::Allowed;
+    };
+    let namespace = namespace.unwrap_or(&connection.namespace);
+    let which = format!("the Service {name} in the namespace {namespace}");
+    let services: Api<Service> = Api::namespaced(connection.client.clone(), namespace);
+    let spec = match known(services.get_opt(name).await, "get services") {
+        Ok(Some(service)) => service.spec.unwrap_or_default(),
+        _ if may_be_public => return Trial::Allowed,
+        Ok(None) => {
+            return Trial::Doubtful(format!(
+                "{which} does not exist; create it, or correct its name in the spec"
+            ));
+        }
+        Err(why) => return Trial::NotTried(format!("{which}: {why}")),
+    };
+    if spec.external_name.is_some() {
+        return Trial::Allowed;
+    }
+    let port = destination.port;
+    if !has_port(&spec, port) {
+        return Trial::Refused(format!(
+            "{which} has no port {port}; name one that kubectl get service {name} -n {namespace} lists"
+        ));
+    }
+    match connection.count_ready_endpoints(namespace, name, None).await {
+        Ok(0) => {
+            Trial::Refused(format!("{which} has no ready endpoint; start its Pods, or correct its selector"))
+        }
+        Ok(_) => Trial::Allowed,
+        Err(why) => Trial::NotTried(format!("the endpoints of {which}: {why}")),
+    }
+}
+
+/// The name of a headless Service leads to every port of its Pods.
+fn has_port(spec: &ServiceSpec, port: u16) -> bool {
+    spec.cluster_ip.as_deref() == Some("None")
+        || spec.ports.iter().flatten().any(|own| own.port == i32::from(port))
+}

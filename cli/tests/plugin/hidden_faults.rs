@@ -1,0 +1,124 @@
+//! Faults that the status does not show, and lines of `check` that would hide or confuse a fault.
+
+use kubectl_valkey::checks::cluster::check_cluster;
+use kubectl_valkey::checks::facts::{Certificate, ClusterFacts};
+use kubectl_valkey::render::Style;
+use kubectl_valkey::render::checks::render_findings;
+use kubectl_valkey::render::status::render_summary;
+use kubectl_valkey::trials::Trial;
+use serde_json::{Value, from_value, json};
+
+use super::checks::{Change, assert_each_is_named, closed, facts, judged, now};
+
+fn printed(found: &ClusterFacts) -> String {
+    render_findings(&check_cluster(found, &Ok(Vec::new()), now()), &Style::plain(now())).join("\n")
+}
+
+fn condition(type_: &str, reason: &str) -> Value {
+    json!([{ "type": type_, "status": "True", "reason": reason, "message": "why", "lastTransitionTime": now() }])
+}
+
+fn add_service(found: &mut ClusterFacts, service: Value) {
+    found.services = Ok(vec![from_value(service).unwrap()]);
+}
+
+fn add_backup_and_secret(found: &mut ClusterFacts, written: &str) {
+    let backup = json!({ "name": "a", "finishedAt": "2026-01-01T02:00:00Z", "keys": 1, "bytes": 1 });
+    found.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
+    found.backup_secrets.insert("bucket".to_owned(), written.parse().unwrap());
+}
+
+#[test]
+fn what_others_have_changed_is_named() {
+    let cases: [(Change, &str); 6] = [
+        (
+            |f| add_service(f, json!({ "spec": { "internalTrafficPolicy": "Local" } })),
+            "internalTrafficPolicy is Local",
+        ),
+        (
+            |f| add_service(f, json!({ "spec": { "externalTrafficPolicy": "Local" } })),
+            "externalTrafficPolicy is Local",
+        ),
+        (
+            |f| {
+                let held = json!({ "name": "a", "finalizers": ["a.io/b"], "deletionTimestamp": now() });
+                add_service(f, json!({ "metadata": held }));
+            },
+            "the deleted Service a is held by the finalizer a.io/b",
+        ),
+        (|f| add_backup_and_secret(f, "2026-01-01T09:30:00Z"), "the Secret bucket was written at 09:30"),
+        (|f| f.cluster.metadata.generation = Some(2), "does not describe the newest spec"),
+        (
+            |f| {
+                let names = ["valkey-demo.default.svc", "*.svc"].map(str::to_owned).into();
+                f.certificate =
+                    Some(Ok(Certificate { expires: "2100-01-01T00:00:00Z".parse().unwrap(), names }));
+            },
+            "not valid for valkey-demo.shop.svc",
+        ),
+    ];
+    assert_each_is_named(&cases);
+}
+
+#[test]
+fn harmless_changes_give_no_warning() {
+    let mut found = facts(&json!([]));
+    add_service(&mut found, json!({ "spec": { "internalTrafficPolicy": "Local", "clusterIP": "None" } }));
+    add_backup_and_secret(&mut found, "2026-01-01T01:00:00Z");
+    for (name, permissions) in [("monitor", "+info +ping"), ("selected", "(+GET ~a:*)"), ("news", "+@all &*")]
+    {
+        found
+            .cluster
+            .spec
+            .users
+            .push(from_value(json!({ "name": name, "permissions": permissions })).unwrap());
+    }
+    assert_eq!(judged(&found), "");
+}
+
+#[test]
+fn nothing_is_called_ok_that_a_fault_contradicts() {
+    let cases: [(Change, &str); 3] = [
+        (|f| f.primaries[0].memory.as_mut().unwrap().used = 100, "accept writes"),
+        (|f| f.cluster.status.as_mut().unwrap().topology[0].replicas.clear(), "on different workers"),
+        (|f| *f = facts(&condition("Degraded", "AddressUnusable")), "given stable addresses"),
+    ];
+    for (change, claim) in cases {
+        let mut found = facts(&json!([]));
+        assert!(printed(&found).contains(claim), "{claim}");
+        change(&mut found);
+        assert!(!printed(&found).contains(claim), "{claim}");
+    }
+}
+
+#[test]
+fn a_missing_service_is_named_once_and_also_during_a_pause() {
+    let with = |conditions: Value, trial| {
+        judged(&ClusterFacts { missing_service: Some(("a".to_owned(), trial)), ..facts(&conditions) })
+    };
+    let refused = Trial::Refused("why".to_owned());
+    assert_eq!(with(condition("Degraded", "AddressUnusable"), refused), "Failure: why (AddressUnusable)");
+    assert!(
+        with(condition("Paused", "Paused"), Trial::Allowed).contains("Failure: the Service a is missing")
+    );
+    assert_eq!(with(json!([]), Trial::Allowed), "");
+}
+
+#[test]
+fn during_a_refill_nobody_is_told_to_back_up_or_to_load_the_data() {
+    let mut found = closed("ShardLost", &Value::Null);
+    let status = found.cluster.status.as_mut().unwrap();
+    status.conditions = from_value(condition("BackupReady", "BackupFailed")).unwrap();
+    let loss = json!({ "time": now(), "reason": "ShardLost", "slots": "0-99", "message": "" });
+    status.last_loss = from_value(loss).unwrap();
+    let text = printed(&found);
+    assert!(text.contains("let the operator load these slots") && !text.contains("backup now"), "{text}");
+}
+
+#[test]
+fn the_remedy_of_a_notice_comes_last() {
+    let found = facts(&json!([condition("KnownFault", "KnownFault")[0], condition("Paused", "Paused")[0]]));
+    let lines = render_summary(&found.cluster, None, &Style::plain(now()));
+    let first = lines.iter().find(|line| line.starts_with("Action")).unwrap();
+    assert!(first.contains("resume") && lines.last().unwrap().contains("spec.image"), "{lines:#?}");
+}
