@@ -35,6 +35,7 @@ pub(super) fn check_backups(
         let text = format!("last backup: {last}; next backup: {next}");
         if let Some(newest) = backups.recent.first() {
             all.push(Finding::new(&name, Level::Ok, text));
+            all.push(unchecked_storage(&found.cluster, &newest.name));
             all.extend(check_changed_secrets(found, newest.finished_at.0));
         } else if failure_of_backups(status).is_none() && status.restore.is_none() {
             let next = "see what the first one waits for: kubectl valkey status";
@@ -77,11 +78,17 @@ fn check_next_backup(found: &ClusterFacts, reported: Option<&str>) -> Vec<Findin
         }
     }
     if all.is_empty() && reported.is_none() && !found.backup_needs.is_empty() {
-        let text = "the objects that the next backup needs exist, and its Pod is admitted; to test the storage \
-                    itself, run kubectl valkey backup verify";
+        let text = "the objects that the next backup needs exist, and its Pod is admitted";
         all.push(Finding::new(&name, Level::Ok, text));
     }
     all
+}
+
+/// The status says only that the backup was complete when it was made.
+fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    Finding::new(&name, Level::Unchecked, "whether the storage still answers, and still has that backup")
+        .with_next_step(format!("kubectl valkey backup verify {name} -n {namespace} {backup}"))
 }
 
 /// Only the Pod of a backup can try a Secret, so a wrong one would go unnoticed until the next backup.

@@ -302,7 +302,11 @@ fn check_memory(found: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
         let text = format!("{FULL_PERCENT} % of maxmemory or more are in use on {}", full.join(", "));
         Some(Finding::new(&name, Level::Warning, text).with_next_step("add memory or shards"))
     } else if found.primaries.iter().any(|primary| primary.memory.is_none()) {
-        Some(Finding::new(&name, Level::Unchecked, "use of memory: not all primaries could be asked"))
+        Some(Finding::new(
+            &name,
+            Level::Unchecked,
+            "use of memory: needs pods/exec, and a reply from every primary",
+        ))
     } else {
         unlimited.is_none().then(|| Finding::new(&name, Level::Ok, "memory is free on all primaries"))
     };

@@ -20,7 +20,7 @@ use serde::Serialize;
 pub enum Level {
     /// As it should be.
     Ok,
-    /// Not checked, because a right is missing.
+    /// Not checked, mostly because a permission is missing.
     Unchecked,
     /// Works, but needs attention.
     Warning,

@@ -167,7 +167,8 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial 
     };
     match try_to_create(connection, under_another_name(needed.pod.clone())).await {
         Trial::Refused(why) => Trial::Refused(format!(
-            "the Pod of the {what} is not admitted: {why}; correct that, {field}.resources or {field}.serviceAccountName"
+            "the Pod of the {what} is not admitted: {why}; raise that quota or relax that policy, or adapt \
+             {field}.resources or {field}.serviceAccountName"
         )),
         Trial::NotTried(why) => Trial::NotTried(format!("whether the Pod of the {what} is admitted: {why}")),
         other => other,

@@ -363,7 +363,7 @@ fn render_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, style: 
 
 fn shard_rows(shard: &ShardTopology) -> Vec<Vec<Cell>> {
     let primary = shard.primary.as_ref().map_or_else(
-        || vec![Cell::new(Tone::Bad, "none"), Cell::new(Tone::Bad, "primary")],
+        || vec![Cell::new(Tone::Bad, "none responds"), Cell::new(Tone::Bad, "primary")],
         |p| {
             let worker = Cell::from(p.worker.as_str());
             vec![p.pod.as_str().into(), Cell::new(Tone::Good, "primary"), "-".into(), worker]

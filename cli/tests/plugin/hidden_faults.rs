@@ -22,15 +22,9 @@ fn add_service(found: &mut ClusterFacts, service: Value) {
     found.services = Ok(vec![from_value(service).unwrap()]);
 }
 
-fn add_backup_and_secret(found: &mut ClusterFacts, written: &str) {
-    let backup = json!({ "name": "a", "finishedAt": "2026-01-01T02:00:00Z", "keys": 1, "bytes": 1 });
-    found.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
-    found.backup_secrets.insert("bucket".to_owned(), written.parse().unwrap());
-}
-
 #[test]
 fn what_others_have_changed_is_named() {
-    let cases: [(Change, &str); 6] = [
+    let cases: [(Change, &str); 5] = [
         (
             |f| add_service(f, json!({ "spec": { "internalTrafficPolicy": "Local" } })),
             "internalTrafficPolicy is Local",
@@ -46,7 +40,6 @@ fn what_others_have_changed_is_named() {
             },
             "the deleted Service a is held by the finalizer a.io/b",
         ),
-        (|f| add_backup_and_secret(f, "2026-01-01T09:30:00Z"), "the Secret bucket was written at 09:30"),
         (|f| f.cluster.metadata.generation = Some(2), "does not describe the newest spec"),
         (
             |f| {
@@ -61,10 +54,22 @@ fn what_others_have_changed_is_named() {
 }
 
 #[test]
+fn an_earlier_backup_proves_neither_the_storage_nor_a_newer_secret() {
+    let mut found = facts(&json!([]));
+    let backup = json!({ "name": "a", "finishedAt": "2026-01-01T02:00:00Z", "keys": 1, "bytes": 1 });
+    found.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
+    found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T01:00:00Z".parse().unwrap());
+    assert_eq!(judged(&found), "Unchecked: whether the storage still answers, and still has that backup");
+    assert!(printed(&found).contains("kubectl valkey backup verify demo -n shop a"));
+
+    found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T09:30:00Z".parse().unwrap());
+    assert!(judged(&found).contains("Warning: the Secret bucket was written at 09:30"));
+}
+
+#[test]
 fn harmless_changes_give_no_warning() {
     let mut found = facts(&json!([]));
     add_service(&mut found, json!({ "spec": { "internalTrafficPolicy": "Local", "clusterIP": "None" } }));
-    add_backup_and_secret(&mut found, "2026-01-01T01:00:00Z");
     for (name, permissions) in [("monitor", "+info +ping"), ("selected", "(+GET ~a:*)"), ("news", "+@all &*")]
     {
         found

@@ -98,7 +98,7 @@ reasons! {
         NodeResets: "Connections to a node have broken for 10 s.",
             "check the network between the operator and the Pod; with TLS, a node at `maxclients` looks the same";
         NodeBusy: "A node has loaded data, or run a script or command, for 10 s.",
-            "wait, or end the script or command that runs on the node";
+            "end a script with `kubectl valkey cli NAME -n NAMESPACE --pod POD -- script kill`, or a function with `function kill`; a node that loads data only needs time, and deleting its Pod drops its copy";
         NodeRejectsOperator: "The operator has not been able to log in to a node for 10 s.",
             "undo manual changes of the user `_operator`, or delete the Pod if its shard has another copy";
         NodeUnclear: "The responses of a node have not been those of Valkey for 10 s.", "check `spec.image`";
@@ -207,7 +207,7 @@ reasons! {
         UserFailed: "A node has refused a rule of a user.",
             "correct that rule in `spec.users`";
         BackupFailed: "A backup has failed, or the next one will. This is also a reason of the condition `BackupReady`. The operator tries again.",
-            "correct `spec.backup`, its Secrets or the storage, and try again: `kubectl valkey backup now NAME -n NAMESPACE`";
+            "correct the storage, the Secret, the quota or `spec.backup`, and try again: `kubectl valkey backup now NAME -n NAMESPACE`";
         JournalInterrupted: "The continuous backup does not store the writes of some shard, or has a gap that only the next backup closes. `WAITAOF` times out meanwhile. This is also a reason of the condition `ContinuousBackupReady`.",
             "make sure that the Pod of the journal runs and reaches the storage; the operator then makes a backup if the journal needs one";
         RetentionFailed: "A backup is complete, but older ones could not be deleted.",

@@ -97,9 +97,12 @@ fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
 pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     let mut all: Vec<Problem> = primary_lost(health).into_iter().collect();
     let scheduling = &health.view.snapshot.desired.template.scheduling;
+    let (for_addresses, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
+        failing_steps(health).partition(|failure| failure.is_for_address);
+    // It is the cause of the members without an address below, and repeats itself for each Service.
+    all.extend(for_addresses.first().and_then(|failure| persistent_failure(scheduling, failure)));
     let refusals = health.plan.blocked.iter().filter(|blocked| blocked.failure.is_none());
     all.extend(refusals.filter_map(|blocked| persistent_problem(scheduling, blocked)));
-    let failed: BTreeSet<StepFailure> = failing_steps(health).collect();
     all.extend(failed.iter().filter_map(|failure| persistent_failure(scheduling, failure)));
     all.extend(stuck_pods(health.view));
     all.extend(silent_nodes(health.view));

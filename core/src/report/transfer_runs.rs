@@ -50,9 +50,10 @@ pub(super) fn ended_run<'a>(
     Some(EndedRun { task, result, run })
 }
 
-/// Returns the field that helps if the API server has refused a Pod for its CPU or memory.
+/// Returns what helps if the API server has refused a Pod for a quota, or for its CPU or memory.
 fn resources_hint(error: &str, kind: TransferKind) -> &'static str {
     match kind {
+        _ if error.contains("exceeded quota") => "; raise that ResourceQuota",
         _ if !error.contains("cpu") && !error.contains("memory") => "",
         TransferKind::Backup | TransferKind::Journal(_) => {
             "; set its CPU and memory in spec.backup.resources"

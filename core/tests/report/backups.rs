@@ -102,7 +102,10 @@ fn a_pod_that_cannot_be_created_is_a_failed_backup_of_a_ready_cluster() {
     let mut c = backed_up();
     c.refusal = Some("exceeded quota");
     assert_eq!(c.after(&["backup request=a"]), [START]);
-    assert_eq!(c.condition("BackupReady"), "False BackupFailed: its Pod cannot be created: exceeded quota");
+    assert_eq!(
+        c.condition("BackupReady"),
+        "False BackupFailed: its Pod cannot be created: exceeded quota; raise that ResourceQuota"
+    );
     assert!(c.is_ready());
     assert_eq!(c.after(&[]), [START]);
 }

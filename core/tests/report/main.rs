@@ -14,6 +14,7 @@
     reason = "clusters of tests have many flags and short names"
 )]
 
+mod addresses;
 mod backups;
 mod balance;
 mod clusters;

@@ -1,0 +1,33 @@
+//! Tests what the status says about stable addresses.
+
+use testkit::plan_world::parse_world;
+use valkey_cluster_core::model::{Outcome, StepKind, StepResult};
+use valkey_cluster_core::report::report;
+
+use super::clusters::planned;
+
+#[test]
+fn a_refused_service_is_named_once_and_before_its_consequence() {
+    let s = parse_world(&[
+        "cluster 1x1 healthy",
+        "addresses Service served",
+        "address 0-0 of=0-0",
+        "service 0-1 absent",
+        "service 0-2 absent",
+        "clients 0-1 unsettled=30000",
+    ])
+    .unwrap();
+    let plan = planned(&s);
+    let mut failed = Vec::new();
+    for proposal in plan.steps.iter().filter(|p| p.step.kind() == StepKind::ApplyService) {
+        let outcome = Outcome::Failed(format!("Service {} is forbidden", failed.len()));
+        failed.push(StepResult { proposal: proposal.clone(), outcome });
+    }
+    assert_eq!(failed.len(), 2);
+
+    let conditions = report(&s, &plan, &failed, None).status.conditions;
+    let message = &conditions.iter().find(|c| c.type_ == "Degraded").unwrap().message;
+    let expected =
+        "Writing the Services failed: Service 0 is forbidden; also: valkey-c-0-1 has no stable address";
+    assert!(message.starts_with(expected) && !message.contains("Service 1"), "{message}");
+}
