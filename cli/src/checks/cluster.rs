@@ -56,7 +56,12 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     all.extend(check_services(found, status, now));
     all.extend(check_unserved_slots(&found.cluster, status));
     all.extend(check_writes(found, status));
-    all.extend(found.pods.iter().flat_map(|pods| check_members(&found.cluster, status, pods)));
+    match &found.pods {
+        Ok(pods) => all.extend(check_members(&found.cluster, status, pods)),
+        Err(why) => {
+            all.push(Finding::new(&name, Level::Unchecked, format!("Pods, and the path of a client: {why}")));
+        }
+    }
     all.extend(check_needs(found));
     all.extend(found.eviction.as_ref().map(|trial| check_eviction(&found.cluster, trial)));
     match workers {

@@ -127,3 +127,9 @@ fn the_remedy_of_a_notice_comes_last() {
     let first = lines.iter().find(|line| line.starts_with("Action")).unwrap();
     assert!(first.contains("resume") && lines.last().unwrap().contains("spec.image"), "{lines:#?}");
 }
+
+#[test]
+fn without_the_pods_the_path_of_a_client_is_unchecked() {
+    let found = ClusterFacts { pods: Err("needs list pods".to_owned()), ..facts(&json!([])) };
+    assert_eq!(judged(&found), "Unchecked: Pods, and the path of a client: needs list pods");
+}
