@@ -23,10 +23,14 @@ fn schema() -> Value {
 
 /// Returns the schema for the CEL interpreter of these tests, which does not support `type()`.
 fn judged() -> Value {
-    let text = schema().to_string();
-    let (rule, same) = ("type(self[r]) == int || isQuantity(self[r])", "isQuantity(string(self[r]))");
-    assert_eq!(text.matches("type(").count(), text.matches(rule).count(), "other rules that ask for a type");
-    serde_json::from_str(&text.replace(rule, same)).unwrap()
+    let mut text = schema().to_string();
+    while let Some((_, rest)) = text.split_once("type(") {
+        let (value, _) = rest.split_once(')').unwrap();
+        let rule = format!("type({value}) == int || isQuantity({value})");
+        assert!(text.contains(&rule), "another rule asks for the type of {value}");
+        text = text.replace(&rule, &format!("isQuantity(string({value}))"));
+    }
+    serde_json::from_str(&text).unwrap()
 }
 
 fn documents(path: &Path) -> (String, Vec<Value>) {

@@ -13,7 +13,7 @@ mod transfers;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 pub use self::rule::{MIN_MEMORY, Placed};
-use self::rule::{ROOT, SPEC, memory_expressions, request_within_limit, rule_at};
+use self::rule::{ROOT, SPEC, amount_expressions, request_within_limit, rule_at};
 pub use self::stored_values::STRICTER_THAN_RELEASED;
 use super::config_keys::{MANAGED, ManagedClass};
 use super::{MAX_NAME, external, failover, modules, pod_template, unsupported_fields, users};
@@ -410,7 +410,7 @@ fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
 }
 
 fn least_memory() -> Placed {
-    let (given, limit) = memory_expressions("limits");
+    let (given, limit) = amount_expressions("limits", "memory");
     rule_at(
         "least-memory",
         RESOURCES,
@@ -432,7 +432,7 @@ fn cpu_within_limit() -> Placed {
 
 /// The bound is only against a wrong suffix, because the image of the exporter can be any.
 fn exporter_resources() -> Placed {
-    let (is_limited, limit) = memory_expressions("limits");
+    let (is_limited, limit) = amount_expressions("limits", "memory");
     let within = ["memory", "cpu"].map(request_within_limit).join(" && ");
     rule_at(
         "exporter-resources",

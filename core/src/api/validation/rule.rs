@@ -35,13 +35,18 @@ pub(super) fn rule_at(id: &str, path: &'static [&'static str], rule: &str, sente
     Placed { id: id.to_owned(), path, rule: rule_with_message(rule, sentence) }
 }
 
-/// Returns the condition that `memory` in this field is a quantity, and its value. The condition
+/// Returns the condition that a resource in this field is a quantity, and its value. The condition
 /// guards the comparison; another rule refuses what is not a quantity.
-pub(super) fn memory_expressions(field: &str) -> (String, String) {
-    let value = format!("string(self.{field}['memory'])");
+///
+/// Kubernetes 1.30 to 1.33 count `string()` of such a value as 0.3 % of the cost that a CRD may have, so
+/// the condition does without it.
+pub(super) fn amount_expressions(field: &str, resource: &str) -> (String, String) {
+    let value = format!("self.{field}['{resource}']");
     (
-        format!("has(self.{field}) && 'memory' in self.{field} && isQuantity({value})"),
-        format!("quantity({value})"),
+        format!(
+            "has(self.{field}) && '{resource}' in self.{field} && (type({value}) == int || isQuantity({value}))"
+        ),
+        format!("quantity(string({value}))"),
     )
 }
 
@@ -60,9 +65,7 @@ pub(super) fn absent_or_matches(path: &str, pattern: &str) -> String {
 
 /// Returns the condition that the request for this resource is not above its limit.
 pub(super) fn request_within_limit(resource: &str) -> String {
-    let [request, limit] = ["requests", "limits"].map(|field| format!("string(self.{field}['{resource}'])"));
-    format!(
-        "(!has(self.requests) || !has(self.limits) || !('{resource}' in self.requests) || !('{resource}' in self.limits) || \
-         !isQuantity({request}) || !isQuantity({limit}) || quantity({request}).compareTo(quantity({limit})) <= 0)"
-    )
+    let (is_requested, request) = amount_expressions("requests", resource);
+    let (is_limited, limit) = amount_expressions("limits", resource);
+    format!("(!({is_requested} && {is_limited}) || {request}.compareTo({limit}) <= 0)")
 }

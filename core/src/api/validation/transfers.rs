@@ -1,7 +1,7 @@
 //! The validation rules of `spec.backup` and `spec.restore`.
 
 use super::rule::{
-    MIN_MEMORY, OBJECT_NAME, PORT, Placed, SPEC, absent_or_matches, memory_expressions, request_within_limit,
+    MIN_MEMORY, OBJECT_NAME, PORT, Placed, SPEC, absent_or_matches, amount_expressions, request_within_limit,
     rule_at,
 };
 use super::schedule::schedule_values;
@@ -108,7 +108,7 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
 }
 
 fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
-    let (is_limited, limit) = memory_expressions("limits");
+    let (is_limited, limit) = amount_expressions("limits", "memory");
     [
         rule_at(
             &format!("{id}-least-memory"),
