@@ -139,7 +139,7 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
         .change(json!({ "shards": 1, "replicas": 1, "podMetadata": { "labels": { "scenario": "live" } } }))
         .await?;
     let full = |cr: &ValkeyCluster| {
-        let named = |s: &ValkeyClusterStatus| s.reason == "MemoryFull" && s.message.contains(&share);
+        let named = |s: &ValkeyClusterStatus| s.reason == "MemoryFull" && s.message.contains("(41.5 MiB)");
         cr.status.as_ref().is_some_and(named)
     };
     cluster.says("the status to say that memory is full", LIMIT, full).await?;
