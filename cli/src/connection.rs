@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{
     ApiResource, DynamicObject, ListParams, ObjectMeta, Patch, PatchParams, PostParams, TypeMeta, WatchEvent,
@@ -83,6 +83,12 @@ impl Connection {
         let mine = ListParams::default().labels(&format!("{}={cluster}", labels::CLUSTER));
         let api: Api<Service> = Api::namespaced(self.client.clone(), &self.namespace);
         Ok(api.list(&mine).await.map_err(|e| self.explain_error(&e, "list services"))?.items)
+    }
+
+    /// Returns all workers, or why they cannot be listed.
+    pub(crate) async fn workers(&self) -> Known<Vec<Node>> {
+        let workers = Api::<Node>::all(self.client.clone()).list(&ListParams::default()).await;
+        Ok(known(workers, "list nodes")?.items)
     }
 
     /// Counts the ready endpoints of a Service; with a `port`, only those that have it.

@@ -14,7 +14,7 @@ use crate::render::backups::{
     describe_last_backup, describe_next_backup, describe_restore, failure_of_backups,
 };
 use crate::render::journal::Journal;
-use crate::render::status::remedy_for;
+use crate::render::status::{cluster_arguments, remedy_for};
 use crate::render::text::format_time;
 use crate::trials::Trial;
 
@@ -86,14 +86,14 @@ fn check_next_backup(found: &ClusterFacts, reported: Option<&str>) -> Vec<Findin
 
 /// The status says only that the backup was complete when it was made.
 fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let (name, place) = (cluster.name_any(), cluster_arguments(cluster));
     Finding::new(&name, Level::Unchecked, "whether the storage still answers, and still has that backup")
-        .with_next_step(format!("kubectl valkey backup verify {name} -n {namespace} {backup}"))
+        .with_next_step(format!("kubectl valkey backup verify {place} {backup}"))
 }
 
 /// Only the Pod of a backup can try a Secret, so a wrong one would go unnoticed until the next backup.
 fn check_changed_secrets(found: &ClusterFacts, last_backup: Timestamp) -> Vec<Finding> {
-    let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
+    let (name, place) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
     let encryption = found.cluster.spec.backup.as_ref().and_then(|backup| backup.storage.encryption.as_ref());
     let mut all = Vec::new();
     for (secret, written) in found.backup_secrets.iter().filter(|(_, written)| **written >= last_backup) {
@@ -101,7 +101,7 @@ fn check_changed_secrets(found: &ClusterFacts, last_backup: Timestamp) -> Vec<Fi
             "the Secret {secret} was written at {}, and no backup has succeeded with it since",
             format_time(*written)
         );
-        let mut next = format!("test it: kubectl valkey backup now {name} -n {namespace}");
+        let mut next = format!("test it: kubectl valkey backup now {place}");
         if encryption.is_some_and(|encryption| encryption.secret_name == *secret) {
             next.insert_str(
                 0,

@@ -21,7 +21,8 @@ use super::needs::check_needs;
 use super::services::check_services;
 use super::{Finding, Level};
 use crate::render::status::{
-    describe_loss, describe_problem, problem_conditions, remedy_for, remedy_for_condition,
+    cluster_arguments, describe_loss, describe_problem, pause_condition, problem_conditions, remedy_for,
+    remedy_for_condition,
 };
 use crate::render::text::format_count;
 use crate::trials::{EvictionTrial, WriteTrial};
@@ -111,7 +112,7 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
             .with_next_step(remedy_for_condition(cluster, condition).unwrap_or_default())
     });
     let mut all: Vec<Finding> = found.collect();
-    if status.conditions.iter().any(|c| c.type_ == "Paused" && c.status == "True") {
+    if pause_condition(status).is_some() {
         let next = remedy_for(cluster, StatusReason::Paused.as_str()).unwrap_or_default();
         let backups = if cluster.spec.backup.is_some() { ", and no backup is made" } else { "" };
         let text = format!("the cluster is paused: nothing is repaired{backups}");
@@ -164,11 +165,6 @@ fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: T
     let level = if next.is_some() { Level::Warning } else { Level::Ok };
     let text = format!("last loss of data: {}", describe_loss(loss, now));
     Some(Finding::new(&cluster.name_any(), level, text).with_next_step(next.unwrap_or_default()))
-}
-
-/// Returns name and namespace as arguments of a command.
-fn cluster_arguments(cluster: &ValkeyCluster) -> String {
-    format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default())
 }
 
 /// Returns a failure for slots without an owner while the cluster is paused. Otherwise the status

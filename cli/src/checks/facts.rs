@@ -118,11 +118,10 @@ pub async fn read_installation(connection: &Connection) -> Installation {
     let client = || connection.client.clone();
     let all = ListParams::default();
     let definitions = Api::<CustomResourceDefinition>::all(client());
-    let workers = Api::<Node>::all(client());
     let (definition, operator, workers) = tokio::join!(
         definitions.get_opt(ValkeyCluster::crd_name()),
         Presence::read(connection),
-        workers.list(&all)
+        connection.workers()
     );
     let home = operator.operator_namespace();
     let pods = Api::<Pod>::namespaced(client(), &home).list(&all.labels(&operator::pod_selector())).await;
@@ -134,7 +133,7 @@ pub async fn read_installation(connection: &Connection) -> Installation {
             // The account of the operator is not known.
             Err(why) => Err(why.clone()),
         },
-        workers: known(workers.map(|list| list.items), "list nodes"),
+        workers,
         operator,
     }
 }

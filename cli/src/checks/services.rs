@@ -10,7 +10,7 @@ use valkey_cluster_core::resources::labels;
 use super::facts::ClusterFacts;
 use super::loading::are_all_closed;
 use super::{Finding, Level};
-use crate::render::status::{problem_conditions, remedy_for};
+use crate::render::status::{pause_condition, problem_conditions, remedy_for};
 use crate::render::text::format_count;
 use crate::trials::Trial;
 
@@ -84,7 +84,7 @@ fn check_missing(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<F
     let (cause, reason) = match trial {
         Trial::Refused(why) if problem_conditions(status).any(|c| c.message.contains(why)) => return None,
         Trial::Refused(why) => (format!("cannot be created: {why}"), StatusReason::ApplyFailed),
-        _ if status.conditions.iter().any(|c| c.type_ == "Paused" && c.status == "True") => {
+        _ if pause_condition(status).is_some() => {
             ("is not created while the cluster is paused".to_owned(), StatusReason::Paused)
         }
         _ => return None,

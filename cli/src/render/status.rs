@@ -191,6 +191,11 @@ pub fn remedy_for(cluster: &ValkeyCluster, reason: &str) -> Option<String> {
     StatusReason::from(reason).remedy_for(&cluster.name_any(), &cluster.namespace().unwrap_or_default())
 }
 
+/// Returns name and namespace as arguments of a command.
+pub(crate) fn cluster_arguments(cluster: &ValkeyCluster) -> String {
+    format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default())
+}
+
 fn header_line(cluster: &ValkeyCluster, is_old: bool, style: &Style) -> String {
     let spec = &cluster.spec;
     let (state, reason) =
@@ -234,6 +239,11 @@ pub fn state_tone(state: Option<State>) -> Tone {
         Some(State::Degraded | State::Failed) => Tone::Bad,
         Some(State::Initializing | State::Reconciling) | None => Tone::Busy,
     }
+}
+
+/// Returns the condition `Paused` if it is true.
+pub(crate) fn pause_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
+    status.conditions.iter().find(|c| c.type_ == "Paused" && c.status == "True")
 }
 
 /// Returns the conditions that report a problem.
@@ -314,7 +324,7 @@ fn action_entries(
     advice: Vec<Advice>,
     newer: bool,
 ) -> Vec<Entry> {
-    let paused = status.conditions.iter().filter(|c| c.type_ == "Paused" && c.status == "True");
+    let paused = pause_condition(status);
     let (notices, problems): (Vec<_>, Vec<_>) =
         problem_conditions(status).partition(|c| cause_of(c).severity() == Severity::Notice);
     // The most urgent come first.

@@ -1,9 +1,8 @@
 //! Adds to a forecast whether the namespace has what the cluster needs after the change.
 
-use k8s_openapi::api::core::v1::{Node, Secret};
+use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
-use kube::api::ListParams;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::{Desired, known_faults};
 use valkey_cluster_core::protocol::rdb::unknown_release_warning;
@@ -12,7 +11,7 @@ use valkey_cluster_core::resources::needs::{Needs, Purpose};
 use crate::advice::workers_are_not_admitted;
 use crate::checks::Level;
 use crate::checks::clients::check_peers;
-use crate::connection::{Connection, Known, known};
+use crate::connection::Connection;
 use crate::forecast::{Forecast, obstacles};
 use crate::needs::quota::{Footprint, judge_quotas};
 use crate::needs::{self, effective_spec};
@@ -91,15 +90,10 @@ async fn try_members(connection: &Connection, before: Option<&Side>, after: &Sid
         }
         Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
     }
-    match list_workers(connection).await {
+    match connection.workers().await {
         Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(&after.desired, &workers)),
         Err(why) => cost.unchecked.push(format!("whether the workers fit: {why}")),
     }
-}
-
-async fn list_workers(connection: &Connection) -> Known<Vec<Node>> {
-    let workers = Api::<Node>::all(connection.client.clone()).list(&ListParams::default()).await;
-    Ok(known(workers, "list nodes")?.items)
 }
 
 /// Checks a certificate that is new, or has to cover other names. The references of the members
@@ -143,7 +137,7 @@ async fn try_network(connection: &Connection, before: Option<&Side>, after: &Sid
     if after.desired.access.external.is_none() {
         return;
     }
-    match list_workers(connection).await {
+    match connection.workers().await {
         Ok(workers) => {
             let advice = workers_are_not_admitted(&after.desired, &after.desired.allowed_clients, &workers);
             cost.notes.extend(advice.map(|advice| format!("{}; {}", advice.problem, advice.next)));
