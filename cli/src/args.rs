@@ -11,7 +11,7 @@ use jiff::SignedDuration;
 use valkey_cluster_core::api::{Severity, StatusReason};
 
 use crate::forecast::change::{Assignment, Assignments};
-use crate::rights::COMMANDS;
+use crate::permissions::COMMANDS;
 
 /// The states of a cluster, and the types of its conditions besides the notices.
 const CONDITIONS: [&str; 14] = [

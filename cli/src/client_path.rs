@@ -242,7 +242,7 @@ pub fn may_get_password(desired: &Desired, host: &str) -> bool {
 }
 
 /// Whether the host, with or without a port, is in the domain of `spec.networking.external`.
-pub fn is_outside_name(desired: &Desired, endpoint: &str) -> bool {
+pub fn is_external_name(desired: &Desired, endpoint: &str) -> bool {
     let host = endpoint.split(':').next().unwrap_or_default();
     desired.access.external.as_ref().is_some_and(|external| host.ends_with(&format!(".{}", external.domain)))
 }

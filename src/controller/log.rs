@@ -12,7 +12,7 @@ macro_rules! step {
             step = $proposal.step.kind().label(),
             pod = $proposal.step.member().map(|(pod, _)| pod.as_str()),
             shard = $proposal.step.member().map(|(_, shard)| shard.0),
-            reason = ?$proposal.why,
+            reason = %$proposal.why,
             action = %$proposal.step,
             $($rest)+
         )

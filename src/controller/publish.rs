@@ -65,7 +65,7 @@ fn publish_result(ctx: &Ctx, cr: &ValkeyCluster, result: &StepResult) {
         Outcome::Stale(_) => "stale",
         Outcome::Failed(_) => "failed",
     };
-    ctx.metrics.step(step.kind().label(), &format!("{why:?}"), outcome);
+    ctx.metrics.step(step.kind().label(), &why.to_string(), outcome);
 }
 
 /// Whether this process publishes metrics of the clusters. A sum over the leader and a standby

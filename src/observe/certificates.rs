@@ -145,7 +145,7 @@ pub fn known_certificates(
     let known = &memory.credentials.certificates;
     let certificates = involves_tls(desired, pods).then(|| known.observed(host_domain.as_deref()))?;
     Some(match &desired.access.external {
-        Some(external) => known.with_outside_names(certificates, &external.domain),
+        Some(external) => known.with_external_names(certificates, &external.domain),
         None => certificates,
     })
 }

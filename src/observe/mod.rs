@@ -10,6 +10,7 @@ pub mod functions;
 pub mod kubernetes;
 mod load;
 mod members;
+mod node_services;
 mod nodes;
 mod objects;
 mod pod_events;
@@ -18,7 +19,6 @@ mod podless;
 mod records;
 pub mod sampled;
 pub mod secrets;
-mod services;
 mod transfers;
 pub mod valkey;
 
@@ -48,7 +48,7 @@ pub async fn observe(
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {
         objects::add_outdated_objects(ctx, &mut snapshot).await?;
-        services::add_missing_services(ctx, &mut snapshot).await?;
+        node_services::add_missing_services(ctx, &mut snapshot).await?;
     }
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
@@ -110,10 +110,10 @@ async fn observe_members(
         transfers: transfers::observe_transfers(ctx, &desired.key, memory),
         ..members::kubernetes_state(ctx, &desired, CachedPods { pods, other_names }, memory)
     };
-    kubernetes.services = services::cached_services(ctx, &desired, kubernetes.is_deserted());
+    kubernetes.services = node_services::cached_services(ctx, &desired, kubernetes.is_deserted());
     let files = memory.credentials.system_secret.as_ref();
     let desired =
-        resources::exposure::with_present_protection(desired, &kubernetes, &valkey, &recorded, files);
+        resources::external::with_present_protection(desired, &kubernetes, &valkey, &recorded, files);
     let desired = resources::addresses::with_present_addresses(desired, &kubernetes, &recorded);
     let passwords = secrets::observe_passwords(ctx, &desired, memory, is_urgent).await;
     let snapshot = Snapshot {

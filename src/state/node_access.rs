@@ -144,7 +144,7 @@ impl CertificateState {
         Certificates {
             wanted,
             without_names,
-            without_outside_names: None,
+            without_external_names: None,
             published: given,
             missing,
             expires,
@@ -153,14 +153,14 @@ impl CertificateState {
 
     /// Adds to these facts whether the wanted certificate lacks the names of this outside domain.
     /// It is refused if the published one has them, because it would lock out their clients.
-    pub(crate) fn with_outside_names(&self, facts: Certificates, domain: &str) -> Certificates {
+    pub(crate) fn with_external_names(&self, facts: Certificates, domain: &str) -> Certificates {
         let stock = self.known_certificates();
-        let lack = |set: &CertificateSet| certificates::check_outside_names(&stock, &set.leaf, domain).err();
+        let lack = |set: &CertificateSet| certificates::check_external_names(&stock, &set.leaf, domain).err();
         match facts.wanted.as_ref().ok().and_then(lack) {
             Some(why) if facts.published.as_ref().is_some_and(|p| lack(&p.current).is_none()) => {
                 Certificates { wanted: Err(why), ..facts }
             }
-            without_outside_names => Certificates { without_outside_names, ..facts },
+            without_external_names => Certificates { without_external_names, ..facts },
         }
     }
 
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_must_not_drop_the_outside_names() {
+    fn a_renewal_must_not_drop_the_external_names() {
         let (ca, mut store) = (Ca::new("nodes").unwrap(), CertificateStore::default());
         let authorities = store.add_authorities(&ca.pem).unwrap();
         let [with, without] = ["*.example.com", "*.example.org"].map(|name| {
@@ -323,11 +323,11 @@ mod tests {
         let state = CertificateState { source, ..CertificateState::default() };
         let after = |current| {
             let published = Some(PublishedCertificates { current, previous: None });
-            state.with_outside_names(Certificates { published, ..state.observed(None) }, "example.com")
+            state.with_external_names(Certificates { published, ..state.observed(None) }, "example.com")
         };
         assert!(after(with).wanted.unwrap_err().contains("lacks the DNS name *.example.com"));
         let never_had = after(without.clone());
         assert_eq!(never_had.wanted, Ok(without));
-        assert!(never_had.without_outside_names.is_some());
+        assert!(never_had.without_external_names.is_some());
     }
 }

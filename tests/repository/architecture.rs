@@ -32,10 +32,18 @@ const LAYERS: [(&str, u8); 22] = [
     ("main", 9),
 ];
 /// Folders of `core/src/plan` that hold rules.
-const RULES: [&str; 7] = ["configuration", "copies", "topology", "failover", "slots", "members", "transfer"];
+const RULES: [&str; 7] =
+    ["configuration", "replication", "topology", "failover", "slots", "members", "transfer"];
 /// What rules of a folder share.
-const SHARED: [&str; 6] =
-    ["migrate", "new_member", "next_migration", "open_slots", "password_rotation", "removal_order"];
+const SHARED: [&str; 7] = [
+    "migrate",
+    "modules",
+    "new_member",
+    "next_migration",
+    "open_slots",
+    "password_rotation",
+    "removal_order",
+];
 
 /// Layers that must give the same answer for the same facts, whenever and wherever they are asked.
 const PURE: [&str; 8] = [

@@ -8,7 +8,7 @@ use valkey_cluster_core::model::external::ExternalMode;
 
 use super::{Finding, Level};
 use crate::advice::{spec_advice, unchecked_gateway, workers_are_not_admitted};
-use crate::client_path::{ClientPath, LoginTrial, Reach, is_outside_name};
+use crate::client_path::{ClientPath, LoginTrial, Reach, is_external_name};
 use crate::network_policies::{Admitted, PolicyFacts, describe_peer};
 use crate::render::text::format_count;
 
@@ -81,10 +81,10 @@ pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let mut all = check_logins(desired, path);
     let mut failed: Vec<(&Reach, bool, Vec<&str>)> = Vec::new();
     for (endpoint, reach) in path.connections.iter().filter(|(_, reach)| **reach != Reach::Replied) {
-        let is_outside = is_outside_name(desired, endpoint);
-        match failed.iter_mut().find(|(known, outside, _)| *known == reach && *outside == is_outside) {
+        let is_external = is_external_name(desired, endpoint);
+        match failed.iter_mut().find(|(known, outside, _)| *known == reach && *outside == is_external) {
             Some((.., endpoints)) => endpoints.push(endpoint),
-            None => failed.push((reach, is_outside, vec![endpoint])),
+            None => failed.push((reach, is_external, vec![endpoint])),
         }
     }
     if failed.is_empty() {
@@ -92,8 +92,8 @@ pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
         let text = format!("a client reaches {}{redirect}", format_count(path.connections.len(), "endpoint"));
         all.push(Finding::new(&desired.key.name, Level::Ok, text));
     }
-    for (reach, is_outside, endpoints) in failed {
-        all.push(check_connections(desired, &path.pod, (reach, is_outside), &endpoints));
+    for (reach, is_external, endpoints) in failed {
+        all.push(check_connections(desired, &path.pod, (reach, is_external), &endpoints));
     }
     all
 }
@@ -125,7 +125,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
 fn check_connections(
     desired: &Desired,
     pod: &str,
-    (reach, is_outside): (&Reach, bool),
+    (reach, is_external): (&Reach, bool),
     endpoints: &[&str],
 ) -> Finding {
     let (name, namespace) = (&desired.key.name, &desired.key.namespace);
@@ -135,11 +135,11 @@ fn check_connections(
     };
     match reach {
         Reach::Unresolved => {
-            let next = if is_outside { outside_records(desired) } else { inside_records(desired, endpoints) };
+            let next = if is_external { external_records(desired) } else { inside_records(desired, endpoints) };
             Finding::new(name, Level::Failure, format!("the host name of {which} does not resolve in the Pod {pod}")).with_next_step(next)
         }
         // A firewall or a rule for egress may stop this Pod and no real client.
-        Reach::Failed(why) if is_outside => {
+        Reach::Failed(why) if is_external => {
             Finding::new(name, Level::Warning, format!("the Pod {pod} cannot connect to the outside name {which}: {why}"))
                 .with_next_step("check where its DNS record points, the gateway or load balancer, loadBalancerSourceRanges and allowedClients")
         }
@@ -156,7 +156,7 @@ fn check_connections(
     }
 }
 
-fn outside_records(desired: &Desired) -> String {
+fn external_records(desired: &Desired) -> String {
     let Some(external) = &desired.access.external else { return String::new() };
     let records = match external.mode {
         ExternalMode::Sni(_) => format!("a DNS record from *.{} to the gateway", external.domain),

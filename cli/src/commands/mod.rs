@@ -19,7 +19,7 @@ use crate::access::selected_namespace;
 use crate::args::{Arguments, Command, ImportCommand};
 use crate::completion;
 use crate::connection::Connection;
-use crate::rights;
+use crate::permissions;
 use crate::terminal::print_line;
 
 /// Runs a command.
@@ -36,7 +36,9 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
         return completion::install_link().map(|()| true);
     }
     if let Command::Rights { command } = &command {
-        print_line(rights::role_manifest(command.as_deref(), &selected_namespace(&selection)?).trim_end());
+        print_line(
+            permissions::role_manifest(command.as_deref(), &selected_namespace(&selection)?).trim_end(),
+        );
         return Ok(true);
     }
     let connection = Connection::open(&selection).await?;

@@ -11,7 +11,7 @@ use valkey_cluster_core::model::{
     Desired, Moment, SpreadMode, Version, Worker, known_faults, setting_values,
 };
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
-use valkey_cluster_core::resources::tls::certificates::{check_outside_names, read_wanted_certificates};
+use valkey_cluster_core::resources::tls::certificates::{check_external_names, read_wanted_certificates};
 use valkey_cluster_core::resources::{labels, quantity, valkey_conf, worker};
 
 use super::journal;
@@ -65,7 +65,7 @@ pub fn certificate_obstacle(desired: &Desired, secret: &Secret, now: Timestamp) 
         Ok(read) => read,
         Err(why) => return Some(why),
     };
-    let why = check_outside_names(&store, &trust.leaf, &desired.access.external.as_ref()?.domain).err()?;
+    let why = check_external_names(&store, &trust.leaf, &desired.access.external.as_ref()?.domain).err()?;
     Some(format!("the Secret {} cannot be used: {why}", secret.metadata.name.as_deref().unwrap_or_default()))
 }
 

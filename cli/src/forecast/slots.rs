@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, part_of};
 use valkey_cluster_core::model::{Desired, Memory, Shard};
+use valkey_cluster_core::plan::algorithms::balance::scaled_layout;
 use valkey_cluster_core::plan::algorithms::fitted_layout::fitted_layout;
-use valkey_cluster_core::plan::algorithms::load_balance::scaled_layout;
 use valkey_cluster_core::plan::algorithms::room::{Room, Shortage, bytes_in_slots};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, balancing_moves, moves_between};
 

@@ -5,7 +5,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::balance::PlannedFor;
 use valkey_cluster_core::model::balance::{LOOKS, Layout, LoadFacts, Measure, part_of};
 use valkey_cluster_core::model::{Moment, Shard, Slots};
-use valkey_cluster_core::plan::algorithms::load_balance::{Imbalance, Remedy, imbalance, round_layout};
+use valkey_cluster_core::plan::algorithms::balance::{Imbalance, Remedy, imbalance, round_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, moves_between};
 
 use super::table::{Cell, render_table};

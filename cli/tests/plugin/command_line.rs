@@ -4,7 +4,7 @@ use clap::{CommandFactory as _, Parser as _};
 use k8s_openapi::api::rbac::v1::Role;
 use kubectl_valkey::args::{Arguments, Command};
 use kubectl_valkey::completion::command_proposals;
-use kubectl_valkey::rights::role_manifest;
+use kubectl_valkey::permissions::role_manifest;
 
 #[test]
 fn durations_have_units() {

@@ -138,7 +138,7 @@ fn a_backup_needs_an_egress_rule_for_its_endpoint() {
 }
 
 #[test]
-fn the_certificate_needs_the_outside_domain() {
+fn the_certificate_needs_the_external_domain() {
     let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" },
         "tls": { "certificates": { "server": { "secretName": "tls" } } },
         "external": { "mode": "NodePort", "domain": "example.com" } });

@@ -80,7 +80,7 @@ pub struct Certificates {
     /// sentence. It can be published, but clients cannot be referred to these names.
     pub without_names: Option<String>,
     /// The same for the names of `spec.networking.external`.
-    pub without_outside_names: Option<String>,
+    pub without_external_names: Option<String>,
     /// The certificates that are published to the nodes; `None` before the first publication.
     pub published: Option<PublishedCertificates>,
     /// Whether the Secret that the Pods mount has to be written again with the same content: it was

@@ -102,7 +102,7 @@ pub enum ServiceKind {
 
 impl ServiceKind {
     /// Whether clients outside Kubernetes can reach such a Service.
-    pub fn is_outside(self) -> bool {
+    pub fn is_external(self) -> bool {
         self != Self::ClusterIp
     }
 }

@@ -28,7 +28,7 @@ pub enum Reason {
     /// A member would be better placed on another worker.
     Placement,
     /// Primaries are spread unevenly over workers or zones.
-    Balance,
+    SpreadPrimaries,
     /// Slots belong to another shard.
     Scale,
     /// The spec requests that all keys are deleted.
@@ -53,7 +53,7 @@ impl Reason {
         Self::Upgrade,
         Self::Evacuate,
         Self::Placement,
-        Self::Balance,
+        Self::SpreadPrimaries,
         Self::Scale,
         Self::Purge,
         Self::Requested,
@@ -72,13 +72,24 @@ impl Reason {
             Self::Upgrade => "A member is outdated: it was made from an earlier spec",
             Self::Evacuate => "A worker is draining, or a member is terminating",
             Self::Placement => "A member would be better placed on another worker",
-            Self::Balance => "Primaries are spread unevenly over workers or zones",
+            Self::SpreadPrimaries => "Primaries are spread unevenly over workers or zones",
             Self::Scale => "Slots belong to another shard",
             Self::Purge => "The spec requests that all keys are deleted",
             Self::Requested => "The user requested it",
             Self::Settings => "A setting of a running node differs from the wanted one",
             Self::Report => "The state of a member is published in its Pod",
             Self::Transfer => "Data is backed up, restored or imported",
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    /// Writes the released name of the reason, which metrics and logs use.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            // Despite this name, it has nothing to do with `spec.balance`.
+            Self::SpreadPrimaries => f.write_str("Balance"),
+            other => write!(f, "{other:?}"),
         }
     }
 }
@@ -295,7 +306,7 @@ impl fmt::Display for Plan {
             return writeln!(f, "quiet");
         }
         for p in &self.steps {
-            writeln!(f, "{} | {:?}: {}", p.step, p.why, p.note)?;
+            writeln!(f, "{} | {}: {}", p.step, p.why, p.note)?;
         }
         if let Some(record) = &self.balance_record {
             writeln!(f, "record {record}")?;

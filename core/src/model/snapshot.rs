@@ -171,7 +171,7 @@ pub struct RecordedState {
     /// `status.addresses`.
     pub addresses: Option<Addresses>,
     /// The port in `status.endpoints`, which clients from outside were given.
-    pub outside_port: Option<u16>,
+    pub external_port: Option<u16>,
     /// The wanted owners of the slots (`status.balance`).
     pub balance: Option<BalanceRecord>,
     /// The last backup that has ended (`status.backup`).

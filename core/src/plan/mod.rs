@@ -7,12 +7,13 @@
 pub mod algorithms;
 pub mod analysis;
 pub mod configuration;
-pub mod copies;
 pub mod failover;
 mod limits;
 pub mod members;
 pub mod placement;
+pub mod replication;
 pub mod slots;
+mod steps;
 pub mod topology;
 pub mod transfer;
 
@@ -34,7 +35,7 @@ const RULES: &[(&str, Rule)] = &[
     ("routes of Services", configuration::routes::route_services),
     ("close misled connections", configuration::connections::close_misled_connections),
     ("host names and zones", configuration::announcements::update_announcements),
-    ("Services of nodes", configuration::services::apply_node_services),
+    ("Services of nodes", configuration::node_services::apply_node_services),
     ("users", configuration::users::apply_users),
     ("function libraries", configuration::functions::copy_function_libraries),
     ("TLS mode", configuration::tls_mode::switch_tls_mode),
@@ -42,8 +43,8 @@ const RULES: &[(&str, Rule)] = &[
     ("enable replication", topology::enable_replication::enable_replication),
     ("formation", topology::formation::form_cluster),
     ("meet nodes", topology::meet::introduce_nodes),
-    ("stale copies", copies::stale::replace_stale_copies),
-    ("full syncs", copies::full_sync::guard_full_syncs),
+    ("stale copies", replication::stale::replace_stale_copies),
+    ("full syncs", replication::full_sync::guard_full_syncs),
     ("replicate the primary", topology::replicate::attach_replicas),
     ("outranked epochs", topology::bump_epoch::bump_outranked_epochs),
     ("forced failover", failover::forced_failover::force_failovers),
@@ -51,14 +52,14 @@ const RULES: &[(&str, Rule)] = &[
     ("hand over from podless primaries", failover::podless_primary::hand_over_podless_primaries),
     ("give up unreachable shards", members::given_up::delete_given_up_members),
     ("restart lost shards", failover::lost_shard::restart_lost_shards),
-    ("restore slots that were given up", slots::restore::restore_given_up_slots),
+    ("restore slots that were given up", slots::reclaim::reclaim_given_up_slots),
     ("delete finished Pods", members::finished_pods::delete_finished_pods),
     ("replace unreachable members", members::unreachable::delete_unreachable_members),
     ("shut down podless nodes", members::podless::shut_down_podless_nodes),
     ("let terminating members go", members::terminating::release_terminating_members),
     ("purge keys", slots::purge_keys::purge_keys),
     ("merge duplicate slot owners", slots::duplicate_owners::merge_duplicate_owners),
-    ("balance the load", slots::balance_load::record_layout),
+    ("balance the load", slots::balance::record_layout),
     ("scale in", slots::scale_in::empty_unwanted_shards),
     ("anti-affinity label", members::pod_labels::set_anti_affinity_labels),
     ("replace outdated members", members::upgrade_and_drain::replace_outdated_members),
@@ -68,7 +69,7 @@ const RULES: &[(&str, Rule)] = &[
     ("create missing members", members::missing::create_missing_members),
     ("prestart replacements", members::prestart::prestart_replacements),
     ("rebalance slots", slots::rebalance::rebalance_slots),
-    ("balance primaries", failover::balance_primaries::balance_primaries),
+    ("spread primaries", failover::spread_primaries::spread_primaries),
     ("readiness gate", members::readiness_gate::set_readiness_gates),
     ("role label", members::pod_labels::set_role_labels),
     ("spec labels and annotations", members::pod_labels::set_spec_metadata),

@@ -12,7 +12,7 @@ use crate::model::balance::{
     BalanceRecord, Layout, LayoutPurpose, LoadFacts, Measure, covers_all_slots_once, part_of,
 };
 use crate::model::event::EventNote;
-use crate::plan::algorithms::load_balance::{
+use crate::plan::algorithms::balance::{
     Imbalance, Remedy, clear_remedy, imbalance, imbalance_lingers, round_layout,
 };
 use crate::plan::algorithms::slot_moves::{SlotMove, moves_between};

@@ -81,7 +81,7 @@ pub fn report(
         replicas: count(snapshot.kubernetes.pods.len()),
         selector: Some(primary_selector(&snapshot.desired.key)),
         addresses: snapshot.desired.access.addresses.map(Into::into),
-        endpoints: outside_endpoints(&view, previous),
+        endpoints: external_endpoints(&view, previous),
         formed: snapshot.recorded.formation_started
             || marked_formed(done)
             || previous.is_some_and(|p| p.formed),
@@ -128,7 +128,7 @@ pub fn can_write_status(done: &[StepResult]) -> bool {
 
 /// Returns what clients from outside are given. It stays while members come and go, and while a
 /// change of the spec is not complete.
-fn outside_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterStatus>) -> Vec<String> {
+fn external_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterStatus>) -> Vec<String> {
     let kept = previous.filter(|_| view.snapshot.desired.access.external.is_some());
     match endpoints::first_contact(view) {
         Some(endpoint) => vec![endpoint.to_string()],

@@ -10,7 +10,7 @@ use crate::model::transfer::TransferKind;
 use crate::model::{BlockReason, Reason, SLOTS, Stage};
 use crate::plan::analysis::endpoints::WantedEndpoints;
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{outside, purge, slot_ownership, tls};
+use crate::plan::analysis::{external, purge, slot_ownership, tls};
 use crate::view::{ClusterView, Member};
 
 /// Returns the current operation, if there is one. Its kind stays the same while the work
@@ -230,7 +230,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
         }
         Stage::SwitchingEndpoints => {
             let unreached = v.responding().filter(|(_, n)| {
-                v.snapshot.desired.access.external.is_some() && outside::outside_endpoint(v, n).is_none()
+                v.snapshot.desired.access.external.is_some() && external::external_endpoint(v, n).is_none()
             });
             let on_the_way = WantedEndpoints::new(v).count_members_on_the_way(v);
             let is_stable = v.snapshot.desired.access.has_stable_addresses();

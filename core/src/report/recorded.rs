@@ -22,7 +22,10 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         shards_with_slots: with_slots.filter_map(|t| u16::try_from(t.shard).ok()).map(Shard).collect(),
         shape: status.shape.as_deref().and_then(|text| text.parse().ok()),
         addresses: status.addresses.map(Into::into),
-        outside_port: status.endpoints.first().and_then(|endpoint| endpoint.rsplit(':').next()?.parse().ok()),
+        external_port: status
+            .endpoints
+            .first()
+            .and_then(|endpoint| endpoint.rsplit(':').next()?.parse().ok()),
         known_faults: known_fault.map(|condition| condition.message.clone()).unwrap_or_default(),
         balance: status.balance.as_ref().and_then(recorded_balance),
         backup: status.backup.as_ref().and_then(recorded_backup),

@@ -5,7 +5,7 @@ pub mod addresses;
 pub mod diff;
 pub mod disruption_budgets;
 pub mod endpoint_slices;
-pub mod exposure;
+pub mod external;
 pub mod labels;
 pub mod metadata;
 pub mod needs;

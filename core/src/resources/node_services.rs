@@ -46,7 +46,7 @@ pub fn target_of_service(cluster: &str, name: &str) -> Option<ServiceTarget> {
 }
 
 /// Returns the name under which clients from outside find a node, or any member.
-pub fn outside_name(cluster: &str, target: ServiceTarget, domain: &str) -> String {
+pub fn external_name(cluster: &str, target: ServiceTarget, domain: &str) -> String {
     match target {
         ServiceTarget::AnyMember => format!("{}.{domain}", labels::common_name(cluster)),
         ServiceTarget::Primary | ServiceTarget::Member(..) => {
@@ -67,7 +67,7 @@ pub(crate) fn usual_targets(
     kind: ServiceKind,
 ) -> impl Iterator<Item = ServiceTarget> {
     let of_shard = |shard| usual_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
-    let first_contact = kind.is_outside().then_some(ServiceTarget::AnyMember);
+    let first_contact = kind.is_external().then_some(ServiceTarget::AnyMember);
     shards.into_iter().flat_map(of_shard).chain(first_contact)
 }
 
@@ -82,7 +82,7 @@ pub fn build_node_service(
     (kind, route): (ServiceKind, Option<&Route>),
     publish_all: bool,
 ) -> Service {
-    let external = desired.access.external.as_ref().filter(|_| kind.is_outside());
+    let external = desired.access.external.as_ref().filter(|_| kind.is_external());
     let balanced = external.filter(|_| kind == ServiceKind::LoadBalancer);
     let component = match target {
         ServiceTarget::AnyMember => "external",
@@ -102,7 +102,7 @@ pub fn build_node_service(
     own.entry(ADDED_METADATA.to_owned()).or_default();
     let records = route_annotations(desired, route).into_iter();
     own.extend(records.filter_map(|(key, value)| Some((key.to_owned(), value?))));
-    let ports = PORTS.into_iter().take(if route.is_some() && !kind.is_outside() { PORTS.len() } else { 1 });
+    let ports = PORTS.into_iter().take(if route.is_some() && !kind.is_external() { PORTS.len() } else { 1 });
     let spec = ServiceSpec {
         type_: Some(kind.to_string()),
         publish_not_ready_addresses: Some(publish_all || target != ServiceTarget::AnyMember),
@@ -175,7 +175,7 @@ fn annotations(
 ) -> BTreeMap<String, String> {
     let mut all = external.service_annotations.clone();
     if is_balanced {
-        let name = outside_name(&desired.key.name, target, &external.domain);
+        let name = external_name(&desired.key.name, target, &external.domain);
         all.extend(DNS_NAMES.map(|key| (key.to_owned(), name.clone())));
     }
     all

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use valkey_cluster_core::model::Shard;
+use valkey_cluster_core::plan::algorithms::even_spread::spread_evenly;
 use valkey_cluster_core::plan::algorithms::even_spread::{BalanceScope, Location, even_out};
-use valkey_cluster_core::plan::placement::initial_primaries::spread_evenly;
 
 type Choices = BTreeMap<Shard, Vec<Location<'static>>>;
 type Chosen = BTreeMap<Shard, usize>;

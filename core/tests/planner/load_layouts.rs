@@ -1,4 +1,4 @@
-//! Tests the properties of the layouts for a load (`plan::algorithms::load_balance`), with
+//! Tests the properties of the layouts for a load (`plan::algorithms::balance`), with
 //! generated loads.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use valkey_cluster_core::model::balance::{
     BalanceSettings, LOOKS, Layout, Load, LoadFacts, Measure, PerSlot, covers_all_slots_once,
 };
 use valkey_cluster_core::model::{SLOTS, Shard, Slots};
-use valkey_cluster_core::plan::algorithms::load_balance::{Remedy, imbalance, round_layout, scaled_layout};
+use valkey_cluster_core::plan::algorithms::balance::{Remedy, imbalance, round_layout, scaled_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{balancing_moves, layout_after};
 
 const SHARDS: [u16; 8] = [1, 2, 3, 5, 12, 100, 500, 1000];

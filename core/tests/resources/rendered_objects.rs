@@ -112,7 +112,7 @@ fn service() {
 }
 
 #[test]
-fn services_for_outside_clients() {
+fn services_for_external_clients() {
     let mut desired = minimal();
     desired.access.external = Some(External {
         load_balancer_class: None,

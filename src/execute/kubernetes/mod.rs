@@ -1,9 +1,9 @@
 //! Executes steps on the API server. Each deletion carries the UID and the `resourceVersion` that
 //! the guard has just read.
 
+mod node_services;
 mod objects;
 pub(crate) mod purge_keys;
-mod services;
 pub(crate) mod system_secret;
 mod transfers;
 

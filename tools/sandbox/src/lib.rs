@@ -40,7 +40,7 @@ pub use crate::address::{IpFamily, Worker};
 use crate::build_cache::Cache;
 use crate::command::run_for_output;
 pub use crate::components::enforcer::PolicyEnforcer;
-pub use crate::components::outside::Outside;
+pub use crate::components::external::Outside;
 use crate::components::{addons, cluster, kubectl, load_images, relay};
 pub use crate::host::cgroup::PodMemory;
 pub use crate::host::{background, init, suite};

@@ -5,7 +5,7 @@ use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _};
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role};
 use kubectl_valkey::args::Arguments;
-use kubectl_valkey::rights::{COMMANDS, role_manifest};
+use kubectl_valkey::permissions::{COMMANDS, role_manifest};
 use valkey_cluster_operator::cli::Flags;
 
 use super::page::{Page, code, enumeration};

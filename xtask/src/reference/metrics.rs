@@ -72,7 +72,7 @@ fn add_step_labels(page: &mut Page) {
     page.list(kinds.iter().map(|kind| format!("`{}`: {}.", kind.label(), kind.words())));
     page.heading(2, "Step reasons");
     page.text("The label `why` of `valkey_operator_steps_total` says why the operator wanted a step.");
-    page.list(Reason::ALL.iter().map(|reason| format!("`{reason:?}`: {}.", reason.words())));
+    page.list(Reason::ALL.iter().map(|reason| format!("`{reason}`: {}.", reason.words())));
 }
 
 fn add_node_metrics(page: &mut Page) {

@@ -80,7 +80,7 @@ impl Step {
     /// it, so the cluster stays Ready if it fails.
     pub fn is_for_address(&self) -> bool {
         match self {
-            Self::Api(ApiStep::ApplyService { kind, route, .. }) => !kind.is_outside() && route.is_some(),
+            Self::Api(ApiStep::ApplyService { kind, route, .. }) => !kind.is_external() && route.is_some(),
             Self::Api(ApiStep::Apply(object)) => *object == Object::Endpoints,
             Self::Node(NodeStep::Configure { settings, .. }) => address_in(settings).is_some(),
             _ => false,

@@ -194,3 +194,22 @@ fn predecessor_cycle(previous: &[Option<usize>], edges: &[Edge]) -> Option<Vec<M
     }
     None
 }
+
+/// Returns the index of the chosen location of each shard, such that the loads are as even as
+/// possible.
+pub fn spread_evenly(
+    choices: &BTreeMap<Shard, Vec<Location<'_>>>,
+    scope: BalanceScope,
+) -> BTreeMap<Shard, usize> {
+    // Start from a choice that is good already, which leaves little to improve.
+    let mut loads: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut chosen: BTreeMap<Shard, usize> = BTreeMap::new();
+    for (shard, options) in choices {
+        let load = |s: &Location<'_>| loads.get(s.worker).copied().unwrap_or(0);
+        if let Some((i, s)) = options.iter().enumerate().min_by_key(|(i, s)| (load(s), *i)) {
+            *loads.entry(s.worker).or_default() += 1;
+            chosen.insert(*shard, i);
+        }
+    }
+    even_out(choices, &chosen, scope)
+}

@@ -1,8 +1,8 @@
 //! Pure algorithms: they read no cluster state and are tested by properties.
 
+pub mod balance;
 pub mod even_spread;
 pub mod fitted_layout;
-pub mod load_balance;
 pub mod restore_layout;
 pub mod room;
 pub mod setting_spelling;

@@ -1,20 +1,20 @@
 //! The name and port that each node is to announce, and whether the other nodes know them.
 
-use super::outside::{self, OutsideNames};
+use super::external::{self, ExternalNames};
 use super::settings::host_names;
 use crate::model::announcement::HOST_NAME;
 use crate::model::endpoint::Endpoint;
 use crate::model::external::ServiceTarget;
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{NodeReport, Phase};
-use crate::resources::exposure::is_outside_name;
+use crate::resources::external::is_external_name;
 use crate::resources::{labels, node_services};
 use crate::view::{ClusterView, Member};
 
 /// The names and ports that nodes are to announce.
 pub(crate) struct WantedEndpoints<'a> {
     inside: InsideNames,
-    outside: Option<OutsideNames<'a>>,
+    outside: Option<ExternalNames<'a>>,
 }
 
 /// The host names of nodes that have no outside name.
@@ -41,7 +41,7 @@ impl<'a> WantedEndpoints<'a> {
             Some(_) | None => InsideNames::AsTheyAre,
         };
         let wanted = Self { inside, outside: None };
-        Self { outside: wanted.are_names().then(|| OutsideNames::wanted(v)).flatten(), ..wanted }
+        Self { outside: wanted.are_names().then(|| ExternalNames::wanted(v)).flatten(), ..wanted }
     }
 
     /// Whether clients are to be referred to host names.
@@ -52,7 +52,7 @@ impl<'a> WantedEndpoints<'a> {
     /// Returns what this node is to announce, with an empty host for no name; `None` if it stays as
     /// it is.
     pub(crate) fn of(&self, v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Endpoint> {
-        self.with_service(v, member, node, outside::target_of(v, member))
+        self.with_service(v, member, node, external::target_of(v, member))
     }
 
     /// Returns the same for a node that clients reach through this Service, or through none.
@@ -77,7 +77,7 @@ impl<'a> WantedEndpoints<'a> {
             InsideNames::InDomain(domain) => name_in(domain),
             InsideNames::Kept(domain) => {
                 let is_inside =
-                    |name: &&String| !name.is_empty() && !is_outside_name(&v.snapshot.desired.key, name);
+                    |name: &&String| !name.is_empty() && !is_external_name(&v.snapshot.desired.key, name);
                 let own = node.config.get(HOST_NAME).filter(is_inside).and_then(|name| name.split_once('.'));
                 name_in(own.map_or(domain, |(_, own_domain)| own_domain))
             }
@@ -93,13 +93,13 @@ impl<'a> WantedEndpoints<'a> {
         if !self.are_names() {
             return 0;
         }
-        let is_outside = |endpoint: &Endpoint| is_outside_name(&v.snapshot.desired.key, &endpoint.host);
+        let is_external = |endpoint: &Endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host);
         let is_on_the_way = |(member, node): &(&Member<'_>, &NodeReport)| {
             let Some(wanted) = self.of(v, member, node) else { return false };
             let own = node.endpoint();
             let listed = v.peer_lists().iter().filter_map(|list| list.line(&node.id)?.endpoint.as_deref());
             let mut shown = own.iter().chain(listed);
-            shown.any(|shown| !is_same(&wanted, shown) && (is_outside(&wanted) || is_outside(shown)))
+            shown.any(|shown| !is_same(&wanted, shown) && (is_external(&wanted) || is_external(shown)))
         };
         v.responding().filter(|(m, _)| !m.is_unused()).filter(is_on_the_way).count()
     }
@@ -123,14 +123,14 @@ fn has_silent_member(v: &ClusterView<'_>) -> bool {
 /// Returns what a client from outside is given, once every member in service is reached as the
 /// spec says.
 pub(crate) fn first_contact(v: &ClusterView<'_>) -> Option<Endpoint> {
-    let wanted = outside::is_in_use(v).then(|| WantedEndpoints::new(v))?;
+    let wanted = external::is_in_use(v).then(|| WantedEndpoints::new(v))?;
     let names = wanted.outside.as_ref().filter(|names| !names.is_frozen)?;
     let mut in_service = v.responding().filter(|(m, _)| m.is_in_service());
     let is_complete = wanted.count_members_on_the_way(v) == 0 && in_service.all(|(m, _)| names.reach(v, m));
-    let port = outside::port_of(v, names.external, ServiceTarget::AnyMember).filter(|_| is_complete)?;
+    let port = external::port_of(v, names.external, ServiceTarget::AnyMember).filter(|_| is_complete)?;
     let cluster = &v.snapshot.desired.key.name;
     Some(Endpoint {
-        host: node_services::outside_name(cluster, ServiceTarget::AnyMember, &names.external.domain),
+        host: node_services::external_name(cluster, ServiceTarget::AnyMember, &names.external.domain),
         port,
     })
 }

@@ -27,7 +27,7 @@ use super::settings::host_names;
 use super::slot_ownership::is_migrating_slots;
 use super::users::admits_clients;
 use super::{addresses, reach};
-use crate::model::{NodeReport, NodeStep, Peer, Proposal, Reason, Role, Shard};
+use crate::model::{NodeReport, Peer, Role, Shard};
 use crate::view::{ClusterView, Member};
 
 /// Returns the replicas of the shard that would win an election, the best first: those that need no
@@ -83,17 +83,6 @@ pub(crate) fn electable_replicas<'v, 'a>(
 /// Whether the replication link is up but receives nothing from the primary.
 pub(crate) fn has_stalled_link(m: &Member<'_>) -> bool {
     m.link().is_some_and(|(_, link)| link.is_stalled())
-}
-
-/// Returns the step that hands over a shard, with its reason.
-pub(crate) fn hand_over_step(
-    from: &Member<'_>,
-    to: &Member<'_>,
-    why: Reason,
-    note: impl Into<String>,
-) -> Option<Proposal> {
-    let (on, from) = (to.target()?, from.target()?);
-    Some(Proposal::new(NodeStep::HandOver { on, from }, why, note))
 }
 
 /// Whether the candidate can win an election against this primary.

@@ -2,9 +2,8 @@
 //!
 //! See docs/contribute/design/modules.md.
 
-use super::shards::has_slots;
-use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS, uses_coordinator};
-use crate::model::{BlockReason, Blocked, NodeReport, Plan, Shard, Stage, Waiting};
+use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
+use crate::model::{BlockReason, Blocked, NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
 /// Whether the operator makes the node end on a write that it cannot apply. It does so while the node
@@ -34,46 +33,6 @@ pub(crate) fn is_indexing(m: &Member<'_>) -> bool {
 pub(crate) fn indexing_wait(v: &ClusterView<'_>, shard: Shard) -> Option<String> {
     let replica = v.synced_replicas(shard).iter().find(|m| is_indexing(m))?;
     Some(format!("Waiting until {} has filled its search indexes", replica.pod.name))
-}
-
-/// Whether the target's shard has what the keys of the source need: its modules and, if it is new,
-/// its search indexes. Otherwise the plan gets the reason.
-pub(crate) fn check_target(
-    v: &ClusterView<'_>,
-    source: &Member<'_>,
-    target: &Member<'_>,
-    plan: &mut Plan,
-) -> bool {
-    let (Some(owner), Some(there), shard) = (source.node(), target.node(), target.pod.shard) else {
-        return false;
-    };
-    let lacking = |m: &Member<'_>| {
-        let name = m.node()?.modules.first_missing(&owner.modules)?;
-        let is_passing = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
-        Some((format!("{} lacks the module {name} of {}", m.pod.name, source.pod.name), is_passing))
-    };
-    let (has, needs) = (there.modules.search_indexes, owner.modules.search_indexes);
-    let why = match v.staying(shard).find_map(lacking) {
-        Some((why, true)) => why,
-        Some((why, false)) => {
-            let message = format!(
-                "Shard {shard} gets no slots: {why}, although both have the same spec. Set spec.image to a tag that does not change"
-            );
-            plan.block(BlockReason::ModuleMissing, Some(shard), message);
-            return false;
-        }
-        None if has >= needs || has_slots(v, shard) => return true,
-        None if uses_coordinator(&v.snapshot.desired.template.modules) => {
-            format!("it has {has} of {needs} search indexes")
-        }
-        None => format!("it has {has} of {needs} search indexes; create them on {}", target.pod.name),
-    };
-    let message = format!("Shard {shard} gets no slots yet: {why}");
-    let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };
-    if !plan.waiting.contains(&entry) {
-        plan.waiting.push(entry);
-    }
-    false
 }
 
 /// Returns the problem of a new Pod that has failed while it lacked a module of its primary.

@@ -5,7 +5,7 @@
 
 use crate::model::{Reason, Shard};
 use crate::plan::analysis::members::expected_members;
-use crate::plan::limits::replacement_backoff::first_failing_shard;
+use crate::plan::analysis::replacement_backoff::first_failing_shard;
 use crate::view::{ClusterView, Member};
 
 /// How long a Pod may wait for its turn, in milliseconds. It bounds how long it holds room and

@@ -1,8 +1,8 @@
 //! Whether clients can be sent to a member: its address works, and the other nodes know it.
 
 use super::addresses::{self, Address, Fit};
+use super::external;
 use super::members::is_retired;
-use super::outside;
 use crate::model::NodeReport;
 use crate::view::{ClusterView, Member};
 
@@ -70,10 +70,10 @@ fn awaits_usual_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRep
 /// been able to for `spec.networking.minReachableSeconds`.
 pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let is_early = |node: &NodeReport| {
-        let uses_service = node.announced_ip().is_some() || outside::outside_endpoint(v, node).is_some();
+        let uses_service = node.announced_ip().is_some() || external::external_endpoint(v, node).is_some();
         uses_service && announced_ms(v, member, node) < v.snapshot.desired.access.min_reachable_ms
     };
     let has_to_wait =
         member.node().is_some_and(|node| is_early(node) || awaits_usual_address(v, member, node));
-    has_stable_address(v, member) && outside::is_reached(v, member) && !has_to_wait
+    has_stable_address(v, member) && external::is_reached(v, member) && !has_to_wait
 }

@@ -1,7 +1,7 @@
 //! The hand-over that an annotation requests: its target and its progress.
 
-use crate::model::{HandOverRequest, PodName, Proposal, Reason, Shard};
-use crate::plan::analysis::failover_candidates::{failover_candidates, hand_over_step};
+use crate::model::{HandOverRequest, PodName, Shard};
+use crate::plan::analysis::failover_candidates::failover_candidates;
 use crate::plan::analysis::{modules, shards};
 use crate::view::{ClusterView, Member};
 
@@ -28,41 +28,51 @@ pub(crate) fn requested_shard(v: &ClusterView<'_>) -> Option<Shard> {
 
 /// Returns the progress of the request, if there is one.
 pub fn request_progress(v: &ClusterView<'_>) -> Option<HandOverProgress> {
-    progress_and_step(v).map(|(verdict, _)| verdict)
+    let request = v.snapshot.requests.hand_over.as_ref()?;
+    if !v.snapshot.recorded.formation_complete {
+        return None;
+    }
+    Some(progress_of(v, request))
 }
 
-pub(crate) fn progress_and_step(v: &ClusterView<'_>) -> Option<(HandOverProgress, Option<Proposal>)> {
-    let request =
-        v.snapshot.requests.hand_over.as_ref().filter(|_| v.snapshot.recorded.formation_complete)?;
-    let alone = |verdict| Some((verdict, None));
-    let done = || HandOverProgress::Done(format!("Planned failover completed: {}", request.wanted));
+fn progress_of(v: &ClusterView<'_>, request: &HandOverRequest) -> HandOverProgress {
+    let done = HandOverProgress::Done(format!("Planned failover completed: {}", request.wanted));
     if request.done {
-        return alone(done());
+        return done;
     }
     let (shard, to) = match requested_target(v, request) {
-        Ok(aim) => aim,
-        Err(why) => return alone(HandOverProgress::Refused(why)),
+        Ok(target) => target,
+        Err(why) => return HandOverProgress::Refused(why),
     };
     let Some((primary, _)) = v.primary(shard) else {
-        return alone(HandOverProgress::Pending(format!("Shard {shard} has no available primary")));
+        return HandOverProgress::Pending(format!("Shard {shard} has no available primary"));
     };
     if is_done(request, primary, to) {
-        return alone(done());
+        return done;
     }
     if request.from.is_none() {
-        return alone(HandOverProgress::New { leads: primary.pod.name.clone() });
+        return HandOverProgress::New { leads: primary.pod.name.clone() };
     }
-    let mut candidates = failover_candidates(v, shard).into_iter();
-    let Some(candidate) = candidates.find(|m| to.is_none_or(|to| m.pod.uid == to.pod.uid)) else {
+    let Some(successor) = requested_successor(v) else {
         let replica = to.map_or_else(|| format!("a replica of shard {shard}"), |m| m.pod.name.to_string());
         let message = modules::indexing_wait(v, shard)
             .unwrap_or_else(|| format!("Waiting until {replica} is in sync and known to all primaries"));
-        return alone(HandOverProgress::Pending(message));
+        return HandOverProgress::Pending(message);
     };
-    let message =
-        format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, candidate.pod.name);
-    let step = hand_over_step(primary, candidate, Reason::Requested, "requested by annotation");
-    Some((HandOverProgress::Pending(message), step))
+    HandOverProgress::Pending(format!(
+        "Planned failover of shard {shard} from {} to {}",
+        primary.pod.name, successor.pod.name
+    ))
+}
+
+/// Returns the replica that the request asks for, if it can take over now.
+pub(crate) fn requested_successor<'v, 'a>(v: &'v ClusterView<'a>) -> Option<&'v Member<'a>> {
+    let (shard, named) = requested_target(v, v.snapshot.requests.hand_over.as_ref()?).ok()?;
+    let mut candidates = failover_candidates(v, shard).into_iter();
+    match named {
+        Some(named) => candidates.find(|candidate| candidate.pod.uid == named.pod.uid),
+        None => candidates.next(),
+    }
 }
 
 pub(crate) fn is_done(request: &HandOverRequest, primary: &Member<'_>, to: Option<&Member<'_>>) -> bool {

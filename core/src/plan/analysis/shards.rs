@@ -3,7 +3,7 @@
 use crate::model::balance::{BalanceRecord, Layout};
 use crate::model::{NodeReport, Role, Shard, Slots};
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves, moves_between};
-use crate::plan::placement::initial_primaries::initial_primaries;
+use crate::plan::analysis::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
 
 /// Returns the slot owners of a shard other than its primary.

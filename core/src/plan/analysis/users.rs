@@ -10,7 +10,7 @@ use crate::model::acl::{
 };
 use crate::model::external::Hold;
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
-use crate::resources::exposure::requires_certificates;
+use crate::resources::external::requires_certificates;
 use crate::view::{ClusterView, Member};
 
 /// The user of clients that log in without a name.

@@ -12,7 +12,7 @@ use crate::model::endpoint::Endpoint;
 use crate::model::{NodeReport, NodeStep, Object, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::endpoints::WantedEndpoints;
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{addresses, outside, reach};
+use crate::plan::analysis::{addresses, external, reach};
 use crate::view::{ClusterView, Member};
 
 /// How long a node keeps announcing an address that it does not hold, in milliseconds. A deleted
@@ -73,7 +73,7 @@ fn address_step(
         }
         None => !addresses::are_wanted(v) || reach::unsettled_ms(v, node) >= ORPHANED_MS,
     };
-    let target = wanted.map(|address| address.target()).or_else(|| outside::target_of(v, member));
+    let target = wanted.map(|address| address.target()).or_else(|| external::target_of(v, member));
     let endpoint = names.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
     let why = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step =

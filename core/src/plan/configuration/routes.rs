@@ -13,8 +13,8 @@ use crate::model::{
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::connections::{end_of_route, has_closed_after};
 use crate::plan::analysis::members::is_retired;
+use crate::plan::analysis::node_services::MOST_IN_A_PASS;
 use crate::plan::analysis::reach;
-use crate::plan::analysis::services::MOST_IN_A_PASS;
 use crate::plan::analysis::shards::has_slots;
 use crate::resources::node_services::service_name;
 use crate::view::{ClusterView, Member};

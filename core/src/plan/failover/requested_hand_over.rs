@@ -4,19 +4,30 @@
 //! shows when the request is fulfilled, whatever caused the change, and prevents that it is done
 //! twice. While the annotation exists, the balance of primaries does not change that shard.
 
-use crate::model::{Plan, Stage};
-use crate::plan::analysis::requested_hand_over::{HandOverProgress, progress_and_step, requested_shard};
+use crate::model::{Plan, Proposal, Reason, Stage};
+use crate::plan::analysis::requested_hand_over::{
+    HandOverProgress, request_progress, requested_shard, requested_successor,
+};
+use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::ClusterView;
 
 pub(crate) fn hand_over_on_request(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let Some((verdict, step)) = progress_and_step(v) else { return plan };
-    let message = match verdict {
-        HandOverProgress::Pending(message) => message,
-        HandOverProgress::New { .. } => "Recording the requested failover".to_owned(),
-        HandOverProgress::Refused(_) | HandOverProgress::Done(_) => return plan,
-    };
-    plan.wait(requested_shard(v), Stage::HandingOver, message);
-    plan.steps.extend(step);
+    match request_progress(v) {
+        Some(HandOverProgress::New { .. }) => {
+            plan.wait(requested_shard(v), Stage::HandingOver, "Recording the requested failover".to_owned());
+        }
+        Some(HandOverProgress::Pending(message)) => {
+            plan.wait(requested_shard(v), Stage::HandingOver, message);
+            plan.steps.extend(requested_step(v));
+        }
+        Some(HandOverProgress::Refused(_) | HandOverProgress::Done(_)) | None => {}
+    }
     plan
+}
+
+fn requested_step(v: &ClusterView<'_>) -> Option<Proposal> {
+    let successor = requested_successor(v)?;
+    let (primary, _) = v.primary(requested_shard(v)?)?;
+    hand_over_step(primary, successor, Reason::Requested, "requested by annotation")
 }

@@ -3,9 +3,7 @@
 //! an upgrade, closed shards, and the role of this process in the leader election.
 
 mod closed_shards;
-pub(crate) mod disruption_budget;
 mod leadership;
-pub(crate) mod replacement_backoff;
 mod upgrade_warning;
 
 use std::collections::BTreeSet;
@@ -17,7 +15,7 @@ use crate::model::{
     ApiStep, BlockReason, Blocked, Certificates, ExecutionLane, NodeStep, Object, Observed, Plan, PodUid,
     Proposal, Reason, Shard, Stage, Step, StepFailure, StepKind, Waiting,
 };
-use crate::plan::analysis::purge;
+use crate::plan::analysis::{disrupted_shards, purge};
 use crate::view::ClusterView;
 use crate::view::history::shards_in_vote_cooldown;
 
@@ -152,7 +150,7 @@ impl<'v, 'a> Limits<'v, 'a> {
 
     /// Whether the step balances primaries while there is anything else to do.
     fn is_early_balance(&self, p: &Proposal) -> bool {
-        p.why == Reason::Balance && self.busy
+        p.why == Reason::SpreadPrimaries && self.busy
     }
 
     /// Whether the step has to wait for a change of roles or for a migration in its shard.
@@ -259,7 +257,7 @@ fn shards_with_leaving_primary(steps: &[Proposal]) -> BTreeSet<Shard> {
 /// Whether the step is independent of all others: it only publishes the state, or waits itself
 /// until nothing else is to be done.
 fn is_independent(p: &Proposal) -> bool {
-    p.why == Reason::Balance
+    p.why == Reason::SpreadPrimaries
         || p.step.is_for_backup()
         || p.step.is_for_address()
         || p.step.keeps_serving()
@@ -362,8 +360,8 @@ impl DisruptionLimits {
         };
         let leads =
             |c: &RoleChange| v.primary(c.shard).is_some_and(|(_, n)| n.id == c.new_primary) || podless(c);
-        let mut disrupted = disruption_budget::disrupted_shards(v);
-        let mut stuck = disruption_budget::shards_waiting_for_worker(v);
+        let mut disrupted = disrupted_shards::disrupted_shards(v);
+        let mut stuck = disrupted_shards::shards_waiting_for_worker(v);
         for p in steps {
             match &p.step {
                 // The replica counts as a copy of its shard again, so that the shard is disrupted.
@@ -396,7 +394,7 @@ impl DisruptionLimits {
 
     /// Allows a planned disruption while the budget of the spec is not used up.
     fn check_budget(&mut self, p: &Proposal) -> Result<(), Rejection> {
-        let Some(shard) = disruption_budget::shard_disrupted_by(p) else { return Ok(()) };
+        let Some(shard) = disrupted_shards::shard_disrupted_by(p) else { return Ok(()) };
         let most = if self.at_once && p.why == Reason::Upgrade { usize::MAX } else { self.max_disrupted };
         let stuck = |s: &&Shard| p.why == Reason::Evacuate && self.stuck.contains(s);
         // What has begun continues. A new replacement always has to begin, even if its shard has

@@ -10,7 +10,7 @@ use crate::model::{
 use crate::plan::analysis::members::{expected_members, reason_to_recreate};
 use crate::plan::analysis::missing_primaries;
 use crate::plan::analysis::modules::missing_module_problem;
-use crate::plan::limits::replacement_backoff;
+use crate::plan::analysis::replacement_backoff;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {

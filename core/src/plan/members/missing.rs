@@ -6,8 +6,8 @@
 use crate::model::{Phase, Plan, Reason, Shard, Stage, Waiting};
 use crate::plan::analysis::layout_check::wanted_shards;
 use crate::plan::analysis::members;
+use crate::plan::analysis::replacement_backoff;
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots};
-use crate::plan::limits::replacement_backoff;
 use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
 

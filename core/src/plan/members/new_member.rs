@@ -2,9 +2,9 @@
 
 use crate::model::external::ServiceTarget;
 use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, known_faults};
-use crate::plan::analysis::{addresses, outside, services};
-use crate::plan::limits::replacement_backoff;
-use crate::resources::exposure::has_outside_services;
+use crate::plan::analysis::replacement_backoff;
+use crate::plan::analysis::{addresses, external, node_services};
+use crate::resources::external::has_external_services;
 use crate::resources::labels::pod_name;
 use crate::resources::node_services::usual_indexes;
 use crate::view::ClusterView;
@@ -64,20 +64,20 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Opt
     };
     let mut unused = (0..=u16::MAX).filter(|index| is_free(index) && !is_cached(index));
     let version = || known_faults::version_of_image(&s.desired.template.image);
-    if why == Reason::Upgrade && version().is_some_and(|version| outside::ignores_ports(v, version)) {
+    if why == Reason::Upgrade && version().is_some_and(|version| external::ignores_ports(v, version)) {
         return None;
     }
-    if is_stable || !services::carry_clients(v) {
+    if is_stable || !node_services::carry_clients(v) {
         return unused.nth(nth);
     }
-    let has_address = |index: &u16| services::has_address(v, ServiceTarget::Member(shard, *index));
+    let has_address = |index: &u16| node_services::has_address(v, ServiceTarget::Member(shard, *index));
     let range = usual_indexes(&s.desired);
     let mut usual: Vec<u16> = range.clone().filter(is_free).collect();
     usual.sort_by_key(|index| (!has_address(index), is_cached(index)));
     let mut may_exceed = true;
     if matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
         // A gateway may still find the Pods by their inside names.
-        let has_gateway = !has_outside_services(&s.kubernetes);
+        let has_gateway = !has_external_services(&s.kubernetes);
         usual.retain(|index| has_address(index) && !(has_gateway && is_cached(index)));
         // A failed Pod keeps its name until it has a replacement.
         may_exceed = v

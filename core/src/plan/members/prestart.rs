@@ -6,10 +6,10 @@
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
+use crate::plan::analysis::disrupted_shards::disrupted_shards;
 use crate::plan::analysis::prestarted::{
     LONGEST_WAIT_MS, prestarted_in, reason_against, reason_against_all, replacements_left,
 };
-use crate::plan::limits::disruption_budget::disrupted_shards;
 use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
 

@@ -12,7 +12,7 @@ use crate::model::{ApiStep, Plan, Proposal, Reason};
 use crate::plan::analysis::members::check_serving;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::users::UserRules;
-use crate::plan::analysis::{outside, reach};
+use crate::plan::analysis::{external, reach};
 use crate::view::ClusterView;
 
 pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
@@ -34,7 +34,7 @@ pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
         if member.pod.gate != Some(true) && !reach::has_stable_address(v, member) {
             verdict = verdict.and(Err("it has no stable address yet"));
         }
-        if outside::ignores_ports(v, node.version) {
+        if external::ignores_ports(v, node.version) {
             verdict = verdict.and(Err("its version cannot refer clients to the outside ports"));
         }
         let ready = verdict.is_ok();

@@ -11,10 +11,11 @@ use crate::model::{
     NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Slots, Stage, Waiting,
 };
 use crate::plan::analysis::connections::{is_still_redirecting, is_still_routed_to};
-use crate::plan::analysis::failover_candidates::{hand_over_step, last_resort_candidates};
+use crate::plan::analysis::failover_candidates::last_resort_candidates;
 use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::placement::successor::successor;
+use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
 
 /// Milliseconds before the end of its grace period from which a primary also hands over to a

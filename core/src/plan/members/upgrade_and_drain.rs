@@ -15,14 +15,14 @@ use crate::model::{
     BlockReason, Blocked, NodeStep, PlacementConstraints, Plan, Proposal, Reason, Shard, Stage,
 };
 use crate::plan::analysis::closed_shards::closed_shards;
-use crate::plan::analysis::failover_candidates::hand_over_step;
 use crate::plan::analysis::purge;
+use crate::plan::analysis::replacement_backoff;
 use crate::plan::analysis::slot_ownership::has_unreadable_keys;
 use crate::plan::analysis::{members, modules, prestarted, shards};
-use crate::plan::limits::replacement_backoff;
 use crate::plan::members::new_member;
 use crate::plan::members::removal_order::{copies_without_replacement, successor_of_primary};
 use crate::plan::placement::unschedulable;
+use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {

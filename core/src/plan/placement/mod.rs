@@ -2,7 +2,6 @@
 
 pub(crate) mod assign;
 pub(crate) mod choice;
-pub mod initial_primaries;
 pub(crate) mod occupancy;
 pub mod relocate;
 pub(crate) mod successor;

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use crate::model::{Desired, Phase, Shard, Worker, WorkerName, Zone};
 use crate::plan::analysis::members;
-use crate::plan::limits::replacement_backoff::was_squeezed_out;
+use crate::plan::analysis::replacement_backoff::was_squeezed_out;
 use crate::view::{ClusterView, Member};
 
 /// Up to this number of open workers, all clusters begin with the first one. So few workers get

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use super::initial_primaries::{balance_scope, location_of};
 use super::occupancy::actual_or_requested_worker;
 use crate::model::{Shard, WorkerName};
 use crate::plan::algorithms::even_spread::{Location, even_out};
 use crate::plan::analysis::failover_candidates::failover_candidates;
+use crate::plan::analysis::initial_primaries::{balance_scope, location_of};
 use crate::plan::analysis::members;
 use crate::view::{ClusterView, Member};
 

@@ -1,6 +1,7 @@
 //! The next migrations from one node to another: their kind, their size, and the delay after a
 //! failure.
 
+use super::modules;
 use crate::model::backoff::doubled_delay;
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
@@ -9,12 +10,11 @@ use crate::model::{
     Stage, Step, Target, Waiting,
 };
 use crate::plan::algorithms::room::may_evict_for;
-use crate::plan::analysis::forks::{self, GuardPurpose};
-use crate::plan::analysis::modules;
 use crate::plan::analysis::slot_ownership::{can_import_from, running_migrations};
 use crate::plan::analysis::slot_sizes::{
     bytes_in, data_of, first_slots_within, has_room, migration_bytes, most_bytes_in, only_migration_bytes,
 };
+use crate::plan::steps::fork_guard::{self, GuardPurpose};
 use crate::view::{ClusterView, Member};
 
 /// The delay after a failed migration, in milliseconds. It doubles with each further failure in a
@@ -109,7 +109,7 @@ pub(crate) fn propose_migrations(
     };
     // A single slot can be larger than a migration should be.
     let purpose = GuardPurpose::Migration(bytes.max(size));
-    plan.steps.extend(forks::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| most > 0));
+    plan.steps.extend(fork_guard::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| most > 0));
     let (mut begun, mut left) = (0, m.slots.clone());
     while begun < most && !left.is_empty() {
         let slots = first_slots_within(v, node, &left, bytes);

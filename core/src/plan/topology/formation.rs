@@ -11,7 +11,7 @@ use crate::model::{
 use crate::plan::analysis::formation::{
     PATIENCE_MS, all_nodes_respond, forming_nodes, is_complete, silent_stopping_member,
 };
-use crate::plan::placement::initial_primaries::initial_primaries;
+use crate::plan::analysis::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {

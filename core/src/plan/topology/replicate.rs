@@ -7,7 +7,8 @@
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Stage, Waiting};
 use crate::plan::analysis::settings::host_names;
-use crate::plan::analysis::{addresses, forks, modules, reach, shards};
+use crate::plan::analysis::{addresses, modules, reach, shards};
+use crate::plan::steps::fork_guard;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
@@ -21,7 +22,8 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
                     members.iter().filter_map(|m| replicate_step(v, m, primary, by_name)).collect();
                 // A sync that is allowed beforehand forks at once, and one that waits up to a
                 // second later.
-                plan.steps.extend(attached.first().and_then(|p| forks::allow_sync_step(v, source, p.why)));
+                plan.steps
+                    .extend(attached.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)));
                 plan.steps.extend(attached);
                 plan.waiting.extend(waiting_for_sync(v, shard, primary));
             }

@@ -11,7 +11,8 @@ use crate::plan::analysis::backups::{next_backup, verified_storage};
 use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
-use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
+use crate::plan::analysis::transfers::has_other_settings;
+use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
 const NO_ROOM: &str = "a member may need its room";

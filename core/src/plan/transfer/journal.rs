@@ -10,7 +10,8 @@ use crate::plan::analysis::journal::{
     SILENT_MS, admits_journal, journal_essentials, journal_report, journal_settings, too_old_version,
 };
 use crate::plan::analysis::members;
-use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
+use crate::plan::analysis::transfers::has_other_settings;
+use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
 /// The delay after the second failure in a row, in milliseconds. It doubles with each further one.

@@ -15,10 +15,11 @@ use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joini
 use crate::plan::analysis::closed_shards::{
     WantedLoad, admits_restore, closed_owners, closed_shards, wanted_load,
 };
-use crate::plan::analysis::transfers::{has_other_settings, start_step, stop_step};
+use crate::plan::analysis::transfers::has_other_settings;
 use crate::plan::analysis::users::UserRules;
 use crate::plan::analysis::{purge, settings, slot_ownership};
 use crate::plan::slots::migrate;
+use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
 pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {

@@ -257,7 +257,11 @@ pub fn check_names(store: &CertificateStore, leaf: &Fingerprint, host_domain: &s
 ///
 /// # Errors
 /// A sentence with the missing name.
-pub fn check_outside_names(store: &CertificateStore, leaf: &Fingerprint, domain: &str) -> Result<(), String> {
+pub fn check_external_names(
+    store: &CertificateStore,
+    leaf: &Fingerprint,
+    domain: &str,
+) -> Result<(), String> {
     check_wildcard(store, leaf, domain, "networking.external")
 }
 

@@ -19,8 +19,8 @@ use super::sample::{DOMAIN, NAME, sample_spec};
 use crate::harness::backup_storage::write_secret;
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
-use crate::harness::outside::client::{OutsideClient, PATIENCE};
-use crate::harness::outside::zone::Zone;
+use crate::harness::external::client::{ExternalClient, PATIENCE};
+use crate::harness::external::zone::Zone;
 use crate::harness::results::Skipped;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
@@ -38,7 +38,7 @@ pub(super) struct ExposedCluster<'a> {
     pub(super) pki: Arc<Pki>,
     pub(super) network: Outside,
     pub(super) zone: Zone,
-    pub(super) client: OutsideClient,
+    pub(super) client: ExternalClient,
     spec: Value,
 }
 
@@ -60,7 +60,7 @@ impl<'a> ExposedCluster<'a> {
         cluster.login = Credentials { user: Some("app".to_owned()), password: Some(password) };
         context.note(&cluster);
         let client =
-            OutsideClient::new(network.clone(), zone.clone(), cluster.pki.clone(), cluster.login.clone());
+            ExternalClient::new(network.clone(), zone.clone(), cluster.pki.clone(), cluster.login.clone());
         Ok(Self { context, cluster, pki, network, zone, client, spec: sample_spec()? })
     }
 
@@ -70,7 +70,7 @@ impl<'a> ExposedCluster<'a> {
         self.context.note(&self.cluster);
         merge(&mut self.spec, json!({ "networking": { "tls": null } }));
         let (network, zone) = (self.network.clone(), self.zone.clone());
-        Self { client: OutsideClient::new(network, zone, None, self.cluster.login.clone()), ..self }
+        Self { client: ExternalClient::new(network, zone, None, self.cluster.login.clone()), ..self }
     }
 
     /// Issues a certificate that also has the names outside.

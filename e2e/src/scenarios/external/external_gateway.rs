@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::changes::{Change, VALKEY_8};
 use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
-use super::loads::{InsideLoad, OutsideLoad};
+use super::loads::{ExternalLoad, InsideLoad};
 use super::sample::{DOMAIN, GATEWAY, NAME, apply_gateway, wait_for_gateway};
 use crate::harness::context::TestContext;
 use crate::harness::environment::worker_connector;
@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_gateway(context, &namespace).await?;
 
     switch_on(&mut exposed).await?;
-    let load = OutsideLoad::start(&exposed).await?;
+    let load = ExternalLoad::start(&exposed).await?;
     ensure_other_names_end_at_the_gateway(&exposed).await?;
     load.through(&Change::ALL, &mut exposed).await?;
     load.during("another port", move_to_port_443(&mut exposed)).await?;

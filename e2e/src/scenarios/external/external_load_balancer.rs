@@ -9,10 +9,10 @@ use serde_json::json;
 
 use super::changes::{Change, VALKEY_8};
 use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
-use super::loads::{InsideLoad, OutsideLoad};
+use super::loads::{ExternalLoad, InsideLoad};
 use super::sample::DOMAIN;
 use crate::harness::context::TestContext;
-use crate::harness::outside::balancers::{Balancers, address_of};
+use crate::harness::external::balancers::{Balancers, address_of};
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
 
@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     switch_on(&mut exposed, &balancers).await?;
 
     // No further address is to be had, and none of these changes needs one.
-    let load = OutsideLoad::start(&exposed).await?;
+    let load = ExternalLoad::start(&exposed).await?;
     load.through(&[Change::HandOver, Change::Drain, Change::Upgrade], &mut exposed).await?;
     load.during("scale-out", scale_out(&mut exposed, &balancers)).await?;
     load.during("scale-in", scale_in(&mut exposed)).await?;

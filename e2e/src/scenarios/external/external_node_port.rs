@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::changes::Change;
 use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
-use super::loads::{InsideLoad, OutsideLoad};
+use super::loads::{ExternalLoad, InsideLoad};
 use super::sample::{DOMAIN, NAME};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
@@ -39,7 +39,7 @@ async fn in_plain_text(context: &TestContext) -> Result<()> {
     let networking = json!({ "external": { "mode": "NodePort" }, "allowedClients": null });
     exposed.change(json!({ "networking": networking })).await?;
     context.say("without TLS:");
-    let load = OutsideLoad::start(&exposed).await?;
+    let load = ExternalLoad::start(&exposed).await?;
     load.through(&[Change::HandOver, Change::ScaleOut], &mut exposed).await?;
     load.judge(&exposed).await
 }
@@ -71,7 +71,7 @@ async fn with_tls(context: &TestContext) -> Result<()> {
 
     let before = node_ports(&exposed).await?;
     ensure!(before.len() == 10, "3 shards need 9 Services and one for the first contact: {before:?}");
-    let load = OutsideLoad::start(&exposed).await?;
+    let load = ExternalLoad::start(&exposed).await?;
     load.through(&Change::ALL, &mut exposed).await?;
     load.during("backup", back_up_to_volume(&mut exposed)).await?;
     load.judge(&exposed).await?;

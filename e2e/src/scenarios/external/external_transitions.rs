@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::exposed_cluster::{ExposedCluster, LIMIT, ensure_inside_only};
 use super::sample::{DOMAIN, NAME, sample_spec};
 use crate::harness::context::TestContext;
-use crate::harness::outside::balancers::Balancers;
+use crate::harness::external::balancers::Balancers;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;

@@ -22,9 +22,9 @@ const FULL_RATE: f64 = 1000.0;
 const LONGEST_GAP: Duration = Duration::from_secs(5);
 
 /// A write checker outside, which is given only `status.endpoints`.
-pub(super) struct OutsideLoad(WriteCheckerHandle);
+pub(super) struct ExternalLoad(WriteCheckerHandle);
 
-impl OutsideLoad {
+impl ExternalLoad {
     pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
         exposed.ensure_reachable().await?;
         let rate = if exposed.context.shares_machine { SHARED_RATE } else { FULL_RATE };

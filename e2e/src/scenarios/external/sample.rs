@@ -6,8 +6,8 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 use crate::harness::context::TestContext;
-use crate::harness::outside::balancers::Balancers;
-use crate::harness::outside::zone::Zone;
+use crate::harness::external::balancers::Balancers;
+use crate::harness::external::zone::Zone;
 
 const SAMPLE: &str = include_str!("../../../../manifests/samples/external-gateway.yaml");
 /// The name of its cluster.

@@ -9,7 +9,7 @@ use valkey_cluster_operator::model::external::{
     KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget,
 };
 use valkey_cluster_operator::model::{Shard, Snapshot};
-use valkey_cluster_operator::plan::analysis::services::wanted_targets;
+use valkey_cluster_operator::plan::analysis::node_services::wanted_targets;
 use valkey_cluster_operator::resources::addresses::with_present_addresses;
 use valkey_cluster_operator::view::ClusterView;
 

@@ -5,11 +5,11 @@ use valkey_cluster_core::model::announcement::{HOST_NAME, address_settings};
 use valkey_cluster_core::model::client_history::{Announced, PrimaryRecord};
 use valkey_cluster_core::model::external::{PresentService, ServiceKind, ServiceState, ServiceTarget};
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shard, Snapshot};
-use valkey_cluster_core::plan::analysis::services::wanted_targets;
+use valkey_cluster_core::plan::analysis::node_services::wanted_targets;
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::{NOW, acquaint, ip, node_id, pod_name, service_ip};
-use super::outside::{reports, served};
+use super::external::{reports, served};
 use super::words::{Done, pair, parse, place};
 
 type Place = (Shard, u16);

@@ -12,13 +12,13 @@ use super::accounts::{passwords, user};
 use super::addresses::{address, addresses, clients};
 use super::base::{NOW, State, acquaint, ip, listed, member, node_id, one_more, pod_name, worker};
 use super::certificates::tls;
+use super::external::{external, service};
 use super::functions::functions;
 use super::host_names::names;
 use super::load::{balance, layout, load, sizes};
 use super::memory::{change_lines_about, past, refused};
 use super::modules::spec_modules;
 use super::nodes::{node, silence};
-use super::outside::{outside, service};
 use super::places::{request, spread};
 use super::transfers;
 use super::words::{Done, pair, parse, place};
@@ -45,7 +45,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         ["load", what, rest @ ..] => load(s, what, rest),
         ["layout", purpose, rest @ ..] => layout(s, purpose, rest),
         ["names", state] => names(s, state),
-        ["outside", rest @ ..] => rest.iter().try_for_each(|w| outside(s, w)),
+        ["external", rest @ ..] => rest.iter().try_for_each(|w| external(s, w)),
         ["addresses", rest @ ..] => rest.iter().try_for_each(|w| addresses(s, w)),
         ["address", at, rest @ ..] => rest.iter().try_for_each(|w| address(s, at, w)),
         ["clients", at, rest @ ..] => rest.iter().try_for_each(|w| clients(s, at, w)),

@@ -27,7 +27,7 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
     let all = s.secrets.certificates.get_or_insert_with(|| Certificates {
         wanted: refused(),
         without_names: None,
-        without_outside_names: None,
+        without_external_names: None,
         published: None,
         missing: false,
         expires: None,
@@ -36,7 +36,7 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
         ("refused", "") => all.wanted = refused(),
         ("wanted", value) => all.wanted = Ok(trust(value)?),
         ("nameless", "") => all.without_names = Some("tls.crt lacks the DNS name".to_owned()),
-        ("inside-only", "") => all.without_outside_names = Some("tls.crt lacks the outside name".to_owned()),
+        ("inside-only", "") => all.without_external_names = Some("tls.crt lacks the outside name".to_owned()),
         ("auth", "optional") => {
             s.desired.template.tls.as_mut().ok_or("TLS is off")?.client_auth = ClientAuth::Optional;
         }

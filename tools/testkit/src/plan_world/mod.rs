@@ -36,11 +36,11 @@
 //! unpodded 1-0                   # the Pod object is gone, the process still replies
 //! names used                     # asked, announced, used (by all nodes), off (not in the spec)
 //! node 0-0 refers=addresses      # or names, announced: it has a name that the others do not know
-//! outside closed NodePort served used    # in this order. The user default: closed, opened (in the
+//! external closed NodePort served used    # in this order. The user default: closed, opened (in the
 //!                                # spec). The spec: SNI[=<port>], LoadBalancer, domain=, perNode,
 //!                                # off. All Services: absent, served. All names: used, unused.
 //!                                # observed[=open-file]: with what an exposed cluster keeps
-//! outside unlisted=app           # all nodes have this user with a password, and the spec does not
+//! external unlisted=app           # all nodes have this user with a password, and the spec does not
 //! service 0-1 pending            # or external; absent, foreign, served, outdated, terminating,
 //!                                # port=<node port>
 //! pod 0-0 nameless               # created by an earlier release; unnamed: with stable host names
@@ -86,13 +86,13 @@ mod addresses;
 mod apply;
 mod base;
 mod certificates;
+mod external;
 mod functions;
 mod host_names;
 mod load;
 mod memory;
 mod modules;
 mod nodes;
-mod outside;
 mod places;
 mod transfers;
 mod words;

@@ -4,7 +4,7 @@ use crate::model::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use crate::model::{NodeReport, Phase};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::tls::nodes_with_old_certificates;
-use crate::resources::exposure::is_outside_name;
+use crate::resources::external::is_external_name;
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
@@ -28,7 +28,7 @@ pub(crate) fn are_in_use(v: &ClusterView<'_>) -> bool {
 /// Returns the common domain of the inside names that clients are referred to now.
 pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     let domain = |(_, n): (&Member<'a>, &'a NodeReport)| {
-        let name = n.config.get(HOST_NAME).filter(|name| !is_outside_name(&v.snapshot.desired.key, name))?;
+        let name = n.config.get(HOST_NAME).filter(|name| !is_external_name(&v.snapshot.desired.key, name))?;
         Some(name.split_once('.')?.1)
     };
     v.responding().filter(|(_, n)| n.refers_to_names()).find_map(domain)

@@ -48,7 +48,7 @@ impl World {
         let prefix = if self.operators.len() > 1 { format!("[{}] ", number + 1) } else { String::new() };
         let old = if pass.fresh { "" } else { "(old facts) " };
         for StepResult { proposal: p, outcome } in &pass.results {
-            let _ = write!(out, "          {prefix}{old}{} | {:?}: {}", p.step, p.why, p.note);
+            let _ = write!(out, "          {prefix}{old}{} | {}: {}", p.step, p.why, p.note);
             let _ = match outcome {
                 Outcome::Done => writeln!(out),
                 Outcome::Stale(why) => writeln!(out, " -> stale: {why}"),

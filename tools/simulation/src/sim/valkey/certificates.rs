@@ -73,7 +73,7 @@ impl World {
                 *none = Some(Certificates {
                     wanted,
                     without_names: None,
-                    without_outside_names: None,
+                    without_external_names: None,
                     published: None,
                     missing: false,
                     expires: None,

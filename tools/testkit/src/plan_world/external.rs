@@ -6,16 +6,16 @@ use valkey_cluster_core::model::external::{
     CLIENT_PORTS_SINCE, External, ExternalMode, PresentService, ServiceKind, ServiceState, ServiceTarget,
 };
 use valkey_cluster_core::model::{Desired, NodeReport, Observed, Snapshot};
-use valkey_cluster_core::plan::analysis::services::wanted_services;
+use valkey_cluster_core::plan::analysis::node_services::wanted_services;
 use valkey_cluster_core::plan::analysis::users::rules_of_user;
-use valkey_cluster_core::resources::{Credentials, build_password_secret, exposure, labels};
+use valkey_cluster_core::resources::{Credentials, build_password_secret, external, labels};
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::{acquaint, service_ip};
 use super::words::{Done, pair, parse, place};
 
-/// Applies one word of an `outside` line.
-pub(super) fn outside(s: &mut Snapshot, word: &str) -> Done {
+/// Applies one word of an `external` line.
+pub(super) fn external(s: &mut Snapshot, word: &str) -> Done {
     "cluster.local".clone_into(&mut s.desired.access.cluster_domain);
     match pair(word) {
         ("SNI", "") => set_mode(s, ExternalMode::Sni(6379)),
@@ -43,7 +43,7 @@ pub(super) fn outside(s: &mut Snapshot, word: &str) -> Done {
             let open = Desired::default();
             let secret = (files == "open-file")
                 .then(|| build_password_secret(&open, &Credentials::new("a", "b", "c")));
-            s.desired = exposure::with_present_protection(
+            s.desired = external::with_present_protection(
                 s.desired.clone(),
                 &s.kubernetes,
                 &s.valkey,
@@ -117,8 +117,8 @@ fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> 
 }
 
 /// Gives all nodes their outside names and ports, or their inside names.
-fn announce_everywhere(s: &mut Snapshot, is_outside: bool) -> Done {
-    let external = s.desired.access.external.clone().filter(|_| is_outside);
+fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> Done {
+    let external = s.desired.access.external.clone().filter(|_| is_external);
     let inside = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));
     for pod in s.kubernetes.pods.values() {
         let port = match external.as_ref().map(|external| external.mode) {

@@ -5,11 +5,11 @@ use valkey_cluster_core::api::{OperationKind, State, ValkeyClusterStatus};
 use valkey_cluster_core::model::{FailureBackoff, Snapshot};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::{recorded_state, report};
-use valkey_cluster_core::resources::exposure::with_present_protection;
+use valkey_cluster_core::resources::external::with_present_protection;
 use valkey_cluster_core::resources::objects::is_default_user_open;
 
 const TLS: &str = "tls given=a/l wanted=a/l";
-const NODE_PORTS: &str = "outside closed NodePort served used";
+const NODE_PORTS: &str = "external closed NodePort served used";
 
 fn world(lines: &[&str]) -> Snapshot {
     plan_world::parse_world(&[&["cluster 2x1 healthy", "names used"], lines].concat()).unwrap()
@@ -23,9 +23,9 @@ fn status(lines: &[&str], previous: Option<&ValkeyClusterStatus>) -> ValkeyClust
 #[test]
 fn each_mode_has_its_endpoint() {
     for (line, endpoint) in [
-        ("outside closed SNI=443 used", "valkey-c.example.com:443"),
+        ("external closed SNI=443 used", "valkey-c.example.com:443"),
         (NODE_PORTS, "valkey-c.example.com:31000"),
-        ("outside closed LoadBalancer served used", "valkey-c.example.com:6379"),
+        ("external closed LoadBalancer served used", "valkey-c.example.com:6379"),
     ] {
         let status = status(&[TLS, line], None);
         assert_eq!((status.state, status.endpoints), (Some(State::Ready), vec![endpoint.to_owned()]));
@@ -42,14 +42,14 @@ fn the_endpoint_appears_last_and_stays_until_the_spec_drops_it() {
     assert_eq!(switching.operation.unwrap().kind, OperationKind::SwitchingEndpoints);
     let on = status(&[NODE_PORTS], None);
     assert_eq!(status(&[NODE_PORTS, "service 0-1 absent"], Some(&on)).endpoints, on.endpoints);
-    assert!(status(&[NODE_PORTS, "outside off observed"], Some(&on)).endpoints.is_empty());
+    assert!(status(&[NODE_PORTS, "external off observed"], Some(&on)).endpoints.is_empty());
 }
 
 #[test]
 fn a_refused_cluster_stays_ready_and_has_no_endpoint() {
     for (lines, reason) in [
-        ([TLS, "outside SNI"], "ExternalRefused"),
-        (["tls given=a/l wanted=a/l inside-only", "outside closed SNI"], "CertificateRefused"),
+        ([TLS, "external SNI"], "ExternalRefused"),
+        (["tls given=a/l wanted=a/l inside-only", "external closed SNI"], "CertificateRefused"),
     ] {
         let status = status(&lines, None);
         assert_eq!((status.state, status.reason.as_str()), (Some(State::Ready), reason));
@@ -59,7 +59,7 @@ fn a_refused_cluster_stays_ready_and_has_no_endpoint() {
 
 #[test]
 fn new_pods_behind_a_gateway_start_closed_even_if_no_node_is_left() {
-    let mut s = world(&[TLS, "outside closed SNI used opened"]);
+    let mut s = world(&[TLS, "external closed SNI used opened"]);
     s.valkey.nodes.clear();
     let starts_open = |s: &Snapshot| {
         is_default_user_open(&with_present_protection(
@@ -71,6 +71,6 @@ fn new_pods_behind_a_gateway_start_closed_even_if_no_node_is_left() {
         ))
     };
     assert!(starts_open(&s), "it was never exposed");
-    s.recorded = recorded_state(&status(&[TLS, "outside closed SNI used"], None));
+    s.recorded = recorded_state(&status(&[TLS, "external closed SNI used"], None));
     assert!(!starts_open(&s));
 }

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::model::addresses::PodAddresses;
 use crate::model::external::{ServiceState, ServiceTarget};
 use crate::model::{ClusterKey, Desired, Snapshot};
-use crate::plan::analysis::services::{MOST_IN_A_PASS, wanted_targets};
+use crate::plan::analysis::node_services::{MOST_IN_A_PASS, wanted_targets};
 use crate::resources::node_services::{observed_service, recorded_route, service_name, target_of_service};
 use crate::resources::{labels, ownership};
 use crate::state::context::Ctx;

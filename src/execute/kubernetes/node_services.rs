@@ -10,7 +10,7 @@ use crate::model::Outcome;
 use crate::model::addresses::Route;
 use crate::model::external::{KnownAddress, PresentService, ServiceKind, ServiceTarget};
 use crate::observe::endpoint_slice_changes;
-use crate::plan::analysis::services::MOST_IN_A_PASS;
+use crate::plan::analysis::node_services::MOST_IN_A_PASS;
 use crate::resources::{labels, node_services};
 
 impl Executor<'_> {

@@ -9,8 +9,8 @@ use crate::model::endpoint::Endpoint;
 use crate::model::external::{CLIENT_PORTS_SINCE, External, ExternalMode, Hold, ServiceTarget};
 use crate::model::tls_mode::CLIENT_PORT;
 use crate::model::{BlockReason, NodeReport, Object, TlsMode, Version, known_faults};
-use crate::resources::exposure::{is_outside_name, may_have_open_user, may_run, requires_certificates};
-use crate::resources::node_services::outside_name;
+use crate::resources::external::{is_external_name, may_have_open_user, may_run, requires_certificates};
+use crate::resources::node_services::external_name;
 use crate::view::{ClusterView, Member};
 
 /// Why the cluster does not get the outside access of its spec.
@@ -24,19 +24,19 @@ pub(crate) enum Obstacle {
 }
 
 /// Returns the name and port of the node if they are for clients from outside.
-pub(crate) fn outside_endpoint(v: &ClusterView<'_>, node: &NodeReport) -> Option<Endpoint> {
-    node.endpoint().filter(|endpoint| is_outside_name(&v.snapshot.desired.key, &endpoint.host))
+pub(crate) fn external_endpoint(v: &ClusterView<'_>, node: &NodeReport) -> Option<Endpoint> {
+    node.endpoint().filter(|endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host))
 }
 
 /// Whether the spec has `external`, and some node has an outside name.
 pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.access.external.is_some()
-        && v.responding().any(|(_, node)| outside_endpoint(v, node).is_some())
+        && v.responding().any(|(_, node)| external_endpoint(v, node).is_some())
 }
 
 /// Whether clients from outside, if there are any, reach this member.
 pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    is_in_use(v).then(|| OutsideNames::wanted(v)).flatten().is_none_or(|names| names.reach(v, member))
+    is_in_use(v).then(|| ExternalNames::wanted(v)).flatten().is_none_or(|names| names.reach(v, member))
 }
 
 /// Whether a node of this version would send clients to the wrong ports of the other nodes.
@@ -76,7 +76,7 @@ pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstac
         return Some(Obstacle::Refused(BlockReason::ExternalRefused, message));
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
-    if let Some(why) = &certificates.without_outside_names {
+    if let Some(why) = &certificates.without_external_names {
         let message = format!("{why}; until then clients are referred to the same names or addresses");
         return Some(Obstacle::Refused(BlockReason::CertificateRefused, message));
     }
@@ -107,7 +107,7 @@ pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
 
 /// Returns why a cluster that is not exposed yet must not be. Every node has to show that it is
 /// closed, and later ones have to start closed.
-pub(crate) fn exposure_obstacle(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
+pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     if let Some(obstacle) = refusal(v, external).or_else(|| open_node(v)) {
         return Some(obstacle);
     }
@@ -137,19 +137,19 @@ fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
     host_names::are_in_use(v)
         && v.responding().all(|(m, node)| node.refers_to_names() || m.is_unused())
         && is_certified(v)
-        && exposure_obstacle(v, external).is_none()
+        && first_obstacle(v, external).is_none()
         && targets.chain([ServiceTarget::AnyMember]).all(|target| port_of(v, external, target).is_some())
 }
 
 /// Whether every node uses a certificate with the outside names of the spec, or none at all.
 fn is_certified(v: &ClusterView<'_>) -> bool {
     let certificates = v.snapshot.secrets.certificates.as_ref();
-    certificates.is_none_or(|c| c.without_outside_names.is_none()) && host_names::are_certified(v)
+    certificates.is_none_or(|c| c.without_external_names.is_none()) && host_names::are_certified(v)
 }
 
 /// The outside names that nodes are to have. A node never loses its own while the spec has
 /// `external`: that would lock out the clients.
-pub(crate) struct OutsideNames<'a> {
+pub(crate) struct ExternalNames<'a> {
     pub(crate) external: &'a External,
     domain: String,
     /// Whether the spec has a change that the nodes cannot follow. They keep what they announce.
@@ -158,11 +158,11 @@ pub(crate) struct OutsideNames<'a> {
     keeps_usual_port: bool,
 }
 
-impl<'a> OutsideNames<'a> {
+impl<'a> ExternalNames<'a> {
     /// Returns `None` if the nodes are to have their inside names.
     pub(crate) fn wanted(v: &ClusterView<'a>) -> Option<Self> {
         let external = v.snapshot.desired.access.external.as_ref()?;
-        let domain_of = |node| Some(outside_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
+        let domain_of = |node| Some(external_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
         let mut used = v.responding().filter_map(|(_, node)| domain_of(node)).peekable();
         let Some(first) = used.peek().cloned() else {
             let domain = external.domain.clone();
@@ -181,7 +181,7 @@ impl<'a> OutsideNames<'a> {
 
     /// Whether clients from outside reach this member by what it announces.
     pub(crate) fn reach(&self, v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-        let own = member.node().and_then(|node| outside_endpoint(v, node));
+        let own = member.node().and_then(|node| external_endpoint(v, node));
         let port = || port_of(v, self.external, target_of(v, member)?);
         own.is_some_and(|own| self.is_frozen || port() == Some(own.port))
     }
@@ -195,13 +195,13 @@ impl<'a> OutsideNames<'a> {
         node: &NodeReport,
     ) -> Option<Endpoint> {
         let cluster = &v.snapshot.desired.key.name;
-        let is_of_target = |own: &Endpoint| own.host.starts_with(&outside_name(cluster, target, ""));
-        let present = outside_endpoint(v, node).filter(is_of_target);
+        let is_of_target = |own: &Endpoint| own.host.starts_with(&external_name(cluster, target, ""));
+        let present = external_endpoint(v, node).filter(is_of_target);
         if self.is_frozen && present.is_some() {
             return present;
         }
         let port = if self.keeps_usual_port { Some(CLIENT_PORT) } else { port_of(v, self.external, target) };
         let port = port.filter(|port| *port == CLIENT_PORT || node.version >= CLIENT_PORTS_SINCE);
-        port.map(|port| Endpoint { host: outside_name(cluster, target, &self.domain), port }).or(present)
+        port.map(|port| Endpoint { host: external_name(cluster, target, &self.domain), port }).or(present)
     }
 }

@@ -8,9 +8,9 @@ use crate::model::tls_mode::CLIENT_PORT;
 use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::endpoints::WantedEndpoints;
-use crate::plan::analysis::outside::{self, Obstacle};
-use crate::plan::analysis::services::{self, MOST_IN_A_PASS, WantedServices};
-use crate::resources::exposure::has_outside_services;
+use crate::plan::analysis::external::{self, Obstacle};
+use crate::plan::analysis::node_services::{self, MOST_IN_A_PASS, WantedServices};
+use crate::resources::external::has_external_services;
 use crate::resources::node_services::service_name;
 use crate::view::ClusterView;
 
@@ -24,9 +24,9 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     if v.snapshot.desired.access.has_primary_service {
         write_service(v, ServiceTarget::Primary, ServiceKind::ClusterIp, true, &mut plan);
     }
-    let wanted = services::wanted_services(v);
-    let is_withdrawn = has_outside_services(&v.snapshot.kubernetes)
-        && wanted.as_ref().is_none_or(|wanted| !wanted.kind.is_outside());
+    let wanted = node_services::wanted_services(v);
+    let is_withdrawn = has_external_services(&v.snapshot.kubernetes)
+        && wanted.as_ref().is_none_or(|wanted| !wanted.kind.is_external());
     if is_withdrawn {
         let message = "Removing the Services for outside clients, once no node refers clients to them";
         plan.wait(None, Stage::SwitchingEndpoints, message.to_owned());
@@ -37,7 +37,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     if let Some(wanted) = &wanted {
         write_services(v, wanted, &mut plan);
         // The rule for routes waits for stable addresses, and does so for a limited time.
-        if wanted.kind.is_outside() || !addresses::are_wanted(v) {
+        if wanted.kind.is_external() || !addresses::are_wanted(v) {
             wait_for_addresses(v, wanted, &mut plan);
         }
     }
@@ -48,10 +48,10 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
 
 fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
     let Some(external) = &v.snapshot.desired.access.external else { return };
-    let obstacle = if outside::is_in_use(v) {
-        outside::refusal(v, external).or_else(|| outside::open_node(v))
+    let obstacle = if external::is_in_use(v) {
+        external::refusal(v, external).or_else(|| external::open_node(v))
     } else {
-        outside::exposure_obstacle(v, external)
+        external::first_obstacle(v, external)
     };
     match obstacle {
         Some(Obstacle::Refused(reason, message)) => plan.block(reason, None, message),
@@ -61,10 +61,10 @@ fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
 }
 
 fn write_services(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut Plan) {
-    let may_expose = !wanted.kind.is_outside() || outside::open_node(v).is_none();
+    let may_expose = !wanted.kind.is_external() || external::open_node(v).is_none();
     for target in &wanted.targets {
         let may_write = match v.snapshot.kubernetes.services.get(target).and_then(ServiceState::present) {
-            Some(service) => !wanted.is_frozen && (may_expose || service.kind.is_outside()),
+            Some(service) => !wanted.is_frozen && (may_expose || service.kind.is_external()),
             None => may_expose,
         };
         write_service(v, *target, wanted.kind, may_write, plan);
@@ -96,7 +96,7 @@ fn write_service(
             ("the Service differs from the spec", KnownAddress::default(), route)
         }
         Some(ServiceState::Foreign(sentence)) => {
-            let is_optional = !kind.is_outside() && first_route(v, target).is_some();
+            let is_optional = !kind.is_external() && first_route(v, target).is_some();
             let reason =
                 if is_optional { BlockReason::AddressUnusable } else { BlockReason::ForeignOperator };
             return plan.block(reason, None, sentence.clone());
@@ -126,7 +126,7 @@ fn first_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
 /// Returns the port that clients know for this target. A Service that was deleted gets it again.
 fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Route>) -> Option<u16> {
     let port = match target {
-        ServiceTarget::AnyMember => v.snapshot.recorded.outside_port,
+        ServiceTarget::AnyMember => v.snapshot.recorded.external_port,
         ServiceTarget::Primary => None,
         ServiceTarget::Member(shard, index) => {
             let member = match route {
@@ -142,7 +142,8 @@ fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Rou
 fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut Plan) {
     let is_foreign =
         |target| matches!(v.snapshot.kubernetes.services.get(target), Some(ServiceState::Foreign(_)));
-    let mut lacking = wanted.targets.iter().filter(|t| !services::has_address(v, **t) && !is_foreign(*t));
+    let mut lacking =
+        wanted.targets.iter().filter(|t| !node_services::has_address(v, **t) && !is_foreign(*t));
     let Some(first) = lacking.next() else { return };
     let name = service_name(&v.snapshot.desired.key.name, *first);
     let more = match lacking.count() {
@@ -150,7 +151,8 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
         count => format!(" and of {count} more"),
     };
     // A member that joins an exposed cluster is not complete without it.
-    let is_awaited = |(m, node)| outside::outside_endpoint(v, node).is_none() && !outside::is_reached(v, m);
+    let is_awaited =
+        |(m, node)| external::external_endpoint(v, node).is_none() && !external::is_reached(v, m);
     let stage = if v.responding().any(is_awaited) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
     plan.wait(None, stage, format!("Waiting for an address of Service {name}{more}"));
 }
@@ -158,7 +160,7 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
 /// Deletes the Services that are not wanted. A stable address stays, since a client may know no
 /// other one, but it gives up its node port and its load balancer.
 fn remove_needless_services(v: &ClusterView<'_>, plan: &mut Plan) {
-    let (wanted, are_routed) = (services::wanted_targets(v), addresses::are_routed(v));
+    let (wanted, are_routed) = (node_services::wanted_targets(v), addresses::are_routed(v));
     for (target, state) in
         v.snapshot.kubernetes.services.iter().filter(|(target, _)| !wanted.contains(target))
     {

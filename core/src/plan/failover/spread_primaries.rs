@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 
 use crate::model::{BlockReason, Blocked, Plan, Reason, Shard, SpreadMode, Stage};
 use crate::plan::algorithms::even_spread::{Location, even_out};
-use crate::plan::analysis::failover_candidates::{failover_candidates, hand_over_step, has_stalled_link};
+use crate::plan::analysis::failover_candidates::{failover_candidates, has_stalled_link};
+use crate::plan::analysis::initial_primaries::{balance_scope, location_of};
 use crate::plan::analysis::{reach, requested_hand_over, shards};
-use crate::plan::placement::initial_primaries::{balance_scope, location_of};
+use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
 
-pub(crate) fn balance_primaries(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if !v.snapshot.recorded.formation_complete {
         return plan;
@@ -27,7 +28,7 @@ pub(crate) fn balance_primaries(v: &ClusterView<'_>) -> Plan {
     if let Some((from, to)) = next_hand_over(v, &ready).filter(|_| !awaits_clients) {
         let (here, there) = (location_of(v, from), location_of(v, to));
         let note = format!("balance primaries: from worker {} to {}", here.worker, there.worker);
-        plan.steps.extend(hand_over_step(from, to, Reason::Balance, note));
+        plan.steps.extend(hand_over_step(from, to, Reason::SpreadPrimaries, note));
     } else if let Some((from, to)) = is_held_up.then(|| later_hand_over(v)).flatten() {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
         let until = if awaits_clients {

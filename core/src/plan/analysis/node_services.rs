@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::addresses;
-use super::outside::{self, OutsideNames};
+use super::external::{self, ExternalNames};
 use crate::model::external::{ServiceKind, ServiceState, ServiceTarget};
 use crate::model::{Phase, Shard};
-use crate::resources::exposure::has_outside_services;
+use crate::resources::external::has_external_services;
 use crate::resources::node_services::usual_targets;
 use crate::view::ClusterView;
 
@@ -31,10 +31,10 @@ pub struct WantedServices {
 /// it.
 pub fn wanted_services(v: &ClusterView<'_>) -> Option<WantedServices> {
     let desired = &v.snapshot.desired;
-    let is_frozen = outside::is_in_use(v) && OutsideNames::wanted(v).is_some_and(|names| names.is_frozen);
+    let is_frozen = external::is_in_use(v) && ExternalNames::wanted(v).is_some_and(|names| names.is_frozen);
     let is_stable = addresses::are_wanted(v);
     let inside = (is_stable || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
-    let kind = outside_kind(v, is_frozen).or(inside)?;
+    let kind = external_kind(v, is_frozen).or(inside)?;
     let members = || v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. }));
     let shards: BTreeSet<Shard> = desired.shards().chain(members().map(|m| m.pod.shard)).collect();
     let by_name = members().filter(|m| !is_stable || addresses::is_bound_to_name(v, m));
@@ -51,20 +51,20 @@ pub fn wanted_targets(v: &ClusterView<'_>) -> BTreeSet<ServiceTarget> {
 }
 
 /// Returns the type of the Services that are to expose the cluster now.
-fn outside_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
+fn external_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
     let external = v.snapshot.desired.access.external.as_ref()?;
     if is_frozen {
         let present = v.snapshot.kubernetes.services.values().filter_map(ServiceState::present);
-        return present.map(|service| service.kind).find(|kind| kind.is_outside());
+        return present.map(|service| service.kind).find(|kind| kind.is_external());
     }
-    let is_exposed = || has_outside_services(&v.snapshot.kubernetes) || outside::is_in_use(v);
-    external.mode.service_kind().filter(|_| is_exposed() || outside::exposure_obstacle(v, external).is_none())
+    let is_exposed = || has_external_services(&v.snapshot.kubernetes) || external::is_in_use(v);
+    external.mode.service_kind().filter(|_| is_exposed() || external::first_obstacle(v, external).is_none())
 }
 
 /// Whether clients from outside reach the nodes through the Services, or a gateway may.
 pub(crate) fn carry_clients(v: &ClusterView<'_>) -> bool {
-    (v.snapshot.desired.access.has_node_services || has_outside_services(&v.snapshot.kubernetes))
-        && outside::is_in_use(v)
+    (v.snapshot.desired.access.has_node_services || has_external_services(&v.snapshot.kubernetes))
+        && external::is_in_use(v)
 }
 
 /// Whether the Service exists, and its clients can reach it.

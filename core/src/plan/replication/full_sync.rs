@@ -6,8 +6,9 @@
 use crate::model::full_sync::SyncAttempts;
 use crate::model::valkey_config::is_marked_by_guard;
 use crate::model::{BlockReason, Blocked, NodeReport, NodeStep, Plan, Reason, Shard, Stage, Step};
-use crate::plan::analysis::forks::{self, GuardPurpose};
+use crate::plan::analysis::forks;
 use crate::plan::analysis::shards::primary_or_designated;
+use crate::plan::steps::fork_guard::{self, GuardPurpose};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
@@ -20,9 +21,9 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
             continue;
         }
         if node.syncs.is_forked && guard.is_none() {
-            plan.steps.extend(forks::guard_step(v, source, GuardPurpose::Running, Reason::Repair));
+            plan.steps.extend(fork_guard::guard_step(v, source, GuardPurpose::Running, Reason::Repair));
         } else if !node.syncs.is_forked && !node.syncs.waiting.is_empty() {
-            plan.steps.extend(forks::allow_sync_step(v, source, Reason::Repair));
+            plan.steps.extend(fork_guard::allow_sync_step(v, source, Reason::Repair));
         }
         if node.syncs.is_forked && guard.is_some_and(|guard| guard.slows_writers) && !has_just_migrated(node)
         {
@@ -42,7 +43,7 @@ fn take_over_abandoned_pauses(v: &ClusterView<'_>, plan: &mut Plan) {
     for (member, _) in v.responding().filter(|(_, node)| is_marked_by_guard(&node.config)) {
         let guards_it = |step: &Step| matches!(step, Step::Node(NodeStep::GuardFork { on, .. }) if on.uid == member.pod.uid);
         if forks::running_guard(v, member).is_none() && !plan.steps.iter().any(|p| guards_it(&p.step)) {
-            plan.steps.extend(forks::guard_step(v, member, GuardPurpose::Abandoned, Reason::Repair));
+            plan.steps.extend(fork_guard::guard_step(v, member, GuardPurpose::Abandoned, Reason::Repair));
         }
     }
 }

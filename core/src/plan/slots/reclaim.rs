@@ -12,7 +12,7 @@ use crate::view::ClusterView;
 /// the two ends of a migration may not match for a moment.
 const PATIENCE_MS: i64 = 2_000;
 
-pub(crate) fn restore_given_up_slots(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn reclaim_given_up_slots(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if !v.snapshot.recorded.formation_complete
         || v.owned_slots().is_all()

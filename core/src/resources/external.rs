@@ -19,7 +19,7 @@ use crate::model::{
 };
 
 /// Whether this is the name of a member for clients outside Kubernetes.
-pub fn is_outside_name(key: &ClusterKey, host: &str) -> bool {
+pub fn is_external_name(key: &ClusterKey, host: &str) -> bool {
     host.split_once('.').is_some_and(|(pod, domain)| {
         let inside = || format!("{}.{}.svc.", labels::nodes_name(&key.name), key.namespace);
         labels::shard_and_index(pod).is_some() && !domain.starts_with(&inside())
@@ -48,11 +48,11 @@ pub fn with_present_protection(
 ) -> Desired {
     let nodes: Vec<&NodeReport> = valkey.nodes.values().filter_map(Observed::reported).collect();
     // A gateway also leads to the new Pods of a cluster whose nodes are all lost.
-    let was_reached = desired.access.external.is_some() && recorded.outside_port.is_some();
-    if has_outside_names(&desired.key, &nodes) {
+    let was_reached = desired.access.external.is_some() && recorded.external_port.is_some();
+    if has_external_names(&desired.key, &nodes) {
         // Beside an outside port, the address of a Pod would lead nowhere.
         desired.host_names.get_or_insert_with(|| desired.access.cluster_domain.clone());
-    } else if !was_reached && !has_outside_services(kubernetes) {
+    } else if !was_reached && !has_external_services(kubernetes) {
         return desired;
     }
     let is_spec_open = desired.is_open();
@@ -98,17 +98,17 @@ pub fn may_run(pod: &Pod) -> bool {
 }
 
 /// Whether the cluster has a Service that clients from outside can reach, or soon will.
-pub fn has_outside_services(kubernetes: &KubernetesState) -> bool {
-    kubernetes.services.values().filter_map(ServiceState::present).any(|service| service.kind.is_outside())
+pub fn has_external_services(kubernetes: &KubernetesState) -> bool {
+    kubernetes.services.values().filter_map(ServiceState::present).any(|service| service.kind.is_external())
 }
 
 /// Whether a node that refers clients to names has an outside name, or lists one.
-fn has_outside_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
+fn has_external_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
     let mut read_lists = BTreeSet::new();
     nodes.iter().filter(|node| node.refers_to_names()).any(|node| {
         let mut listed = node.peers.lines().values().filter_map(|peer| peer.endpoint.as_deref());
-        node.endpoint().is_some_and(|own| is_outside_name(key, &own.host))
+        node.endpoint().is_some_and(|own| is_external_name(key, &own.host))
             || (read_lists.insert(node.peers.list_identity())
-                && listed.any(|other| is_outside_name(key, &other.host)))
+                && listed.any(|other| is_external_name(key, &other.host)))
     })
 }

@@ -13,7 +13,7 @@ use sandbox::Outside;
 use valkey_cluster_operator::util::mutex::lock;
 
 use crate::harness::certificates::Pki;
-use crate::harness::outside::zone::Zone;
+use crate::harness::external::zone::Zone;
 
 /// The write checker knows nodes by socket addresses, but behind a gateway all have the same one.
 /// So it gets this address, with the number of an endpoint as the port. Nothing connects to it.
@@ -24,7 +24,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The client. All clones share what it has noticed.
 #[derive(Clone)]
-pub(crate) struct OutsideClient {
+pub(crate) struct ExternalClient {
     network: Outside,
     zone: Zone,
     /// `None` for plain text.
@@ -35,7 +35,7 @@ pub(crate) struct OutsideClient {
     failed_verifications: Arc<Mutex<Vec<String>>>,
 }
 
-impl OutsideClient {
+impl ExternalClient {
     pub(crate) fn new(network: Outside, zone: Zone, pki: Option<Arc<Pki>>, login: Credentials) -> Self {
         Self { network, zone, pki, login, endpoints: Arc::default(), failed_verifications: Arc::default() }
     }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::model::{Shard, SpreadMode};
-use crate::plan::algorithms::even_spread::{BalanceScope, Location, even_out};
+use crate::plan::algorithms::even_spread::{BalanceScope, Location, spread_evenly};
 use crate::view::{ClusterView, Member};
 
 /// Returns the first primary of each wanted shard that has a node that replies. Slot owners keep
 /// their role. A replica, whose primary died during the formation, cannot be given slots.
-pub fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shard, &'v Member<'a>> {
+pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shard, &'v Member<'a>> {
     let mut choices: BTreeMap<Shard, Vec<&Member<'a>>> = BTreeMap::new();
     for shard in v.snapshot.desired.shards() {
         let all = v.staying(shard).filter(|m| m.node().is_some_and(|n| !n.loading));
@@ -43,23 +43,4 @@ pub(crate) fn location_of<'a>(v: &ClusterView<'a>, m: &Member<'a>) -> Location<'
         worker: at.map_or(m.pod.name.as_str(), |w| w.as_str()),
         zone: zone.map(crate::model::Zone::as_str),
     }
-}
-
-/// Returns the index of the chosen location of each shard, such that the loads are as even as
-/// possible.
-pub fn spread_evenly(
-    choices: &BTreeMap<Shard, Vec<Location<'_>>>,
-    scope: BalanceScope,
-) -> BTreeMap<Shard, usize> {
-    // Start from a choice that is good already, which leaves little to improve.
-    let mut loads: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut chosen: BTreeMap<Shard, usize> = BTreeMap::new();
-    for (shard, options) in choices {
-        let load = |s: &Location<'_>| loads.get(s.worker).copied().unwrap_or(0);
-        if let Some((i, s)) = options.iter().enumerate().min_by_key(|(i, s)| (load(s), *i)) {
-            *loads.entry(s.worker).or_default() += 1;
-            chosen.insert(*shard, i);
-        }
-    }
-    even_out(choices, &chosen, scope)
 }

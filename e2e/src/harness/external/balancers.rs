@@ -15,7 +15,7 @@ use sandbox::address::BALANCERS;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::harness::outside::zone::{Records, Zone};
+use crate::harness::external::zone::{Records, Zone};
 
 /// The annotation from which external-dns 0.22 and newer takes the name of a Service.
 const HOST_NAME: &str = "external-dns.kubernetes.io/hostname";

@@ -1,0 +1,46 @@
+//! Keeps slots from migrating to a shard that is missing a module or a search index.
+
+use crate::model::modules::uses_coordinator;
+use crate::model::{BlockReason, Plan, Stage, Waiting};
+use crate::plan::analysis::shards::has_slots;
+use crate::view::{ClusterView, Member};
+
+/// Whether the target's shard has what the keys of the source need: its modules and, if it is new,
+/// its search indexes. Otherwise the plan gets the reason.
+pub(super) fn check_target(
+    v: &ClusterView<'_>,
+    source: &Member<'_>,
+    target: &Member<'_>,
+    plan: &mut Plan,
+) -> bool {
+    let (Some(owner), Some(there), shard) = (source.node(), target.node(), target.pod.shard) else {
+        return false;
+    };
+    let lacking = |m: &Member<'_>| {
+        let name = m.node()?.modules.first_missing(&owner.modules)?;
+        let is_passing = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
+        Some((format!("{} lacks the module {name} of {}", m.pod.name, source.pod.name), is_passing))
+    };
+    let (has, needs) = (there.modules.search_indexes, owner.modules.search_indexes);
+    let why = match v.staying(shard).find_map(lacking) {
+        Some((why, true)) => why,
+        Some((why, false)) => {
+            let message = format!(
+                "Shard {shard} gets no slots: {why}, although both have the same spec. Set spec.image to a tag that does not change"
+            );
+            plan.block(BlockReason::ModuleMissing, Some(shard), message);
+            return false;
+        }
+        None if has >= needs || has_slots(v, shard) => return true,
+        None if uses_coordinator(&v.snapshot.desired.template.modules) => {
+            format!("it has {has} of {needs} search indexes")
+        }
+        None => format!("it has {has} of {needs} search indexes; create them on {}", target.pod.name),
+    };
+    let message = format!("Shard {shard} gets no slots yet: {why}");
+    let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };
+    if !plan.waiting.contains(&entry) {
+        plan.waiting.push(entry);
+    }
+    false
+}

@@ -1,0 +1,104 @@
+//! Builds the step that starts a fork guard, which keeps a primary within its memory limit while it
+//! has forked.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::model::pacing::{ForkLimits, GuardFailure};
+use crate::model::{NodeReport, NodeStep, Observed, Proposal, Reason, Shard};
+use crate::plan::analysis::forks;
+use crate::view::{ClusterView, Member};
+
+/// What a guard is started for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum GuardPurpose {
+    /// One full sync, which it allows.
+    FullSync,
+    /// Slot migrations of this many bytes each.
+    Migration(u64),
+    /// A fork that runs already: an earlier operator has allowed it, or a client has started it.
+    Running,
+    /// The end of the pause that the guard of a killed operator has left.
+    Abandoned,
+}
+
+/// Returns the step that allows one full sync from this member, unless one is already allowed or
+/// must wait.
+pub(crate) fn allow_sync_step(v: &ClusterView<'_>, source: &Member<'_>, why: Reason) -> Option<Proposal> {
+    let node = source.node()?;
+    let is_already_allowed = forks::running_guard(v, source).is_some_and(|guard| guard.allows_sync);
+    if is_already_allowed || is_backing_off(v, node) {
+        return None;
+    }
+    // One fork serves all waiting replicas, so a replica that must not sync blocks the others.
+    if possible_replicas(v, source).any(|replica| forks::blocks_next_sync(replica, node, &v.snapshot.desired))
+    {
+        return None;
+    }
+    guard_step(v, source, GuardPurpose::FullSync, why)
+}
+
+/// Returns the step that guards the forks of this member, or `None` if it needs no guard.
+pub(crate) fn guard_step(
+    v: &ClusterView<'_>,
+    source: &Member<'_>,
+    purpose: GuardPurpose,
+    why: Reason,
+) -> Option<Proposal> {
+    if !forks::are_syncs_gated(v, source) {
+        return None;
+    }
+    let node = source.node()?;
+    let budget = forks::member_budget(source, &v.snapshot.desired)?;
+    let all_data = node.memory.map_or(0, |memory| memory.used);
+    let (copy, occasion) = match purpose {
+        GuardPurpose::FullSync => (all_data, "a full sync begins"),
+        GuardPurpose::Migration(bytes) => (bytes, "a slot migration begins"),
+        GuardPurpose::Running => (all_data, "it has forked"),
+        GuardPurpose::Abandoned => (all_data, "an earlier guard has left its writers paused"),
+    };
+    let limits = ForkLimits {
+        memory: budget.limit,
+        replica_buffer: budget.replica_buffer,
+        copy,
+        cautious: has_lost_a_primary_during_fork(v, source.pod.shard),
+    };
+    let sync_except = match purpose {
+        GuardPurpose::FullSync => Some(replicas_that_must_not_sync(v, source, node)),
+        GuardPurpose::Migration(_) | GuardPurpose::Running | GuardPurpose::Abandoned => None,
+    };
+    Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync_except }, why, occasion))
+}
+
+/// Whether a full sync from this primary failed so recently that the next one must wait.
+fn is_backing_off(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
+    let Some(attempts) = v.snapshot.history.copies.attempts.get(&primary.id) else { return false };
+    v.snapshot.now.since(attempts.failed_at) < i64::from(attempts.delay_s()) * 1000
+}
+
+fn has_lost_a_primary_during_fork(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let mut guards = v.snapshot.history.guards.values();
+    guards.any(|guard| guard.shard == shard && guard.failure == Some(GuardFailure::SourceLost))
+}
+
+/// Returns the addresses of the replicas that cannot load a full sync while they keep their keys.
+fn replicas_that_must_not_sync(
+    v: &ClusterView<'_>,
+    source: &Member<'_>,
+    node: &NodeReport,
+) -> BTreeSet<IpAddr> {
+    possible_replicas(v, source)
+        .filter(|replica| forks::cannot_sync_beside_keys(replica, node, &v.snapshot.desired))
+        .filter_map(|replica| replica.pod.ip)
+        .collect()
+}
+
+/// Returns the replicas of this member, and the members of its shard that do not reply.
+fn possible_replicas<'v, 'a>(
+    v: &'v ClusterView<'a>,
+    source: &Member<'_>,
+) -> impl Iterator<Item = &'v Member<'a>> + use<'v, 'a> {
+    let silent =
+        v.members(source.pod.shard).iter().filter(|m| matches!(m.observed, Observed::Unreachable(_)));
+    source.node().map_or(&[][..], |node| v.replicas_of(&node.id)).iter().chain(silent)
+}

@@ -1,0 +1,5 @@
+//! Builders for the steps that several rules propose.
+
+pub(super) mod fork_guard;
+pub(super) mod hand_over;
+pub(super) mod transfers;

@@ -1,0 +1,105 @@
+//! Builds the steps that start and stop the Pod of a backup, a restore or the journal.
+
+use std::net::SocketAddr;
+
+use crate::model::setting_values::{parse_bytes, without_quotes};
+use crate::model::transfer::{
+    Findings, Follow, JournalLink, LastRun, NodeMemory, Order, Task, TransferKind, Work,
+};
+use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Slots, Snapshot, Worker};
+use crate::plan::analysis::backups::FOR_JOURNAL;
+use crate::plan::analysis::closed_layout::ClosedLayout;
+use crate::plan::analysis::journal::journal_settings;
+use crate::plan::analysis::transfers::is_recorded;
+use crate::plan::analysis::{forks, tls};
+use crate::resources::valkey_conf::CLIENT_PORT;
+use crate::view::ClusterView;
+
+/// The number of nodes that a Pod is told. Any one of them lists all others.
+const SEEDS: usize = 16;
+
+/// Returns the step that starts this work now; `None` while nodes are switched to TLS or back.
+pub(crate) fn start_step(
+    v: &ClusterView<'_>,
+    work: Work,
+    slots: Slots,
+    settings: Fingerprint,
+    note: &str,
+) -> Option<Proposal> {
+    let s = v.snapshot;
+    let port = u16::try_from(CLIENT_PORT).ok().filter(|_| tls::count_members_to_switch(v) == 0)?;
+    let is_concerned = |shard| v.primary(shard).is_some_and(|(_, node)| node.slots().overlaps(&slots));
+    let members = v.responding().map(|(member, _)| member).filter(|member| is_concerned(member.pod.shard));
+    let seeds =
+        members.filter_map(|member| Some(SocketAddr::new(member.pod.ip?, port))).take(SEEDS).collect();
+    let members = v.all_members().filter(|member| is_concerned(member.pod.shard));
+    let budgets = members.filter_map(|member| forks::member_budget(member, &s.desired));
+    let memory = budgets.min_by_key(|budget| budget.limit).map(|budget| NodeMemory {
+        limit: budget.limit,
+        data: budget.data,
+        replica_buffer: budget.replica_buffer,
+    });
+    let request =
+        if matches!(work, Work::Verify { .. }) { &s.requests.verification } else { &s.requests.backup };
+    let order = Order { settings, generation: s.desired.generation, request: request.clone(), at: s.now };
+    let tls = s.desired.template.tls.is_some();
+    let loads = work.kind() == TransferKind::Restore;
+    let reshard_to = loads.then(|| ClosedLayout::new(v)?.reshard_to()).flatten();
+    let is_limit =
+        |(name, value): &(String, String)| name.contains('.') && parse_bytes(without_quotes(value)).is_some();
+    let module_limits = s.desired.config.clone().into_iter().filter(is_limit).collect();
+    let (cluster, origin) = (s.desired.key.clone(), s.recorded.origin.clone());
+    let journal = journal_settings(s).map(|backup| JournalLink {
+        is_extra: note == FOR_JOURNAL && backup.schedule.is_some(),
+        stored_until: s.recorded.journal.stored_until,
+    });
+    let following = findings_to_continue(s, &work);
+    let task = Task {
+        cluster,
+        seeds,
+        tls,
+        memory,
+        slots,
+        reshard_to,
+        origin,
+        module_limits,
+        journal,
+        following,
+        work,
+        order,
+    };
+    Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
+}
+
+/// Returns the findings with which an import begins if it has to follow its source. Once one has followed, so
+/// do all later Pods: a single snapshot would open the cluster without the checks of the cut-over.
+fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
+    let restore = s.desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)))?;
+    match s.recorded.restore.as_ref().and_then(|record| record.findings.clone()) {
+        None if restore.follow == Follow::On => Some(Findings::default()),
+        earlier => earlier,
+    }
+}
+
+/// Returns the step that deletes the Pod of a transfer, if it has to go: `obsolete` says why its
+/// work is not wanted, and `run` is the last one in the status. A Pod that has ended stays until
+/// the status has its result.
+pub(crate) fn stop_step(
+    v: &ClusterView<'_>,
+    kind: TransferKind,
+    run: Option<&LastRun>,
+    obsolete: Option<&'static str>,
+) -> Option<Proposal> {
+    let pod = v.snapshot.kubernetes.transfers.of(kind)?;
+    let worker = pod.worker.as_ref().and_then(|name| v.snapshot.kubernetes.workers.get(name));
+    let at_once = worker.is_some_and(Worker::is_given_up);
+    let note = match pod.result() {
+        _ if pod.terminating && !at_once => None,
+        Some(_) if is_recorded(pod, run) => Some("the status has its result"),
+        result if at_once && (result.is_none() || pod.terminating) => Some("its worker is unreachable"),
+        _ if pod.task.is_none() => Some("its task cannot be read"),
+        _ => obsolete,
+    }?;
+    let step = ApiStep::StopTransfer { kind, uid: pod.uid.clone(), at_once };
+    Some(Proposal::new(step, Reason::Transfer, note))
+}
