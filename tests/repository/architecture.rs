@@ -154,11 +154,29 @@ fn no_rule_uses_another_rule() {
         assert_eq!(
             other,
             None,
-            "{} uses another rule: move what both need to plan/analysis",
+            "{} uses another rule: move what both need to plan/analysis or plan/steps",
             module.join("::")
         );
     }
     assert!(rules > 20, "{rules} rules were found");
+}
+
+#[test]
+fn analysis_only_answers_and_limits_only_reject() {
+    let forbidden = [
+        ("core/src/plan/analysis", "Proposal"),
+        ("core/src/plan/analysis", "Plan"),
+        ("core/src/plan/limits", "Proposal::new"),
+    ];
+    for (directory, word) in forbidden {
+        let files = sources(directory);
+        assert!(!files.is_empty(), "{directory} has no sources");
+        for path in files {
+            let text = fs::read_to_string(&path).unwrap();
+            let found = code(&text).find(|(_, line)| mentions(line, word));
+            assert_eq!(found, None, "{} uses {word}: move that to a rule or to plan/steps", path.display());
+        }
+    }
 }
 
 fn all_imports(roots: &[&str]) -> BTreeMap<Module, BTreeSet<Module>> {

@@ -1,12 +1,9 @@
-//! Budget of planned disruptions: how many shards may lack a copy, or have one replaced, at the
-//! same time.
-//!
-//! A shard that is impaired for any other reason uses the budget, too. Repairs are never held back
-//! by it.
+//! Which shards count against `spec.maxDisruptedShards`: those that are missing a copy or are having
+//! one replaced, whatever the cause.
 
 use std::collections::BTreeSet;
 
-use crate::model::{ApiStep, NodeStep, Proposal, Reason, Shard, Step};
+use crate::model::Shard;
 use crate::plan::analysis::{members, shards};
 use crate::view::ClusterView;
 
@@ -37,21 +34,4 @@ pub(crate) fn shards_waiting_for_worker(v: &ClusterView<'_>) -> BTreeSet<Shard> 
             && v.staying(shard).any(|m| m.pod.is_unschedulable())
     };
     v.shards().map(|(shard, _)| shard).filter(|s| waits(*s)).collect()
-}
-
-/// Returns the shard that a planned step disrupts, or `None` for a repair.
-pub(crate) fn shard_disrupted_by(p: &Proposal) -> Option<Shard> {
-    match (&p.step, p.why) {
-        (step, _) if step.is_prestart() => None,
-        (Step::Node(NodeStep::EnableReplication { on }), Reason::Upgrade) => Some(on.shard),
-        (
-            Step::Api(ApiStep::CreatePod { shard, .. }),
-            Reason::Upgrade | Reason::Evacuate | Reason::Placement,
-        ) => Some(*shard),
-        (
-            Step::Node(NodeStep::HandOver { from, .. }),
-            Reason::Upgrade | Reason::Evacuate | Reason::Placement,
-        ) => Some(from.shard),
-        _ => None,
-    }
 }

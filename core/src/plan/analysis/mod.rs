@@ -1,4 +1,5 @@
-//! Queries about the cluster that several rules share. Nothing here proposes a step.
+//! Answers to questions about the cluster, shared by the rules, the limits and the report. Nothing here
+//! builds a step or changes a plan.
 
 pub(crate) mod addresses;
 pub mod backups;
@@ -35,6 +36,7 @@ pub(crate) mod shards;
 pub mod slot_ownership;
 pub(crate) mod slot_sizes;
 pub(crate) mod statistics;
+pub(crate) mod surviving_replicas;
 pub(crate) mod takeover;
 pub mod tls;
 pub(crate) mod transfers;

@@ -1,9 +1,15 @@
-//! Holds back the steps that would let users reach a shard before it is loaded, or that would bring
-//! keys into a shard that a refill empties.
+//! Keeps clients and migrating keys away from shards whose data has not been loaded yet.
+//!
+//! A restore, an import or a refill loads *closed* shards. A shard is closed in two stages: the
+//! status records it, and then its nodes get ACL rules that deny all keys to clients. It only gets
+//! slots after both. Otherwise clients would see an empty shard, and the load would erase their writes.
 
+use std::collections::BTreeSet;
+
+use super::review::Review;
 use crate::model::step::FailoverBasis;
 use crate::model::transfer::RestoreReason;
-use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Shard, Stage, Step, Target};
+use crate::model::{ApiStep, NodeReport, NodeStep, Shard, Stage, Step, Target};
 use crate::plan::analysis::closed_layout::shards_joining_refill;
 use crate::plan::analysis::closed_shards::{
     admits_restore, closed_shards, has_lost_its_status, is_unused_shard,
@@ -12,53 +18,110 @@ use crate::plan::analysis::journal::admits_journal;
 use crate::plan::analysis::users::UserRules;
 use crate::view::{ClusterView, Member};
 
-/// Removes these steps from the plan, and notes the shards that have to be closed first.
-pub(super) fn wait_until_closed(v: &ClusterView<'_>, plan: &mut Plan) {
-    let s = v.snapshot;
-    let refills = s.desired.backup.as_ref().is_some_and(|backup| backup.refills);
-    if !refills && s.desired.restore.is_none() && s.recorded.restore.is_none() {
+pub(super) fn protect_closed_shards(v: &ClusterView<'_>, review: &mut Review<'_>) {
+    let is_loading = v.snapshot.recorded.restore.is_some();
+    if !is_loading && v.snapshot.desired.restore.is_none() && !refills_lost_shards(v) {
         return;
     }
-    // A layout for the load would be made from shards that lack their keys.
-    plan.balance_record.take_if(|_| s.recorded.restore.is_some());
-    let (closed, users) = (closed_shards(v), UserRules::new(v));
-    // The journal must not record a lost shard while it is empty.
-    let is_closed = |node: &NodeReport| {
-        admits_restore(node) == Some(true) && !admits_journal(node) && users.has_all_users(node)
-    };
-    let is_refill =
-        s.recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::ShardLost);
-    let mut to_close = shards_joining_refill(v);
-    plan.steps.retain(|proposal| match &proposal.step {
-        Step::Api(ApiStep::MarkFormed) if has_lost_its_status(v) => s.recorded.restore.is_none(),
-        Step::Api(ApiStep::MarkFormed) if s.desired.restore.is_some() => {
-            !closed.is_empty() && v.responding().all(|(_, node)| is_closed(node))
-        }
-        Step::Node(NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. }) => {
-            match (closed.contains(&on.shard), closed.contains(&to.shard)) {
-                // A second owner in a lost shard may have keys that are in no backup.
-                (true, true) if is_refill && on.shard == to.shard => false,
-                (true, true) => v.by_id(&to.node).and_then(Member::node).is_some_and(is_closed),
-                (source, target) => source == target,
-            }
-        }
-        step => {
-            let Some((shard, node)) = receiver_without_data(v, step) else { return true };
-            if closed.contains(&shard) {
-                return is_closed(node);
-            }
-            let is_refilled = refills && s.recorded.formation_complete && is_unused_shard(v, shard);
-            to_close.extend(is_refilled.then_some(shard));
-            !is_refilled
-        }
-    });
-    for shard in &to_close {
-        plan.wait(Some(*shard), Stage::Restoring, format!("Closing shard {shard} for its refill"));
+    let plan = &mut review.plan;
+    if is_loading {
+        // `spec.balance` would derive its layout from shards that do not have their keys yet.
+        plan.balance_record = None;
     }
-    plan.shards_to_close = to_close;
+    let closed = ClosedShards { view: v, recorded: closed_shards(v), users: UserRules::new(v) };
+    plan.shards_to_close = shards_joining_refill(v);
+    for proposal in std::mem::take(&mut plan.steps) {
+        if let Some(shard) = closed.shard_to_close_before(&proposal.step) {
+            plan.shards_to_close.insert(shard);
+        } else if closed.allows(&proposal.step) {
+            plan.steps.push(proposal);
+        }
+    }
+    for shard in plan.shards_to_close.clone() {
+        plan.wait(Some(shard), Stage::Restoring, format!("Closing shard {shard} for its refill"));
+    }
 }
 
-/// Returns the node that this step makes the owner of slots whose keys it lacks.
+struct ClosedShards<'v, 'a> {
+    view: &'v ClusterView<'a>,
+    /// The shards that the status records as closed.
+    recorded: BTreeSet<Shard>,
+    users: UserRules<'v, 'a>,
+}
+
+impl ClosedShards<'_, '_> {
+    /// Returns the lost shard that this step would restart empty, although it is to be refilled.
+    fn shard_to_close_before(&self, step: &Step) -> Option<Shard> {
+        let v = self.view;
+        let (shard, _) = receiver_without_data(v, step)?;
+        if self.recorded.contains(&shard) {
+            return None;
+        }
+        let needs_refill =
+            refills_lost_shards(v) && v.snapshot.recorded.formation_complete && is_unused_shard(v, shard);
+        if needs_refill { Some(shard) } else { None }
+    }
+
+    fn allows(&self, step: &Step) -> bool {
+        match step {
+            Step::Api(ApiStep::MarkFormed) => self.allows_formation(),
+            Step::Node(
+                NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. },
+            ) => self.allows_migration(on, to),
+            _ => match receiver_without_data(self.view, step) {
+                Some((shard, node)) if self.recorded.contains(&shard) => self.has_closed_acl(node),
+                _ => true,
+            },
+        }
+    }
+
+    /// Whether the cluster may be marked as formed, after which its slots are assigned.
+    fn allows_formation(&self) -> bool {
+        let v = self.view;
+        if has_lost_its_status(v) {
+            // The cluster only looks new. A restore that was recorded for it must be withdrawn first.
+            return v.snapshot.recorded.restore.is_none();
+        }
+        if v.snapshot.desired.restore.is_none() {
+            return true;
+        }
+        !self.recorded.is_empty() && v.responding().all(|(_, node)| self.has_closed_acl(node))
+    }
+
+    fn allows_migration(&self, source: &Target, target: &Target) -> bool {
+        let is_source_closed = self.recorded.contains(&source.shard);
+        let is_target_closed = self.recorded.contains(&target.shard);
+        if is_source_closed != is_target_closed {
+            // Either the load would erase live keys, or clients would get slots without their keys.
+            return false;
+        }
+        if !is_source_closed {
+            return true;
+        }
+        if source.shard == target.shard && is_refilling(self.view) {
+            // A second slot owner in a lost shard may have keys that are in no backup.
+            return false;
+        }
+        let target_node = self.view.by_id(&target.node).and_then(Member::node);
+        target_node.is_some_and(|node| self.has_closed_acl(node))
+    }
+
+    /// Whether the node has the ACL rules of a closed shard. They also lock out the journal, which must
+    /// not record a lost shard while it is empty.
+    fn has_closed_acl(&self, node: &NodeReport) -> bool {
+        admits_restore(node) == Some(true) && !admits_journal(node) && self.users.has_all_users(node)
+    }
+}
+
+fn refills_lost_shards(v: &ClusterView<'_>) -> bool {
+    v.snapshot.desired.backup.as_ref().is_some_and(|backup| backup.refills)
+}
+
+fn is_refilling(v: &ClusterView<'_>) -> bool {
+    v.snapshot.recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::ShardLost)
+}
+
+/// Returns the node that this step makes the owner of slots without giving it their keys.
 fn receiver_without_data<'a>(v: &ClusterView<'a>, step: &Step) -> Option<(Shard, &'a NodeReport)> {
     let Step::Node(
         NodeStep::AssignSlots { on, .. }

@@ -8,32 +8,40 @@
 //! A process that has never been the leader gives the leader a head start: two processes that ask
 //! different replicas at the same time could split the votes.
 
-use crate::model::{LeadershipState, Plan, Snapshot};
+use super::review::Review;
+use crate::model::{LeadershipState, Snapshot};
+use crate::view::ClusterView;
 
 /// Head start of the leader after a primary has failed, in milliseconds. The leader needs about
 /// 100 ms.
 const HEAD_START_MS: i64 = 300;
 
-/// Removes the steps that this process may not execute.
-pub(super) fn restrict_to_role(snapshot: &Snapshot, plan: &mut Plan) {
-    if snapshot.leadership == LeadershipState::Leader {
+pub(super) fn restrict_to_role(v: &ClusterView<'_>, review: &mut Review<'_>) {
+    let role = v.snapshot.leadership;
+    if role == LeadershipState::Leader {
         return;
     }
+    let plan = &mut review.plan;
     plan.balance_record = None;
-    plan.steps.retain(|p| p.step.needs_no_lease());
-    let missing_since = snapshot.history.primary_missing_since;
-    let has_head_start = missing_since.is_none_or(|since| snapshot.now.since(since) < HEAD_START_MS);
-    if snapshot.leadership == LeadershipState::Standby && has_head_start {
-        plan.is_left_to_leader = plan.steps.iter().any(|p| !p.step.keeps_serving());
-        plan.steps.retain(|p| p.step.keeps_serving());
+    plan.steps.retain(|proposal| proposal.step.needs_no_lease());
+    if role == LeadershipState::Standby && !is_head_start_over(v.snapshot) {
+        // Every remaining step either keeps a node serving or forces a failover.
+        plan.is_left_to_leader = plan.steps.iter().any(|proposal| !proposal.step.keeps_serving());
+        plan.steps.retain(|proposal| proposal.step.keeps_serving());
     }
+}
+
+fn is_head_start_over(snapshot: &Snapshot) -> bool {
+    let Some(missing_since) = snapshot.history.primary_missing_since else { return false };
+    snapshot.now.since(missing_since) >= HEAD_START_MS
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::plan::FailureBackoff;
     use crate::model::step::{ApiStep, DeathEvidence, FailoverBasis, NodeStep, Step, Target};
-    use crate::model::{Moment, NodeId, ObservationHistory, PodName, PodUid, Proposal, Reason, Shard};
+    use crate::model::{Moment, NodeId, ObservationHistory, Plan, PodName, PodUid, Proposal, Reason, Shard};
 
     const NOW: Moment = Moment(100_000);
 
@@ -64,10 +72,11 @@ mod tests {
             primary_missing_since: Some(NOW.plus_ms(-missing_ms)),
             ..ObservationHistory::default()
         };
-        let mut plan = plan(by);
+        let backoff = FailureBackoff::default();
+        let mut review = Review::new(plan(by), &backoff, NOW);
         let snapshot = Snapshot { now: NOW, leadership, history, ..Snapshot::default() };
-        restrict_to_role(&snapshot, &mut plan);
-        (plan.steps.len(), plan.is_left_to_leader)
+        restrict_to_role(&ClusterView::new(&snapshot), &mut review);
+        (review.plan.steps.len(), review.plan.is_left_to_leader)
     }
 
     #[test]

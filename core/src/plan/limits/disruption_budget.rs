@@ -1,0 +1,116 @@
+//! Enforces `spec.maxDisruptedShards`: a rolling update, a drain or a relocation only starts on a
+//! shard while few enough other shards are disrupted.
+//!
+//! A shard that has lost a copy uses up the budget too, but its repair is never held back. This is
+//! unrelated to `PodDisruptionBudget` objects, which limit evictions by Kubernetes.
+
+use std::collections::BTreeSet;
+
+use super::review::{Review, Verdict};
+use crate::model::{ApiStep, BlockReason, Blocked, NodeStep, Proposal, Reason, Shard, Step};
+use crate::plan::analysis::disrupted_shards::{disrupted_shards, shards_waiting_for_worker};
+use crate::plan::analysis::purge;
+use crate::view::ClusterView;
+
+pub(super) fn limit_disrupted_shards(v: &ClusterView<'_>, review: &mut Review<'_>) {
+    let mut budget = Budget::new(v, review);
+    review.judge_steps(|proposal| budget.request(proposal));
+}
+
+struct Budget {
+    max_disrupted: usize,
+    /// The shards that are disrupted now, or will be by the steps allowed so far.
+    disrupted: BTreeSet<Shard>,
+    /// The disrupted shards that have all their copies, and a replacement that cannot be scheduled.
+    waiting_for_worker: BTreeSet<Shard>,
+    /// Whether `spec.purgeKeysOnRebalance` has deleted all keys for this change.
+    keys_were_purged: bool,
+}
+
+impl Budget {
+    fn new(v: &ClusterView<'_>, review: &Review<'_>) -> Self {
+        let mut disrupted = disrupted_shards(v);
+        let mut waiting_for_worker = shards_waiting_for_worker(v);
+        for proposal in review.all_proposals() {
+            match &proposal.step {
+                // A replica that was about to be removed stays, so the change of its shard is not finished.
+                Step::Node(NodeStep::CancelRetirement { on }) => {
+                    disrupted.insert(on.shard);
+                }
+                // The shard no longer just waits: its replicas must reconnect to the new primary.
+                Step::Node(NodeStep::HandOver { on, .. }) => {
+                    waiting_for_worker.remove(&on.shard);
+                }
+                _ => {}
+            }
+        }
+        Self {
+            max_disrupted: usize::from(v.snapshot.desired.max_disrupted_shards).max(1),
+            disrupted,
+            waiting_for_worker,
+            keys_were_purged: purge::was_purged(v),
+        }
+    }
+
+    /// Allows the step and charges its shard to the budget, or blocks it if the budget is used up.
+    fn request(&mut self, proposal: &Proposal) -> Verdict {
+        let Some(shard) = shard_disrupted_by(proposal) else { return Verdict::Allow };
+        let others = self.other_disrupted_shards(shard, proposal.why);
+        if others.len() >= self.max_disrupted && !self.may_exceed(shard, proposal) {
+            let message = format!(
+                "Shard {shard} waits for {}: spec.maxDisruptedShards is {}",
+                describe_shards(&others),
+                self.max_disrupted
+            );
+            return Verdict::Block(Blocked::new(BlockReason::DisruptionBudget, Some(shard), message));
+        }
+        self.disrupted.insert(shard);
+        Verdict::Allow
+    }
+
+    fn other_disrupted_shards(&self, shard: Shard, why: Reason) -> BTreeSet<Shard> {
+        let mut others = self.disrupted.clone();
+        others.remove(&shard);
+        if why == Reason::Evacuate {
+            // One unschedulable replacement must not stall a drain for all other shards.
+            others.retain(|other| !self.waiting_for_worker.contains(other));
+        }
+        others
+    }
+
+    fn may_exceed(&self, shard: Shard, proposal: &Proposal) -> bool {
+        // Without keys, a rolling update has no reason to go shard by shard.
+        if self.keys_were_purged && proposal.why == Reason::Upgrade {
+            return true;
+        }
+        // A planned failover in a disrupted shard finishes what has already started. A new replacement
+        // would start something, even in a shard that has just lost a member.
+        self.disrupted.contains(&shard) && matches!(proposal.step, Step::Node(NodeStep::HandOver { .. }))
+    }
+}
+
+/// Returns the shard that this step disrupts voluntarily.
+fn shard_disrupted_by(proposal: &Proposal) -> Option<Shard> {
+    if !matches!(proposal.why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
+        return None;
+    }
+    match &proposal.step {
+        // A prestarted Pod only counts once it joins its shard, which starts with `EnableReplication`.
+        step if step.is_prestart() => None,
+        Step::Node(NodeStep::EnableReplication { on }) if proposal.why == Reason::Upgrade => Some(on.shard),
+        Step::Api(ApiStep::CreatePod { shard, .. }) => Some(*shard),
+        Step::Node(NodeStep::HandOver { from, .. }) => Some(from.shard),
+        _ => None,
+    }
+}
+
+/// Returns a list of shards for a message: the first ones by number, and how many others there are.
+fn describe_shards(shards: &BTreeSet<Shard>) -> String {
+    const SHOWN: usize = 10;
+    let list: Vec<String> = shards.iter().take(SHOWN).map(ToString::to_string).collect();
+    let what = if list.len() == 1 { "shard" } else { "shards" };
+    match shards.len() - list.len() {
+        0 => format!("{what} {}", list.join(", ")),
+        more => format!("{what} {} and {more} others", list.join(", ")),
+    }
+}

@@ -1,0 +1,68 @@
+//! Keeps slot migrations apart from the steps that conflict with them.
+//!
+//! A planned failover cancels the migrations of its shard, so it normally waits for them. A primary
+//! that is about to stop cannot wait, so in that case new migrations wait for the failover instead.
+
+use std::collections::BTreeSet;
+
+use super::review::Review;
+use crate::model::transfer::TransferKind;
+use crate::model::{ApiStep, NodeStep, Reason, Shard, Step};
+use crate::view::ClusterView;
+
+pub(super) fn avoid_interrupted_migrations(_: &ClusterView<'_>, review: &mut Review<'_>) {
+    let migrating = shards_about_to_migrate(review);
+    let losing_primary = shards_losing_their_primary(review);
+    review.postpone_if(|proposal| match &proposal.step {
+        Step::Node(NodeStep::HandOver { on, .. }) => {
+            migrating.contains(&on.shard) && !losing_primary.contains(&on.shard)
+        }
+        // The backup would be stopped as soon as the migration is observed.
+        Step::Api(ApiStep::StartTransfer(task)) => {
+            task.work.kind() == TransferKind::Backup && !migrating.is_empty()
+        }
+        step => match source_and_target(step) {
+            Some([source, target]) => losing_primary.contains(&source) || losing_primary.contains(&target),
+            None => false,
+        },
+    });
+}
+
+/// Returns the sources and targets of the migrations that this plan starts. A migration that is
+/// backing off does not count, because it may never succeed.
+fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
+    let mut shards = BTreeSet::new();
+    for proposal in review.all_proposals() {
+        if let Some(both) = source_and_target(&proposal.step)
+            && !review.is_backing_off(&proposal.step)
+        {
+            shards.extend(both);
+        }
+    }
+    shards
+}
+
+/// Returns the shards whose primary hands over because its Pod is stopping or gone.
+fn shards_losing_their_primary(review: &Review<'_>) -> BTreeSet<Shard> {
+    let mut shards = BTreeSet::new();
+    for proposal in review.all_proposals() {
+        if let Step::Node(NodeStep::HandOver { on, .. }) = &proposal.step
+            && proposal.why == Reason::Repair
+        {
+            shards.insert(on.shard);
+        }
+    }
+    shards
+}
+
+/// Returns the two shards of a step that starts a slot migration or rolls one back.
+fn source_and_target(step: &Step) -> Option<[Shard; 2]> {
+    match step {
+        Step::Node(
+            NodeStep::MigrateSlots { on, to, .. }
+            | NodeStep::MigrateSlotsByKey { on, to, .. }
+            | NodeStep::RollBackSlots { on, to, .. },
+        ) => Some([on.shard, to.shard]),
+        _ => None,
+    }
+}

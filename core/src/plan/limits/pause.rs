@@ -1,0 +1,37 @@
+//! The members of a paused cluster are left alone. Only the steps that protect its data or its
+//! clients continue.
+
+use super::review::Review;
+use crate::model::transfer::TransferKind;
+use crate::model::{ApiStep, BlockReason, NodeStep, Object, Proposal, Reason, Step};
+use crate::view::ClusterView;
+
+pub(super) fn stop_changes(v: &ClusterView<'_>, review: &mut Review<'_>) {
+    let desired = &v.snapshot.desired;
+    if desired.paused {
+        review.block_all_except(BlockReason::Paused, desired.pause_message(), |proposal| {
+            protects_clients(proposal) || protects_data(v, proposal)
+        });
+    }
+}
+
+/// Valkey still fails over during a pause, and clients must find the nodes that serve afterwards.
+fn protects_clients(proposal: &Proposal) -> bool {
+    match &proposal.step {
+        Step::Api(ApiStep::SetGate { .. } | ApiStep::Apply(Object::Endpoints))
+        | Step::Node(NodeStep::CloseClients { .. }) => true,
+        Step::Api(ApiStep::RouteService { .. }) => proposal.why == Reason::Repair,
+        _ => false,
+    }
+}
+
+fn protects_data(v: &ClusterView<'_>, proposal: &Proposal) -> bool {
+    match &proposal.step {
+        // The PodDisruptionBudgets keep a drain from evicting the last copy of a shard.
+        Step::Api(ApiStep::Apply(Object::Budget)) => v.snapshot.recorded.formation_complete,
+        // A full sync waits for its fork guard, so a replica could not resync without this step.
+        Step::Node(NodeStep::GuardFork { .. }) => proposal.why == Reason::Repair,
+        // The continuous backup must not have a gap.
+        step => matches!(step.transfer_kind(), Some(TransferKind::Journal(_))),
+    }
+}

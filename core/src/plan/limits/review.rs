@@ -1,0 +1,119 @@
+//! A plan on its way through the limits, and the ways in which a limit rejects a step.
+
+use crate::model::plan::FailureBackoff;
+use crate::model::{ApiStep, BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, Waiting};
+
+/// A limit's decision about one step.
+pub(super) enum Verdict {
+    /// This limit has no objection.
+    Allow,
+    /// The step is rejected silently, because the status already shows what it is waiting for.
+    Postpone,
+    /// The step is rejected, and the status shows a wait that will finish without the user's help.
+    Wait(Waiting),
+    /// The step is rejected, and the status shows it as blocked.
+    Block(Blocked),
+}
+
+/// The plan as the limits so far have left it.
+pub(super) struct Review<'a> {
+    /// Has the steps that are still allowed. A step that a limit removes from here directly is
+    /// treated as if it had never been proposed.
+    pub(super) plan: Plan,
+    /// The steps that have failed recently.
+    pub(super) backoff: &'a FailureBackoff,
+    rejected: Vec<Proposal>,
+    now: Moment,
+}
+
+impl<'a> Review<'a> {
+    pub(super) fn new(plan: Plan, backoff: &'a FailureBackoff, now: Moment) -> Self {
+        Self { plan, backoff, rejected: Vec::new(), now }
+    }
+
+    /// Asks for a verdict on each remaining step, in the order of the rules, and applies it.
+    ///
+    /// A step that only keeps a node serving is exempt unless it has just failed: clients are
+    /// waiting for it, even during a pause.
+    pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
+        let mut allowed = Vec::with_capacity(self.plan.steps.len());
+        for proposal in std::mem::take(&mut self.plan.steps) {
+            let is_exempt = proposal.step.keeps_serving() && !self.is_backing_off(&proposal.step);
+            let verdict = if is_exempt { Verdict::Allow } else { verdict_on(&proposal) };
+            match verdict {
+                Verdict::Allow => {
+                    allowed.push(proposal);
+                    continue;
+                }
+                Verdict::Wait(waiting) if is_reported(&proposal.step) => self.plan.waiting.push(waiting),
+                Verdict::Block(blocked) if is_reported(&proposal.step) => self.plan.blocked.push(blocked),
+                Verdict::Postpone | Verdict::Wait(_) | Verdict::Block(_) => {}
+            }
+            self.rejected.push(proposal);
+        }
+        self.plan.steps = allowed;
+    }
+
+    /// Gives the matching steps the verdict [`Verdict::Postpone`].
+    pub(super) fn postpone_if(&mut self, matches: impl Fn(&Proposal) -> bool) {
+        self.judge_steps(|proposal| if matches(proposal) { Verdict::Postpone } else { Verdict::Allow });
+    }
+
+    /// Gives the matching steps the verdict [`Verdict::Block`].
+    pub(super) fn block_if(&mut self, code: BlockReason, message: &str, matches: impl Fn(&Proposal) -> bool) {
+        self.judge_steps(|proposal| {
+            if matches(proposal) {
+                Verdict::Block(Blocked::new(code, None, message.to_owned()))
+            } else {
+                Verdict::Allow
+            }
+        });
+    }
+
+    /// Stops work on the cluster: blocks all steps but the exceptions. Nothing makes progress then,
+    /// so the status shows no waits and gets no new slot layout.
+    pub(super) fn block_all_except(
+        &mut self,
+        code: BlockReason,
+        message: &str,
+        is_exception: impl Fn(&Proposal) -> bool,
+    ) {
+        self.block_if(code, message, |proposal| !is_exception(proposal));
+        self.plan.waiting.clear();
+        self.plan.balance_record = None;
+    }
+
+    /// Returns what the rules have proposed, including the steps that a verdict has rejected since.
+    pub(super) fn all_proposals(&self) -> impl Iterator<Item = &Proposal> {
+        self.plan.steps.iter().chain(&self.rejected)
+    }
+
+    /// Whether the step failed so recently that it is not retried yet.
+    pub(super) fn is_backing_off(&self, step: &Step) -> bool {
+        self.backoff.held_back(step, self.now).is_some()
+    }
+
+    /// Whether a repair or a change is in progress, which optional work must wait for.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.plan.waiting.is_empty() || !self.all_proposals().all(is_background_work)
+    }
+}
+
+/// Whether the status reports it when this step is rejected. Backups have a condition of their own,
+/// and a prestart only saves time.
+fn is_reported(step: &Step) -> bool {
+    !step.is_for_backup() && !step.is_prestart()
+}
+
+/// Whether the step is neither a repair nor a change of the members or the slots.
+fn is_background_work(proposal: &Proposal) -> bool {
+    let step = &proposal.step;
+    proposal.why == Reason::SpreadPrimaries
+        || step.is_for_backup()
+        || step.is_for_address()
+        || step.keeps_serving()
+        || matches!(
+            step,
+            Step::Api(ApiStep::SetGate { .. } | ApiStep::SetMetadata { .. } | ApiStep::Apply(_))
+        )
+}

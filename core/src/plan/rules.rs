@@ -1,0 +1,143 @@
+//! All rules of the planner, in groups and in order.
+//!
+//! Every rule reads the same view, and none sees what another has proposed. The order therefore does
+//! not change what is proposed. It matters afterwards, in three ways:
+//!
+//! 1. The steps of one [lane](crate::model::ExecutionLane), usually a shard, run in this order. A step that
+//!    fails can end its lane for this pass.
+//! 2. Where steps compete for the disruption budget, a planned failover or a worker, the earlier wins.
+//! 3. If two rules propose the same step, it is reported with the earlier rule's reason.
+
+use super::{configuration, failover, members, replication, slots, topology, transfer};
+use crate::model::Plan;
+use crate::view::ClusterView;
+
+/// A rule's name, and the function that reads the whole cluster and returns what the rule would do,
+/// what blocks it and what it is waiting for.
+pub(super) type Rule = (&'static str, fn(&ClusterView<'_>) -> Plan);
+
+/// Returns all rules, in order.
+pub(super) fn all_rules() -> impl Iterator<Item = &'static Rule> {
+    let groups = [
+        ESSENTIALS,
+        CONFIGURATION,
+        TOPOLOGY,
+        REPAIRS,
+        SLOT_LAYOUT,
+        MEMBERS,
+        OPTIMISATIONS,
+        POD_METADATA,
+        TRANSFERS,
+    ];
+    groups.into_iter().flatten()
+}
+
+/// Applies the objects that Pods depend on, and keeps the running nodes serving.
+///
+/// This comes first because clients may be waiting for it, so no slow or failing step may delay it.
+const ESSENTIALS: &[Rule] = &[
+    ("Kubernetes objects", configuration::objects::apply_objects),
+    ("fences", failover::fences::order_fences),
+    ("serve without a majority", failover::minority::serve_without_majority),
+];
+
+/// Gives the running nodes their certificates, settings, addresses and users.
+///
+/// This precedes the topology because a node should be configured before it joins or replicates: it
+/// needs credentials for that, and the other nodes pass on the address that it announces.
+const CONFIGURATION: &[Rule] = &[
+    ("certificates", configuration::certificates::publish_certificates),
+    ("live settings", configuration::settings::apply_live_settings),
+    ("routes of Services", configuration::routes::route_services),
+    ("close misled connections", configuration::connections::close_misled_connections),
+    ("host names and zones", configuration::announcements::update_announcements),
+    ("Services of nodes", configuration::node_services::apply_node_services),
+    ("users", configuration::users::apply_users),
+    ("function libraries", configuration::functions::copy_function_libraries),
+    ("TLS mode", configuration::tls_mode::switch_tls_mode),
+];
+
+/// Connects the existing nodes, in the order in which a new node needs it: replication is enabled,
+/// the node meets the others, and it replicates from its primary.
+///
+/// This precedes the repairs because they build on it. A node can only take over or receive slots once
+/// the others know it.
+const TOPOLOGY: &[Rule] = &[
+    ("forget removed nodes", topology::forget::forget_removed_nodes),
+    ("enable replication", topology::enable_replication::enable_replication),
+    ("formation", topology::formation::form_cluster),
+    ("meet nodes", topology::meet::introduce_nodes),
+    ("stale copies", replication::stale::replace_stale_copies),
+    ("full syncs", replication::full_sync::guard_full_syncs),
+    ("replicate the primary", topology::replicate::attach_replicas),
+    ("outranked epochs", topology::bump_epoch::bump_outranked_epochs),
+];
+
+/// Deals with what has failed or is stopping: primaries first, then slots, then Pods.
+///
+/// This precedes every planned change because it cannot wait. In particular, a terminating primary must
+/// get the one planned failover that is allowed at a time. A forced failover does not even wait for
+/// the groups above, since it runs in the urgent lane.
+const REPAIRS: &[Rule] = &[
+    ("forced failover", failover::forced_failover::force_failovers),
+    ("outrank replicas behind a cut", topology::outrank_replicas::outrank_cut_off_replicas),
+    ("hand over from podless primaries", failover::podless_primary::hand_over_podless_primaries),
+    ("give up unreachable shards", members::given_up::delete_given_up_members),
+    ("restart lost shards", failover::lost_shard::restart_lost_shards),
+    ("reclaim slots that were given up", slots::reclaim::reclaim_given_up_slots),
+    ("delete finished Pods", members::finished_pods::delete_finished_pods),
+    ("replace unreachable members", members::unreachable::delete_unreachable_members),
+    ("shut down podless nodes", members::podless::shut_down_podless_nodes),
+    ("let terminating members go", members::terminating::release_terminating_members),
+];
+
+/// Decides which shards keep slots and keys, and empties the others.
+///
+/// This precedes the members because data must leave a shard before its Pods do.
+const SLOT_LAYOUT: &[Rule] = &[
+    ("purge keys", slots::purge_keys::purge_keys),
+    ("merge duplicate slot owners", slots::duplicate_owners::merge_duplicate_owners),
+    ("balance the load", slots::balance::record_layout),
+    ("scale in", slots::scale_in::empty_unwanted_shards),
+];
+
+/// Brings each shard to the members that the spec asks for. Pods are placed in this order, so prestarts,
+/// which only save time, come last.
+///
+/// This precedes the optimisations because redundancy matters more than an even distribution.
+const MEMBERS: &[Rule] = &[
+    ("anti-affinity label", members::pod_labels::set_anti_affinity_labels),
+    ("replace outdated members", members::upgrade_and_drain::replace_outdated_members),
+    ("requested hand-over", failover::requested_hand_over::hand_over_on_request),
+    ("remove members with obsolete data", members::obsolete::delete_obsolete_members),
+    ("remove surplus members", members::surplus::remove_surplus_members),
+    ("create missing members", members::missing::create_missing_members),
+    ("prestart replacements", members::prestart::prestart_replacements),
+];
+
+/// Distributes slots evenly over the shards, and primaries over the workers.
+///
+/// This precedes the Pod metadata like every other change to the cluster, for the reason given there.
+const OPTIMISATIONS: &[Rule] = &[
+    ("rebalance slots", slots::rebalance::rebalance_slots),
+    ("spread primaries", failover::spread_primaries::spread_primaries),
+];
+
+/// Publishes the state of each member on its Pod.
+///
+/// These are many API requests in a large cluster, and a pass may only make a limited number. Coming last in
+/// their shard's lane, they neither delay its other steps nor use up their requests.
+const POD_METADATA: &[Rule] = &[
+    ("readiness gate", members::readiness_gate::set_readiness_gates),
+    ("role label", members::pod_labels::set_role_labels),
+    ("spec labels and annotations", members::pod_labels::set_spec_metadata),
+];
+
+/// Starts and stops the Pods that load and save data, the most urgent first.
+///
+/// This comes last because no other step of the pass depends on it.
+const TRANSFERS: &[Rule] = &[
+    ("restore", transfer::restore::load_closed_shards),
+    ("journal", transfer::journal::keep_journal),
+    ("backup", transfer::backup::make_backups),
+];
