@@ -13,8 +13,8 @@ use crate::view::{ClusterView, Member};
 
 /// The names and ports that nodes are to announce.
 pub(crate) struct WantedEndpoints<'a> {
-    inside: InsideNames,
-    outside: Option<ExternalNames<'a>>,
+    internal: InsideNames,
+    external: Option<ExternalNames<'a>>,
 }
 
 /// The host names of nodes that have no outside name.
@@ -32,7 +32,7 @@ enum InsideNames {
 
 impl<'a> WantedEndpoints<'a> {
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
-        let inside = match labels::host_domain(&v.snapshot.desired) {
+        let internal = match labels::host_domain(&v.snapshot.desired) {
             Some(domain) if host_names::are_wanted(v) => {
                 let used = host_names::domain_in_use(v).filter(|_| !host_names::are_certified(v));
                 used.map_or(InsideNames::InDomain(domain), |used| InsideNames::Kept(used.to_owned()))
@@ -40,13 +40,16 @@ impl<'a> WantedEndpoints<'a> {
             None if !host_names::are_in_use(v) && !has_silent_member(v) => InsideNames::Without,
             Some(_) | None => InsideNames::AsTheyAre,
         };
-        let wanted = Self { inside, outside: None };
-        Self { outside: wanted.are_names().then(|| ExternalNames::wanted(v)).flatten(), ..wanted }
+        let wanted = Self { internal, external: None };
+        if !wanted.are_names() {
+            return wanted;
+        }
+        Self { external: ExternalNames::wanted(v), ..wanted }
     }
 
     /// Whether clients are to be referred to host names.
     pub(crate) fn are_names(&self) -> bool {
-        matches!(self.inside, InsideNames::InDomain(_) | InsideNames::Kept(_))
+        matches!(self.internal, InsideNames::InDomain(_) | InsideNames::Kept(_))
     }
 
     /// Returns what this node is to announce, with an empty host for no name; `None` if it stays as
@@ -63,8 +66,8 @@ impl<'a> WantedEndpoints<'a> {
         node: &NodeReport,
         target: Option<ServiceTarget>,
     ) -> Option<Endpoint> {
-        let outside = self.outside.as_ref().zip(target);
-        if let Some(endpoint) = outside.and_then(|(names, target)| names.endpoint_of(v, target, node)) {
+        let external = self.external.as_ref().zip(target);
+        if let Some(endpoint) = external.and_then(|(names, target)| names.endpoint_of(v, target, node)) {
             return Some(endpoint);
         }
         let name_in = |domain: &str| match target {
@@ -73,7 +76,7 @@ impl<'a> WantedEndpoints<'a> {
             }
             None => format!("{}.{domain}", labels::other_host_name(member.pod.shard, member.pod.index)),
         };
-        let host = match &self.inside {
+        let host = match &self.internal {
             InsideNames::InDomain(domain) => name_in(domain),
             InsideNames::Kept(domain) => {
                 let is_inside =
@@ -124,7 +127,7 @@ fn has_silent_member(v: &ClusterView<'_>) -> bool {
 /// spec says.
 pub(crate) fn first_contact(v: &ClusterView<'_>) -> Option<Endpoint> {
     let wanted = external::is_in_use(v).then(|| WantedEndpoints::new(v))?;
-    let names = wanted.outside.as_ref().filter(|names| !names.is_frozen)?;
+    let names = wanted.external.as_ref().filter(|names| !names.is_frozen)?;
     let mut in_service = v.responding().filter(|(m, _)| m.is_in_service());
     let is_complete = wanted.count_members_on_the_way(v) == 0 && in_service.all(|(m, _)| names.reach(v, m));
     let port = external::port_of(v, names.external, ServiceTarget::AnyMember).filter(|_| is_complete)?;

@@ -36,7 +36,13 @@ pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
 
 /// Whether clients from outside, if there are any, reach this member.
 pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    is_in_use(v).then(|| ExternalNames::wanted(v)).flatten().is_none_or(|names| names.reach(v, member))
+    if !is_in_use(v) {
+        return true;
+    }
+    match ExternalNames::wanted(v) {
+        Some(names) => names.reach(v, member),
+        None => true,
+    }
 }
 
 /// Whether a node of this version would send clients to the wrong ports of the other nodes.
@@ -105,8 +111,8 @@ pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
     })
 }
 
-/// Returns why a cluster that is not exposed yet must not be. Every node has to show that it is
-/// closed, and later ones have to start closed.
+/// Returns why a cluster that is not exposed yet must not be. Every node has to show that it
+/// requires authentication, and later ones have to start that way.
 pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     if let Some(obstacle) = refusal(v, external).or_else(|| open_node(v)) {
         return Some(obstacle);
@@ -181,9 +187,12 @@ impl<'a> ExternalNames<'a> {
 
     /// Whether clients from outside reach this member by what it announces.
     pub(crate) fn reach(&self, v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-        let own = member.node().and_then(|node| external_endpoint(v, node));
-        let port = || port_of(v, self.external, target_of(v, member)?);
-        own.is_some_and(|own| self.is_frozen || port() == Some(own.port))
+        let Some(announced) = member.node().and_then(|node| external_endpoint(v, node)) else { return false };
+        if self.is_frozen {
+            return true;
+        }
+        let Some(target) = target_of(v, member) else { return false };
+        port_of(v, self.external, target) == Some(announced.port)
     }
 
     /// Returns what this node is to announce with the Service `target`; `None` while nothing leads

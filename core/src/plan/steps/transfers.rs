@@ -6,7 +6,7 @@ use crate::model::setting_values::{parse_bytes, without_quotes};
 use crate::model::transfer::{
     Findings, Follow, JournalLink, LastRun, NodeMemory, Order, Task, TransferKind, Work,
 };
-use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Slots, Snapshot, Worker};
+use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Shard, Slots, Snapshot, Worker};
 use crate::plan::analysis::backups::FOR_JOURNAL;
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::journal::journal_settings;
@@ -26,49 +26,63 @@ pub(crate) fn start_step(
     settings: Fingerprint,
     note: &str,
 ) -> Option<Proposal> {
+    if tls::count_members_to_switch(v) > 0 {
+        return None;
+    }
     let s = v.snapshot;
-    let port = u16::try_from(CLIENT_PORT).ok().filter(|_| tls::count_members_to_switch(v) == 0)?;
-    let is_concerned = |shard| v.primary(shard).is_some_and(|(_, node)| node.slots().overlaps(&slots));
-    let members = v.responding().map(|(member, _)| member).filter(|member| is_concerned(member.pod.shard));
-    let seeds =
-        members.filter_map(|member| Some(SocketAddr::new(member.pod.ip?, port))).take(SEEDS).collect();
-    let members = v.all_members().filter(|member| is_concerned(member.pod.shard));
-    let budgets = members.filter_map(|member| forks::member_budget(member, &s.desired));
-    let memory = budgets.min_by_key(|budget| budget.limit).map(|budget| NodeMemory {
-        limit: budget.limit,
-        data: budget.data,
-        replica_buffer: budget.replica_buffer,
-    });
     let request =
         if matches!(work, Work::Verify { .. }) { &s.requests.verification } else { &s.requests.backup };
-    let order = Order { settings, generation: s.desired.generation, request: request.clone(), at: s.now };
-    let tls = s.desired.template.tls.is_some();
-    let loads = work.kind() == TransferKind::Restore;
-    let reshard_to = loads.then(|| ClosedLayout::new(v)?.reshard_to()).flatten();
-    let is_limit =
-        |(name, value): &(String, String)| name.contains('.') && parse_bytes(without_quotes(value)).is_some();
-    let module_limits = s.desired.config.clone().into_iter().filter(is_limit).collect();
-    let (cluster, origin) = (s.desired.key.clone(), s.recorded.origin.clone());
+    let reshard_to = match work.kind() {
+        TransferKind::Restore => ClosedLayout::new(v).and_then(|layout| layout.reshard_to()),
+        TransferKind::Backup | TransferKind::Journal(_) => None,
+    };
     let journal = journal_settings(s).map(|backup| JournalLink {
         is_extra: note == FOR_JOURNAL && backup.schedule.is_some(),
         stored_until: s.recorded.journal.stored_until,
     });
-    let following = findings_to_continue(s, &work);
     let task = Task {
-        cluster,
-        seeds,
-        tls,
-        memory,
+        cluster: s.desired.key.clone(),
+        seeds: seed_addresses(v, &slots, u16::try_from(CLIENT_PORT).ok()?),
+        tls: s.desired.template.tls.is_some(),
+        memory: smallest_memory(v, &slots),
         slots,
         reshard_to,
-        origin,
-        module_limits,
+        origin: s.recorded.origin.clone(),
+        module_limits: s
+            .desired
+            .config
+            .clone()
+            .into_iter()
+            .filter(|(name, value)| is_module_limit(name, value))
+            .collect(),
         journal,
-        following,
+        following: findings_to_continue(s, &work),
         work,
-        order,
+        order: Order { settings, generation: s.desired.generation, request: request.clone(), at: s.now },
     };
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
+}
+
+fn owns_any(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
+    v.primary(shard).is_some_and(|(_, node)| node.slots().overlaps(slots))
+}
+
+fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAddr> {
+    let members = v.responding().filter(|(member, _)| owns_any(v, member.pod.shard, slots));
+    members.filter_map(|(member, _)| member.pod.ip).map(|ip| SocketAddr::new(ip, port)).take(SEEDS).collect()
+}
+
+/// Returns the smallest memory budget among the members that hold these slots.
+fn smallest_memory(v: &ClusterView<'_>, slots: &Slots) -> Option<NodeMemory> {
+    let members = v.all_members().filter(|member| owns_any(v, member.pod.shard, slots));
+    let budgets = members.filter_map(|member| forks::member_budget(member, &v.snapshot.desired));
+    let smallest = budgets.min_by_key(|budget| budget.limit)?;
+    Some(NodeMemory { limit: smallest.limit, data: smallest.data, replica_buffer: smallest.replica_buffer })
+}
+
+/// Whether this is a numeric setting of a module, such as `json.max-document-size`.
+fn is_module_limit(name: &str, value: &str) -> bool {
+    name.contains('.') && parse_bytes(without_quotes(value)).is_some()
 }
 
 /// Returns the findings with which an import begins if it has to follow its source. Once one has followed, so

@@ -10,7 +10,7 @@ use crate::plan::analysis::journal::{
     SILENT_MS, admits_journal, journal_essentials, journal_report, journal_settings, too_old_version,
 };
 use crate::plan::analysis::members;
-use crate::plan::analysis::transfers::has_other_settings;
+use crate::plan::analysis::transfers::{has_other_settings, is_recorded};
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
@@ -67,8 +67,9 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     let (s, pods) = (v.snapshot, &v.snapshot.kubernetes.transfers);
     let settings = journal_settings(s)?;
     let has_unread_failure = pods.journals.iter().flatten().any(|pod| {
-        let is_recorded = s.recorded.journal.run.as_ref().is_some_and(|run| run.pod == pod.uid.as_str());
-        matches!(pod.result(), Some(TransferResult::Failed(_))) && !pod.terminating && !is_recorded
+        matches!(pod.result(), Some(TransferResult::Failed(_)))
+            && !pod.terminating
+            && !is_recorded(pod, s.recorded.journal.run.as_ref())
     });
     let is_delayed =
         s.recorded.journal.run.as_ref().is_some_and(|run| s.now < repeated_at(run, s.desired.generation));

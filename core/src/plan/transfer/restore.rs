@@ -7,9 +7,11 @@
 use std::collections::BTreeSet;
 
 use crate::model::balance::Layout;
-use crate::model::transfer::{Follow, RestoreReason, RestoreRecord, TransferKind, TransferState, Work};
+use crate::model::transfer::{
+    Follow, RestoreReason, RestoreRecord, TransferKind, TransferPod, TransferState, Work,
+};
 use crate::model::valkey_config::is_in_effect;
-use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
+use crate::model::{ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
@@ -20,50 +22,82 @@ use crate::plan::analysis::users::UserRules;
 use crate::plan::analysis::{purge, settings, slot_ownership};
 use crate::plan::slots::migrate;
 use crate::plan::steps::transfers::{start_step, stop_step};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Member};
 
 pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
-    let (s, mut plan) = (v.snapshot, Plan::default());
-    let closed = closed_shards(v);
-    let (Some(record), Some(load), false) = (&s.recorded.restore, wanted_load(v), closed.is_empty()) else {
-        plan.steps.extend(stop_step(v, TransferKind::Restore, None, Some("nothing is to be loaded")));
-        if s.recorded.restore.is_some() {
-            plan.wait(None, Stage::Restoring, "Opening the shards".to_owned());
-        }
-        return plan;
-    };
+    let Some(record) = &v.snapshot.recorded.restore else { return stop_loading(v) };
+    let Some(load) = wanted_load(v) else { return stop_loading(v) };
+    if closed_shards(v).is_empty() {
+        return stop_loading(v);
+    }
+    let mut plan = Plan::default();
     plan.wait(None, Stage::Restoring, waiting_message(v, record, &load));
     if let Some(failure) = last_failure(v, record) {
         plan.block(BlockReason::RestoreFailed, None, failure);
     }
-    if let Some(pod) = &s.kubernetes.transfers.restore {
-        let obsolete = if has_other_settings(pod, &load.settings) {
-            Some("what is to be loaded has changed")
-        } else {
-            // It may have taken a snapshot without the writes that come after it.
-            let cannot_follow = pod.follow != Follow::On && !pod.checks_cut_over();
-            (load.follow == Follow::On && cannot_follow).then_some("it is to follow its source")
-        };
-        plan.steps.extend(stop_step(v, TransferKind::Restore, record.run.as_ref(), obsolete));
-        let runs = plan.steps.is_empty() && pod.result().is_none() && !pod.terminating;
-        // A Pod without checks does not know the value that overrides them.
-        let follow = if load.follow == Follow::ForcedOff && !pod.checks_cut_over() {
-            Follow::Off
-        } else {
-            load.follow
-        };
-        if runs && pod.follow != follow {
-            let step = ApiStep::CutOver { uid: pod.uid.clone(), follow };
-            plan.steps.push(Proposal::new(step, Reason::Transfer, "spec.restore.server.follow has changed"));
-        }
-    } else if let Some(layout) = ClosedLayout::new(v) {
-        if layout.can_reach(&record.layout) && layout.owners != record.layout {
-            move_empty_slots(v, &record.layout, &mut plan);
-        } else if let Some((slots, _)) = closed_owners(v).filter(|_| may_start(v, record, &closed, &layout)) {
-            plan.steps.extend(start_step(v, load.work, slots, load.settings, "the shards are closed"));
-        }
+    match &v.snapshot.kubernetes.transfers.restore {
+        Some(pod) => plan.steps.extend(step_for_existing_pod(v, record, &load, pod)),
+        None => start_loading(v, record, load, &mut plan),
     }
     plan
+}
+
+fn stop_loading(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    plan.steps.extend(stop_step(v, TransferKind::Restore, None, Some("nothing is to be loaded")));
+    if v.snapshot.recorded.restore.is_some() {
+        plan.wait(None, Stage::Restoring, "Opening the shards".to_owned());
+    }
+    plan
+}
+
+/// Starts the next Pod, after moving the slots to the layout that the previous one asked for.
+fn start_loading(v: &ClusterView<'_>, record: &RestoreRecord, load: WantedLoad<'_>, plan: &mut Plan) {
+    let Some(layout) = ClosedLayout::new(v) else { return };
+    if layout.can_reach(&record.layout) && layout.owners != record.layout {
+        move_empty_slots(v, &record.layout, plan);
+    } else if let Some((slots, _)) = closed_owners(v)
+        && may_start(v, record, &layout)
+    {
+        plan.steps.extend(start_step(v, load.work, slots, load.settings, "the shards are closed"));
+    }
+}
+
+/// Deletes a Pod that is finished or obsolete, or tells a running import whether to follow its source.
+fn step_for_existing_pod(
+    v: &ClusterView<'_>,
+    record: &RestoreRecord,
+    load: &WantedLoad<'_>,
+    pod: &TransferPod,
+) -> Option<Proposal> {
+    if let Some(stop) = stop_step(v, TransferKind::Restore, record.run.as_ref(), why_obsolete(pod, load)) {
+        return Some(stop);
+    }
+    if pod.result().is_some() || pod.terminating {
+        return None;
+    }
+    let follow = match load.follow {
+        // A Pod without cutover checks does not know the value that overrides them.
+        Follow::ForcedOff if !pod.checks_cut_over() => Follow::Off,
+        follow => follow,
+    };
+    if pod.follow == follow {
+        return None;
+    }
+    let step = ApiStep::CutOver { uid: pod.uid.clone(), follow };
+    Some(Proposal::new(step, Reason::Transfer, "spec.restore.server.follow has changed"))
+}
+
+fn why_obsolete(pod: &TransferPod, load: &WantedLoad<'_>) -> Option<&'static str> {
+    if has_other_settings(pod, &load.settings) {
+        return Some("what is to be loaded has changed");
+    }
+    // Such a Pod may have taken a snapshot without the writes that come after it.
+    let cannot_follow = pod.follow != Follow::On && !pod.checks_cut_over();
+    if load.follow == Follow::On && cannot_follow {
+        return Some("it is to follow its source");
+    }
+    None
 }
 
 /// Moves slots towards the layout that a Pod has asked for. A shard is either a source or a target
@@ -126,43 +160,61 @@ fn last_failure(v: &ClusterView<'_>, record: &RestoreRecord) -> Option<String> {
 }
 
 /// Whether the closed shards are prepared, and a failed run has waited long enough.
-fn may_start(
-    v: &ClusterView<'_>,
-    record: &RestoreRecord,
-    closed: &BTreeSet<Shard>,
-    layout: &ClosedLayout,
-) -> bool {
+fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout) -> bool {
     let s = v.snapshot;
+    if !s.recorded.formation_complete
+        || s.kubernetes.transfers.is_backing_up()
+        || is_backing_off(v, record, layout)
+    {
+        return false;
+    }
     let users = UserRules::new(v);
-    let members = || v.responding().filter(|(member, _)| closed.contains(&member.pod.shard));
-    let are_prepared = members().all(|(member, node)| {
-        let is_set = |(key, value): (String, String)| {
-            !node.config.contains_key(&key) || is_in_effect(node, &key, &value, &s.valkey.applied)
-        };
-        admits_restore(node) == Some(true)
-            && users.has_all_users(node)
-            && settings::restore_settings(v, member, node, true).into_iter().all(is_set)
-    });
-    let is_moving = members().any(|(_, node)| node.is_moving_slots());
-    let is_upgrading = layout.owners.keys().any(|shard| v.staying(*shard).any(|m| s.is_outdated(m.pod)));
-    let has_final_shape = match record.reason {
+    let closed = closed_shards(v);
+    let members: Vec<_> = v.responding().filter(|(member, _)| closed.contains(&member.pod.shard)).collect();
+    if !members.iter().all(|(member, node)| is_prepared(v, &users, member, node)) {
+        return false;
+    }
+    let is_moving = members.iter().any(|(_, node)| node.is_moving_slots());
+    match record.reason {
         // A new cluster is loaded only with the Pods and the shards of its spec.
         RestoreReason::Create => {
             let has_shards = layout.reshard_to().is_some() || purge::has_wanted_layout(v);
-            v.owned_slots().is_all() && has_shards && !is_upgrading && !is_moving
+            v.owned_slots().is_all() && has_shards && !has_outdated_pods(v, layout) && !is_moving
         }
         // A refill does not wait for a migration that the loss has interrupted.
         RestoreReason::ShardLost => {
             shards_joining_refill(v).is_empty() && (record.layout.is_empty() || !is_moving)
         }
+    }
+}
+
+/// Whether the node has the users and the settings for a load.
+fn is_prepared(
+    v: &ClusterView<'_>,
+    users: &UserRules<'_, '_>,
+    member: &Member<'_>,
+    node: &NodeReport,
+) -> bool {
+    if admits_restore(node) != Some(true) || !users.has_all_users(node) {
+        return false;
+    }
+    settings::restore_settings(v, member, node, true)
+        .into_iter()
+        .filter(|(key, _)| node.config.contains_key(key))
+        .all(|(key, value)| is_in_effect(node, &key, &value, &v.snapshot.valkey.applied))
+}
+
+fn is_backing_off(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout) -> bool {
+    let Some(run) = &record.run else { return false };
+    let retry_at = if has_outdated_pods(v, layout) {
+        // The new Pods may be the fix for the failure, so the change of the spec does not cut the delay short.
+        run.repeated_at_the_latest()
+    } else {
+        run.repeated_at(v.snapshot.desired.generation)
     };
-    // New Pods may be the remedy for the failure.
-    let again = record.run.as_ref().and_then(|run| {
-        if is_upgrading { run.repeated_at_the_latest() } else { run.repeated_at(s.desired.generation) }
-    });
-    s.recorded.formation_complete
-        && are_prepared
-        && has_final_shape
-        && !s.kubernetes.transfers.is_backing_up()
-        && again.is_none_or(|at| at <= s.now)
+    retry_at.is_some_and(|at| v.snapshot.now < at)
+}
+
+fn has_outdated_pods(v: &ClusterView<'_>, layout: &ClosedLayout) -> bool {
+    layout.owners.keys().flat_map(|shard| v.staying(*shard)).any(|member| v.snapshot.is_outdated(member.pod))
 }
