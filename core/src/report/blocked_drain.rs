@@ -1,4 +1,4 @@
-//! The notice for a drain that waits: a disruption budget refuses the eviction of a member, and the
+//! The notice for a blocked drain: a disruption budget prevents the eviction of a member, and the
 //! operator cannot replace that member.
 
 use std::collections::BTreeSet;
@@ -28,16 +28,19 @@ pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
     ))
 }
 
-/// Whether the member is on a draining worker, and the budget of its shard refuses its eviction.
+/// Whether the member is on a draining worker, and its shard's budget prevents its eviction.
 fn holds_up_a_drain(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let s = v.snapshot;
-    let is_running = |m: &Member<'_>| m.pod.phase == Phase::Running && !m.pod.terminating;
     if !s.desired.budget || !is_running(m) || !s.worker_of(m.pod).is_some_and(|worker| worker.draining) {
         return false;
     }
     let others = v.members(m.pod.shard).iter().filter(|other| other.pod.uid != m.pod.uid);
     let ready = others.filter(|other| is_running(other) && other.is_in_service() && !other.pod.unready);
     ready.count() < usize::from(min_available(&s.desired, m.pod.shard))
+}
+
+fn is_running(member: &Member<'_>) -> bool {
+    member.pod.phase == Phase::Running && !member.pod.terminating
 }
 
 /// Returns what a replacement needs; `None` if nothing keeps it from starting.

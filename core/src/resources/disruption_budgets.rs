@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::labels::{self, CLUSTER_UID, SHARD_INDEX};
 use crate::model::{Desired, Shard, Snapshot};
 
-/// Returns how many shards, counted from 0, the spec asks for or still have a Pod.
+/// Returns the number of shards in the spec, or more if shards with higher indexes still have Pods.
 pub fn shard_count(s: &Snapshot) -> u16 {
     let with_pods = s.kubernetes.pods.values().map(|pod| pod.shard.0.saturating_add(1));
     with_pods.fold(s.desired.shards, u16::max)
@@ -21,7 +21,7 @@ pub fn shard_count(s: &Snapshot) -> u16 {
 /// Returns the shards that need a budget, in the order in which to write them.
 ///
 /// Shard 0 comes last, because its budget has the name under which earlier releases kept one budget
-/// for all shards. That one must go on selecting a shard until the shard has its own.
+/// for all shards. That budget must keep selecting a shard until the shard has its own.
 pub fn protected_shards(s: &Snapshot) -> Vec<Shard> {
     if !s.desired.budget {
         return Vec::new();

@@ -4,9 +4,7 @@
 //! A failed Pod is kept as long as it explains why the next ones wait.
 
 use crate::model::step::DeletionPrecondition;
-use crate::model::{
-    ApiStep, BlockReason, NodeId, NodeReport, Observed, Phase, Plan, Proposal, Reason, Shard, Stage,
-};
+use crate::model::{ApiStep, BlockReason, NodeId, Observed, Phase, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::members::{expected_members, reason_to_recreate};
 use crate::plan::analysis::missing_primaries;
 use crate::plan::analysis::modules::missing_module_problem;
@@ -17,44 +15,41 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let proofs = missing_primaries::pods_needed_as_evidence(v);
     for m in v.all_members().filter(|m| !m.pod.terminating) {
-        let earlier = v.snapshot.is_outdated(m.pod);
         match m.pod.phase {
-            Phase::Finished { .. } => handle_ended_pod(v, m, proofs.contains(&m.pod.uid), &mut plan),
-            Phase::Pending if earlier => {
-                plan.steps.push(delete_step(
-                    m,
-                    DeletionPrecondition::NotRunning,
-                    "it has an outdated spec and never started",
-                ));
+            Phase::Finished { .. } if is_still_needed(v, m) => report_failure(v, m, &mut plan),
+            // A Pod that proves a node's death is kept until that evidence has been used.
+            Phase::Finished { .. } if proofs.contains(&m.pod.uid) => {}
+            Phase::Finished { .. } => {
+                let words = problem_suffix(m);
+                let note = format!("its container has ended{words}");
+                plan.steps.push(delete_step(m, DeletionPrecondition::NotRunning, &note));
             }
-            Phase::Running if earlier && m.is_unused() => {
-                plan.steps.push(delete_step(
-                    m,
-                    DeletionPrecondition::Unused,
-                    "it has an outdated spec and never joined",
-                ));
+            Phase::Pending if v.snapshot.is_outdated(m.pod) => {
+                let note = "it has an outdated spec and never started";
+                plan.steps.push(delete_step(m, DeletionPrecondition::NotRunning, note));
             }
-            Phase::Running if let Some(why) = reason_to_recreate(v, m) => {
-                plan.steps.push(delete_step(m, DeletionPrecondition::Empty, why));
-            }
-            Phase::Running
-                if !v.snapshot.recorded.formation_complete
-                    && earlier
-                    && !matches!(m.observed, Observed::Reported(_)) =>
-            {
-                plan.wait(
-                    Some(m.pod.shard),
-                    Stage::AddingPods,
-                    format!("{} has an outdated spec and is not responding yet", m.pod.name),
-                );
-            }
-            Phase::Pending | Phase::Running => {}
+            Phase::Pending => {}
+            Phase::Running => recreate_if_empty(v, m, &mut plan),
         }
     }
     if !v.snapshot.recorded.formation_complete && v.responding().all(|(_, n)| n.keys == 0) {
         plan.steps.extend(v.snapshot.desired.shards().filter_map(|shard| unusable_replica(v, shard)));
     }
     plan
+}
+
+/// Deletes a running member that must be replaced and has no data to wait for.
+fn recreate_if_empty(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
+    let is_outdated = v.snapshot.is_outdated(m.pod);
+    if is_outdated && m.is_unused() {
+        let note = "it has an outdated spec and never joined";
+        plan.steps.push(delete_step(m, DeletionPrecondition::Unused, note));
+    } else if let Some(why) = reason_to_recreate(v, m) {
+        plan.steps.push(delete_step(m, DeletionPrecondition::Empty, why));
+    } else if is_outdated && !v.snapshot.recorded.formation_complete && m.node().is_none() {
+        let message = format!("{} has an outdated spec and is not responding yet", m.pod.name);
+        plan.wait(Some(m.pod.shard), Stage::AddingPods, message);
+    }
 }
 
 /// Returns the deletion of a replica whose primary died during the formation: it owns no slots and
@@ -65,9 +60,10 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
 fn unusable_replica(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
     let members: Vec<_> = v.staying(shard).collect();
     let mut orphans: Vec<_> = members.iter().filter(|m| follows_dead_primary(v, m)).collect();
-    let owner = v.primary(shard).map(|(_, n)| &n.id);
-    if owner.is_some() || members.len() < v.snapshot.desired.copies() || orphans.len() < members.len() {
-        orphans.retain(|m| owner.is_some_and(|id| is_cut_off_from(v, m, id)));
+    if let Some((_, owner)) = v.primary(shard) {
+        orphans.retain(|m| is_cut_off_from(v, m, &owner.id));
+    } else if members.len() < v.snapshot.desired.copies() || orphans.len() < members.len() {
+        return None;
     }
     let last = orphans.into_iter().max_by_key(|m| m.pod.index)?;
     Some(delete_step(
@@ -78,60 +74,60 @@ fn unusable_replica(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
 }
 
 fn follows_dead_primary(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    m.link().is_some_and(|(of, _)| {
-        v.by_id(of).is_none()
-            && !matches!(v.snapshot.valkey.podless_nodes.get(of), Some(Observed::Reported(_)))
-    })
+    let Some((primary, _)) = m.link() else { return false };
+    let runs_without_pod =
+        matches!(v.snapshot.valkey.podless_nodes.get(primary), Some(Observed::Reported(_)));
+    v.by_id(primary).is_none() && !runs_without_pod
 }
 
 /// Whether the member does not list the owner of the slots of its shard, and only other replicas of
 /// its dead primary still list that primary.
 fn is_cut_off_from(v: &ClusterView<'_>, m: &Member<'_>, owner: &NodeId) -> bool {
     let (Some(node), Some((dead, _))) = (m.node(), m.link()) else { return false };
-    let lists = |(o, n): &(&Member<'_>, &NodeReport)| {
-        n.peers.contains_key(dead) && o.link().is_none_or(|(of, _)| of != dead)
-    };
-    !node.peers.contains_key(owner) && !v.responding().any(|other| lists(&other))
+    if node.peers.contains_key(owner) {
+        return false;
+    }
+    let mut listing_dead = v.responding().filter(|(_, other)| other.peers.contains_key(dead));
+    listing_dead.all(|(other, _)| other.link().is_some_and(|(primary, _)| primary == dead))
 }
 
-/// Deletes an ended Pod once its replacement exists, and a failed one once its replacement is in
-/// service. A Pod that proves a death is kept until this evidence has been used.
-fn handle_ended_pod(v: &ClusterView<'_>, m: &Member<'_>, is_proof: bool, plan: &mut Plan) {
-    let words = m.pod.problem.as_ref().map_or_else(String::new, |t| format!(": {} {}", t.reason, t.message));
-    let complete = expected_members(v, m.pod.shard).count() >= v.snapshot.desired.copies();
-    let is_kept = replacement_backoff::is_kept_for_diagnosis(v, m);
-    if !is_kept && (complete || !v.snapshot.desired.wants(m.pod.shard)) {
-        let delete =
-            || delete_step(m, DeletionPrecondition::NotRunning, &format!("its container has ended{words}"));
-        plan.steps.extend((!is_proof).then(delete));
-        return;
-    }
+/// Whether an exited Pod is kept: until its replacement exists, or while it explains a failure.
+fn is_still_needed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    let awaits_replacement = v.snapshot.desired.wants(m.pod.shard) && !has_all_members(v, m.pod.shard);
+    awaits_replacement || replacement_backoff::is_kept_for_diagnosis(v, m)
+}
+
+fn has_all_members(v: &ClusterView<'_>, shard: Shard) -> bool {
+    expected_members(v, shard).count() >= v.snapshot.desired.copies()
+}
+
+/// Reports why an exited Pod failed, and the backoff before its replacement.
+fn report_failure(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
+    let shard = m.pod.shard;
     let failures = replacement_backoff::failures_in_a_row(v, m);
-    let is_last = failures > 0 && replacement_backoff::is_last_failure(v, m);
-    if let Some(problem) = missing_module_problem(v, m).filter(|_| is_last) {
-        plan.blocked.push(problem);
-    } else if failures > 1 && is_last {
-        plan.block(
-            BlockReason::CrashLoop,
-            Some(m.pod.shard),
-            format!(
-                "{} {}, {failures} times in a row{words}",
-                m.pod.name,
-                replacement_backoff::failure_description(m)
-            ),
-        );
+    if failures > 0 && replacement_backoff::is_last_failure(v, m) {
+        if let Some(problem) = missing_module_problem(v, m) {
+            plan.blocked.push(problem);
+        } else if failures > 1 {
+            let description = replacement_backoff::failure_description(m);
+            let words = problem_suffix(m);
+            let message = format!("{} {}, {failures} times in a row{words}", m.pod.name, description);
+            plan.block(BlockReason::CrashLoop, Some(shard), message);
+        }
     }
-    let is_replaced = complete && replacement_backoff::replacement_of(v, m).is_some();
+    let is_replaced = has_all_members(v, shard) && replacement_backoff::replacement_of(v, m).is_some();
     if replacement_backoff::delays_next_pod(v, m) && !is_replaced {
-        plan.wait(
-            Some(m.pod.shard),
-            Stage::AddingPods,
-            format!(
-                "{} will be replaced {} s after its end",
-                m.pod.name,
-                replacement_backoff::pause_ms(v, m) / 1000
-            ),
-        );
+        let seconds = replacement_backoff::pause_ms(v, m) / 1000;
+        let message = format!("{} will be replaced {} s after its end", m.pod.name, seconds);
+        plan.wait(Some(shard), Stage::AddingPods, message);
+    }
+}
+
+/// Returns the Pod's problem, formatted to be appended to a message.
+fn problem_suffix(m: &Member<'_>) -> String {
+    match &m.pod.problem {
+        Some(problem) => format!(": {} {}", problem.reason, problem.message),
+        None => String::new(),
     }
 }
 

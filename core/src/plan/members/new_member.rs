@@ -32,59 +32,102 @@ pub(crate) fn create_step(
     Some(Proposal::new(step, why, note))
 }
 
-/// Returns the index of that member: the first free one. If clients use host names, that of a Pod
-/// that has just left is not free: clients would connect to the old address, which may belong to
-/// another cluster by now.
-///
-/// Nor is an index free that a stable address still selects, or whose name a member still announces
-/// while the cluster returns to Pod addresses.
-///
-/// If clients come through Services that select Pods by name, the indexes that have one go first. A
-/// planned replacement waits for one with an address, whereas a missing copy never waits.
+/// Returns the index of the `nth` new member, lowest first, or `None` if the member must wait.
 fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Option<u16> {
-    let s = v.snapshot;
-    let name = |index: &u16| pod_name(&s.desired.key.name, shard, *index);
-    let is_stable = addresses::are_wanted(v);
-    let is_cached = |index: &u16| {
-        !is_stable && s.desired.host_names.is_some() && s.history.is_cached(&name(index), s.now)
-    };
-    let is_taken_by_address = |index: u16| {
-        addresses::of_shard(v, shard).filter_map(|address| Some((address.index, address.route?))).any(
-            |(own, route)| {
-                let is_selected = route.to == (shard, index) && (route.holder.is_some() || own != index);
-                is_selected || (!is_stable && own == index && route.holder.is_some())
-            },
-        )
-    };
-    let is_free = |index: &u16| {
-        let name = name(index);
-        !s.kubernetes.pods.contains_key(&name)
-            && !s.kubernetes.unavailable_pod_names.contains(&name)
-            && !is_taken_by_address(*index)
-    };
-    let mut unused = (0..=u16::MAX).filter(|index| is_free(index) && !is_cached(index));
-    let version = || known_faults::version_of_image(&s.desired.template.image);
-    if why == Reason::Upgrade && version().is_some_and(|version| external::ignores_ports(v, version)) {
+    if why == Reason::Upgrade
+        && let Some(version) = known_faults::version_of_image(&v.snapshot.desired.template.image)
+        && external::ignores_ports(v, version)
+    {
         return None;
     }
-    if is_stable || !node_services::carry_clients(v) {
-        return unused.nth(nth);
+    let indexes = Indexes { view: v, shard, wants_stable_addresses: addresses::are_wanted(v) };
+    if indexes.wants_stable_addresses || !node_services::carry_clients(v) {
+        return indexes.unused().nth(nth);
     }
-    let has_address = |index: &u16| node_services::has_address(v, ServiceTarget::Member(shard, *index));
-    let range = usual_indexes(&s.desired);
-    let mut usual: Vec<u16> = range.clone().filter(is_free).collect();
-    usual.sort_by_key(|index| (!has_address(index), is_cached(index)));
-    let mut may_exceed = true;
-    if matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
-        // A gateway may still find the Pods by their inside names.
-        let has_gateway = !has_external_services(&s.kubernetes);
-        usual.retain(|index| has_address(index) && !(has_gateway && is_cached(index)));
-        // A failed Pod keeps its name until it has a replacement.
-        may_exceed = v
-            .members(shard)
-            .iter()
-            .any(|m| replacement_backoff::is_kept_for_diagnosis(v, m) && range.contains(&m.pod.index));
+    indexes.nth_behind_service(nth, why)
+}
+
+/// The member indexes of a shard.
+struct Indexes<'v, 'a> {
+    view: &'v ClusterView<'a>,
+    shard: Shard,
+    wants_stable_addresses: bool,
+}
+
+/// Ranks free indexes. Fields are compared in order, and the lowest rank is used first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct IndexRank {
+    has_no_service_address: bool,
+    is_cached: bool,
+}
+
+impl Indexes<'_, '_> {
+    fn unused(&self) -> impl Iterator<Item = u16> {
+        (0..=u16::MAX).filter(|&index| self.is_free(index) && !self.is_cached(index))
     }
-    let further = may_exceed.then(|| unused.filter(|index| !range.contains(index)));
-    usual.into_iter().chain(further.into_iter().flatten()).nth(nth)
+
+    /// Chooses an index when clients connect through Services that select Pods by name. A planned
+    /// replacement waits for an index whose Service has an address, but a missing copy never waits.
+    fn nth_behind_service(&self, nth: usize, why: Reason) -> Option<u16> {
+        let v = self.view;
+        let range = usual_indexes(&v.snapshot.desired);
+        let mut usual: Vec<u16> = range.clone().filter(|&index| self.is_free(index)).collect();
+        usual.sort_by_key(|&index| IndexRank {
+            has_no_service_address: !self.has_service_address(index),
+            is_cached: self.is_cached(index),
+        });
+        if matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
+            usual.retain(|&index| self.has_service_address(index));
+            // A gateway may still find the Pods by their internal names.
+            if !has_external_services(&v.snapshot.kubernetes) {
+                usual.retain(|&index| !self.is_cached(index));
+            }
+            // A failed Pod keeps its name until it has a replacement, so waiting would not free it.
+            let failed_pod_holds_index = v
+                .members(self.shard)
+                .iter()
+                .any(|m| replacement_backoff::is_kept_for_diagnosis(v, m) && range.contains(&m.pod.index));
+            if !failed_pod_holds_index {
+                return usual.get(nth).copied();
+            }
+        }
+        let additional = self.unused().filter(|index| !range.contains(index));
+        usual.into_iter().chain(additional).nth(nth)
+    }
+
+    fn is_free(&self, index: u16) -> bool {
+        let s = self.view.snapshot;
+        let name = pod_name(&s.desired.key.name, self.shard, index);
+        !s.kubernetes.pods.contains_key(&name)
+            && !s.kubernetes.unavailable_pod_names.contains(&name)
+            && !self.is_taken_by_address(index)
+    }
+
+    /// Whether clients may still resolve this index's hostname to a Pod that has just left. They would
+    /// connect to the old address, which may belong to another cluster by now.
+    fn is_cached(&self, index: u16) -> bool {
+        let s = self.view.snapshot;
+        !self.wants_stable_addresses
+            && s.desired.host_names.is_some()
+            && s.history.is_cached(&pod_name(&s.desired.key.name, self.shard, index), s.now)
+    }
+
+    /// Whether a stable address still selects this index, or a member still announces its name while
+    /// the cluster returns to Pod addresses.
+    fn is_taken_by_address(&self, index: u16) -> bool {
+        for address in addresses::of_shard(self.view, self.shard) {
+            let Some(route) = address.route else { continue };
+            let is_held = route.holder.is_some();
+            let is_selected = route.to == (self.shard, index) && (is_held || address.index != index);
+            let is_announced = !self.wants_stable_addresses && address.index == index && is_held;
+            if is_selected || is_announced {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn has_service_address(&self, index: u16) -> bool {
+        node_services::has_address(self.view, ServiceTarget::Member(self.shard, index))
+    }
 }

@@ -52,6 +52,6 @@ fn is_orphaned(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         return false;
     }
     let gets_first_slots = v.owned_slots().is_all() && !has_slots(v, shard);
-    let replaces_lost_slots = || !orphaned_slots(v).is_empty();
-    (gets_first_slots || replaces_lost_slots()) && shards::primary_or_designated(v, shard).is_none()
+    let awaits_slots = gets_first_slots || !orphaned_slots(v).is_empty();
+    awaits_slots && shards::primary_or_designated(v, shard).is_none()
 }

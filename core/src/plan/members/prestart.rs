@@ -32,9 +32,11 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     let against_all = reason_against_all(v);
     for (shard, _) in v.shards() {
         for (place, m) in prestarted_in(v, shard).into_iter().enumerate() {
-            let needless = (place >= replacements_left(v, shard)).then_some("its shard does not need it");
-            let reason = reason_against(v, m).or(against_all).or(needless);
-            plan.steps.extend(reason.and_then(|note| delete_step(m, note)));
+            if let Some(reason) = reason_against(v, m).or(against_all) {
+                plan.steps.extend(delete_step(m, reason));
+            } else if place >= replacements_left(v, shard) {
+                plan.steps.extend(delete_step(m, "its shard does not need it"));
+            }
         }
     }
     if plan.steps.is_empty() && against_all.is_none() && is_worthwhile(v) {
@@ -43,23 +45,29 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether an upgrade of small shards is making progress, has found room so far, and has lost no
-/// member.
+/// Whether a rolling update of small shards is making progress, with every Pod scheduled and no
+/// member lost.
 fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
-    let is_small = |shard: Shard| {
-        v.primary(shard).is_some_and(|(_, node)| node.memory.is_none_or(|memory| memory.data <= MOST_DATA))
-    };
-    s.recorded.formation_complete
-        && s.history.prestart_given_up.is_none_or(|at| s.now.since(at) >= PAUSE_MS)
-        && v.shards().all(|(shard, _)| s.desired.wants(shard) && is_small(shard))
-        && v.shards().all(|(shard, _)| v.staying(shard).all(|m| m.pod.worker.is_some()))
-        && v.all_members().any(|m| has_just_started(v, m))
-        && v.all_members()
-            .all(|m| *m.observed != Observed::Unreachable(ProbeFailure::Timeout) || !m.is_staying())
+    let gave_up_recently = s.history.prestart_given_up.is_some_and(|at| s.now.since(at) < PAUSE_MS);
+    if !s.recorded.formation_complete || gave_up_recently {
+        return false;
+    }
+    for (shard, _) in v.shards() {
+        let Some((_, primary)) = v.primary(shard) else { return false };
+        let is_large = primary.memory.is_some_and(|memory| memory.data > MOST_DATA);
+        let has_unscheduled_pod = v.staying(shard).any(|m| m.pod.worker.is_none());
+        if !s.desired.wants(shard) || is_large || has_unscheduled_pod {
+            return false;
+        }
+    }
+    let has_lost_member = v
+        .all_members()
+        .any(|m| m.is_staying() && *m.observed == Observed::Unreachable(ProbeFailure::Timeout));
+    !has_lost_member && v.all_members().any(|m| has_just_started(v, m))
 }
 
-/// Whether the member shows that Pods of the present spec start. A wrong image therefore costs a
+/// Whether the member shows that Pods of the current spec start. A wrong image therefore costs a
 /// single Pod.
 fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()

@@ -8,46 +8,62 @@
 //! During the formation no gate is written: some nodes still run with the low node-timeout, which
 //! must be restored before the first client writes.
 
-use crate::model::{ApiStep, Plan, Proposal, Reason};
+use crate::model::{ApiStep, NodeReport, Plan, Proposal, Reason};
 use crate::plan::analysis::members::check_serving;
 use crate::plan::analysis::settings::host_names;
 use crate::plan::analysis::users::UserRules;
 use crate::plan::analysis::{external, reach};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Member};
 
 pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    let user_rules = UserRules::new(v);
-    let by_name = host_names::are_wanted(v);
+    let checks =
+        ReadinessChecks { view: v, user_rules: UserRules::new(v), by_name: host_names::are_wanted(v) };
     for (member, node) in v.responding().filter(|(m, _)| m.is_staying()) {
         if v.primary(member.pod.shard).is_none() {
             continue;
         }
-        let mut verdict = check_serving(v, &user_rules, member, node);
-        // A member that is already in service stays in service while this changes.
-        if by_name && member.pod.gate != Some(true) && host_names::needs_switch(v, by_name, member, node) {
-            verdict = verdict.and(Err("it does not refer clients to host names yet"));
+        let (ready, note) = match checks.check(member, node) {
+            Ok(()) => (true, "joined, in sync and known to all primaries"),
+            Err(problem) => (false, problem),
+        };
+        // A gate that was never set counts as not ready.
+        if member.pod.gate.unwrap_or(false) != ready {
+            let step = ApiStep::SetGate { pod: member.pod.reference(), ready };
+            plan.steps.push(Proposal::new(step, Reason::Report, note));
         }
-        if member.pod.gate != Some(true) && !reach::has_stable_address(v, member) {
-            verdict = verdict.and(Err("it has no stable address yet"));
-        }
-        if external::ignores_ports(v, node.version) {
-            verdict = verdict.and(Err("its version cannot refer clients to the outside ports"));
-        }
-        let ready = verdict.is_ok();
-        if member.pod.gate == Some(ready) || (member.pod.gate.is_none() && !ready) {
-            continue;
-        }
-        let pod = member.pod;
-        let note = verdict.err().unwrap_or("joined, in sync and known to all primaries");
-        plan.steps.push(Proposal::new(
-            ApiStep::SetGate { pod: pod.reference(), ready },
-            Reason::Report,
-            note,
-        ));
     }
     plan
+}
+
+/// The cluster-wide inputs of the readiness check, computed once per pass.
+struct ReadinessChecks<'v, 'a> {
+    view: &'v ClusterView<'a>,
+    user_rules: UserRules<'v, 'a>,
+    /// Whether nodes should redirect clients to hostnames.
+    by_name: bool,
+}
+
+impl<'a> ReadinessChecks<'_, 'a> {
+    /// Fails with the first reason why the member must not be Ready.
+    fn check(&self, member: &Member<'a>, node: &NodeReport) -> Result<(), &'static str> {
+        let v = self.view;
+        check_serving(v, &self.user_rules, member, node)?;
+        // A member that is already in service stays in service while its address changes.
+        if member.pod.gate != Some(true) {
+            if self.by_name && host_names::needs_switch(v, self.by_name, member, node) {
+                return Err("it does not refer clients to host names yet");
+            }
+            if !reach::has_stable_address(v, member) {
+                return Err("it has no stable address yet");
+            }
+        }
+        if external::ignores_ports(v, node.version) {
+            return Err("its version cannot refer clients to the outside ports");
+        }
+        Ok(())
+    }
 }

@@ -29,19 +29,15 @@ pub(crate) enum Removal<'v, 'a> {
 /// primary or no replica to remove.
 pub(crate) fn next_removal<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<Removal<'v, 'a>> {
     let (primary, primary_node) = v.primary(shard)?;
-    let replacing = is_replacing(v, shard);
-    let may_leave = |m: &&Member<'_>| !replacing || v.replacement_reason(m).is_some();
-    let never_joined = v.staying(shard).filter(may_leave).filter(|m| never_started(m) || m.is_unused());
+    let never_joined = removable_members(v, shard).filter(|m| never_started(m) || m.is_unused());
     if let Some(member) = never_joined.max_by_key(|m| m.pod.index) {
         return Some(Removal::DeleteNeverJoined(member));
     }
-    // A successor counts even if clients cannot reach it yet.
-    let has_successor = || last_resort_candidates(v, shard).iter().any(|m| v.replacement_reason(m).is_none());
-    if replacing && primary_should_go_first(v, shard, primary) && is_due(v, shard, primary) && has_successor()
-    {
+    let replacing = is_replacing(v, shard);
+    if replacing && must_hand_over_first(v, shard, primary) {
         return Some(Removal::HandOverFirst);
     }
-    let replica = next_replica_to_remove(v, shard, primary_node, replacing)?;
+    let replica = next_replica_to_remove(v, shard, primary_node)?;
     let others_in_sync = v.synced_replicas(shard).iter().filter(|m| m.pod.uid != replica.pod.uid).count();
     if others_in_sync < usize::from(v.snapshot.desired.replicas) {
         return Some(if replacing {
@@ -63,49 +59,68 @@ pub(crate) fn is_replacing(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.staying(shard).any(|m| v.replacement_reason(m).is_some())
 }
 
+/// Returns the members that may be removed: those that need replacement, or all if none does.
+fn removable_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Iterator<Item = &'v Member<'a>> {
+    let replacing = is_replacing(v, shard);
+    v.staying(shard).filter(move |m| !replacing || v.replacement_reason(m).is_some())
+}
+
+/// Whether the primary leaves before the next replica, and has a successor. A successor counts even
+/// if clients cannot reach it yet.
+fn must_hand_over_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
+    primary_should_go_first(v, shard, primary)
+        && is_primary_next(v, shard, primary)
+        && last_resort_candidates(v, shard).iter().any(|m| v.replacement_reason(m).is_none())
+}
+
 /// Whether no container of the Pod has started yet.
 pub(crate) fn never_started(m: &Member<'_>) -> bool {
     m.pod.phase == Phase::Pending
 }
 
-/// Returns the replica to remove next. In order of preference:
-///
-/// - It is already retired.
-/// - Its removal does not leave all synced copies on one worker.
-/// - It is not in sync.
-/// - It is on a draining worker.
-/// - It is on the worker with the most members of this shard.
-/// - It has the highest index.
+/// Ranks replicas for removal. Fields are compared in order, and the highest rank is removed first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
+struct RemovalRank {
+    is_retired: bool,
+    /// Removing it does not leave all synced copies on one worker.
+    keeps_copies_apart: bool,
+    is_out_of_sync: bool,
+    is_on_draining_worker: bool,
+    /// How many members of this shard run on its worker.
+    members_on_worker: usize,
+    index: u16,
+}
+
 fn next_replica_to_remove<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
     primary: &NodeReport,
-    replacing: bool,
 ) -> Option<&'v Member<'a>> {
-    let colocated = |m: &Member<'_>| v.staying(shard).filter(|o| o.pod.worker == m.pod.worker).count();
-    v.staying(shard)
-        .filter(|m| m.node().is_some_and(|n| n.id != primary.id && n.slots().is_empty()))
-        .filter(|m| !replacing || v.replacement_reason(m).is_some())
-        .max_by_key(|m| {
-            let retiring = m.node().is_some_and(NodeReport::is_retiring);
-            let leaving = v.replacement_reason(m) == Some(Reason::Evacuate);
-            let apart = only_remaining_worker(v, shard, m).is_none();
-            (retiring, apart, !has_synced_data(v, m), leaving, colocated(m), m.pod.index)
-        })
+    let replicas = removable_members(v, shard)
+        .filter(|m| m.node().is_some_and(|node| node.id != primary.id && node.slots().is_empty()));
+    replicas.max_by_key(|replica| RemovalRank {
+        is_retired: replica.node().is_some_and(NodeReport::is_retiring),
+        keeps_copies_apart: only_remaining_worker(v, shard, replica).is_none(),
+        is_out_of_sync: !has_synced_data(v, replica),
+        is_on_draining_worker: v.replacement_reason(replica) == Some(Reason::Evacuate),
+        members_on_worker: v.staying(shard).filter(|m| m.pod.worker == replica.pod.worker).count(),
+        index: replica.pod.index,
+    })
 }
 
 /// Whether the primary should be replaced before the next replica: removing that replica would
 /// leave all synced copies on one worker, and removing the primary would not.
 fn primary_should_go_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
-    let next = primary.node().and_then(|p| next_replica_to_remove(v, shard, p, true));
-    next.is_some_and(|m| {
-        let settled =
-            m.node().is_none_or(|n| !n.is_retiring()) && v.replacement_reason(m) != Some(Reason::Evacuate);
-        settled
-            && has_synced_data(v, m)
-            && only_remaining_worker(v, shard, m).is_some()
-            && only_remaining_worker(v, shard, primary).is_none()
-    })
+    let Some(primary_node) = primary.node() else { return false };
+    let Some(replica) = next_replica_to_remove(v, shard, primary_node) else { return false };
+    let is_retired = replica.node().is_some_and(NodeReport::is_retiring);
+    if is_retired || v.replacement_reason(replica) == Some(Reason::Evacuate) {
+        return false;
+    }
+    has_synced_data(v, replica)
+        && only_remaining_worker(v, shard, replica).is_some()
+        && only_remaining_worker(v, shard, primary).is_none()
 }
 
 /// Returns the copy on another worker that has to be in sync before this member is removed. Without
@@ -115,14 +130,14 @@ fn pending_copy_on_other_worker<'v>(
     shard: Shard,
     member: &Member<'_>,
 ) -> Option<&'v PodName> {
-    let place = only_remaining_worker(v, shard, member)?;
-    let pending = |m: &&Member<'_>| {
-        !has_synced_data(v, m)
-            && !members::is_leaving(m)
-            && v.replacement_reason(m).is_none()
-            && is_elsewhere(m, place)
-    };
-    members::expected_members(v, shard).find(pending).map(|m| &m.pod.name)
+    let worker = only_remaining_worker(v, shard, member)?;
+    for other in members::expected_members(v, shard) {
+        let will_stay = !members::is_leaving(other) && v.replacement_reason(other).is_none();
+        if will_stay && !has_synced_data(v, other) && is_elsewhere(other, worker) {
+            return Some(&other.pod.name);
+        }
+    }
+    None
 }
 
 /// Returns the worker that would hold every remaining synced copy if this member, which runs
@@ -132,13 +147,17 @@ fn only_remaining_worker<'v>(
     shard: Shard,
     without: &Member<'_>,
 ) -> Option<&'v WorkerName> {
-    let stays = |m: &&Member<'_>| m.pod.uid != without.pod.uid && has_synced_data(v, m);
+    let mut copies: Vec<_> = v.staying(shard).collect();
     // A terminating primary counts, too: it may serve until its replacement is in sync.
-    let terminating = v.primary(shard).map(|(primary, _)| primary).filter(|primary| !primary.is_staying());
-    let left: Vec<_> = v.staying(shard).chain(terminating).filter(stays).collect();
-    let place = left.first()?.pod.worker.as_ref()?;
-    let all_there = left.len() > 1 && !left.iter().any(|m| is_elsewhere(m, place));
-    (all_there && is_elsewhere(without, place)).then_some(place)
+    if let Some((primary, _)) = v.primary(shard)
+        && !primary.is_staying()
+    {
+        copies.push(primary);
+    }
+    copies.retain(|m| m.pod.uid != without.pod.uid && has_synced_data(v, m));
+    let worker = copies.first()?.pod.worker.as_ref()?;
+    let all_share_worker = copies.len() > 1 && !copies.iter().any(|m| is_elsewhere(m, worker));
+    if all_share_worker && is_elsewhere(without, worker) { Some(worker) } else { None }
 }
 
 /// Whether the member is the primary of its shard or in sync with it.
@@ -157,27 +176,38 @@ pub(crate) fn successor_of_primary<'v, 'a>(
     shard: Shard,
     primary: &Member<'a>,
 ) -> Option<&'v Member<'a>> {
-    let first = failover_candidates(v, shard).first().copied();
-    first.filter(|m| v.replacement_reason(m).is_none() && is_due(v, shard, primary))
+    let best = failover_candidates(v, shard).first().copied()?;
+    if v.replacement_reason(best).is_some() || !is_primary_next(v, shard, primary) {
+        return None;
+    }
+    Some(best)
 }
 
 /// Whether the primary is the next member to replace.
-fn is_due(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
-    let Some(why) = v.replacement_reason(primary).filter(|_| primary.is_staying()) else { return false };
-    let others = v.staying(shard).filter(|m| m.pod.uid != primary.pod.uid);
-    let spare = v.synced_replicas(shard).len() >= copies_without_replacement(v, shard);
-    let last = || others.into_iter().all(|m| v.replacement_reason(m).is_none());
-    why == Reason::Evacuate || (spare && (last() || primary_should_go_first(v, shard, primary)))
+fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
+    let Some(reason) = v.replacement_reason(primary) else { return false };
+    if !primary.is_staying() {
+        return false;
+    }
+    if reason == Reason::Evacuate {
+        return true;
+    }
+    let has_spare_copy = v.synced_replicas(shard).len() >= copies_without_replacement(v, shard);
+    if !has_spare_copy {
+        return false;
+    }
+    let mut others = v.staying(shard).filter(|m| m.pod.uid != primary.pod.uid);
+    let is_last_to_replace = others.all(|m| v.replacement_reason(m).is_none());
+    is_last_to_replace || primary_should_go_first(v, shard, primary)
 }
 
 /// Returns how many copies the shard has without an additional replacement. A shard that gives its
 /// slots away gets no more copies, but those that need replacement are replaced.
 pub(crate) fn copies_without_replacement(v: &ClusterView<'_>, shard: Shard) -> usize {
-    let outdated =
-        || members::expected_members(v, shard).filter(|m| v.replacement_reason(m).is_some()).count();
-    if v.snapshot.desired.wants(shard) {
-        v.snapshot.desired.copies()
-    } else {
-        outdated().clamp(1, v.snapshot.desired.copies())
+    let desired = &v.snapshot.desired;
+    if desired.wants(shard) {
+        return desired.copies();
     }
+    let outdated = members::expected_members(v, shard).filter(|m| v.replacement_reason(m).is_some());
+    outdated.count().clamp(1, desired.copies())
 }

@@ -15,19 +15,14 @@ use crate::view::{ClusterView, Member};
 pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (shard, _) in v.shards() {
-        let served = has_slots(v, shard);
-        if !served && !v.snapshot.desired.wants(shard) {
+        if !has_slots(v, shard) && !v.snapshot.desired.wants(shard) {
             remove_unwanted_shard(v, shard, &mut plan);
             continue;
         }
-        plan.steps.extend(
-            v.staying(shard)
-                .filter(|m| replicates_other_shard(v, m))
-                .filter_map(|m| remove_stray_replica(v, m)),
-        );
+        remove_stray_replicas(v, shard, &mut plan);
         let have = members::expected_members(v, shard).count();
         if have <= v.snapshot.desired.copies() {
-            plan.steps.extend(cancel_retirement(v, shard, |_| true));
+            plan.steps.extend(v.staying(shard).filter_map(|m| cancel_retirement(v, m)));
         } else {
             reduce_shard(v, shard, have - v.snapshot.desired.copies(), &mut plan);
         }
@@ -44,27 +39,29 @@ fn remove_unwanted_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
         let message = format!("Removing {left} Pods of empty shard {shard}");
         plan.wait(Some(shard), Stage::RemovingPods, message);
     }
-    let covered = v.owned_slots().is_all();
-    let idle = |m: &Member<'_>| {
-        m.is_unused()
-            || never_started(m)
-            || (is_empty(m) && (covered || copies_nothing(v, m)) && !has_migrating_slots(v, m))
-    };
-    let removable = v.staying(shard).filter(|m| idle(m));
-    // Do not delete it as a retired replica, even if it is one: its primary may be missing, and
-    // there is no copy to keep.
-    plan.steps
-        .extend(removable.map(|m| delete_step(m, deletion_precondition(m), "its shard is no longer wanted")));
-    plan.steps.extend(
-        v.staying(shard).filter(|m| replicates_other_shard(v, m)).filter_map(|m| remove_stray_replica(v, m)),
-    );
+    for member in v.staying(shard).filter(|m| holds_nothing(v, m)) {
+        // Do not delete it as a retired replica, even if it is one: its primary may be missing, and
+        // there is no copy to keep.
+        plan.steps.push(delete_step(member, deletion_precondition(member), "its shard is no longer wanted"));
+    }
+    remove_stray_replicas(v, shard, plan);
 }
 
-/// Whether the member owns no slots and replicates from no slot owner, by its own report and by
-/// that of its primary.
+/// Whether a member of an unwanted shard has no data and is not about to receive any.
+fn holds_nothing(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    if member.is_unused() || never_started(member) {
+        return true;
+    }
+    if !is_empty(member) || has_migrating_slots(v, member) {
+        return false;
+    }
+    v.owned_slots().is_all() || copies_nothing(v, member)
+}
+
+/// Whether the member replies, and either is not a replica or has a primary that reports no slots.
 fn copies_nothing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    let empty = |id| v.by_id(id).and_then(Member::node).is_some_and(|n| n.slots().is_empty());
-    m.node().is_some() && m.link().is_none_or(|(of, _)| empty(of))
+    let Some((primary_id, _)) = m.link() else { return m.node().is_some() };
+    v.by_id(primary_id).and_then(Member::node).is_some_and(|primary| primary.slots().is_empty())
 }
 
 /// Whether the member holds a copy of the data of another shard.
@@ -74,22 +71,24 @@ fn copies_nothing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// have moved. It cannot be attached to another primary, since it may be the last copy of that
 /// data, and is removed like any other copy.
 fn replicates_other_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    let primary = m.link().and_then(|(of, _)| v.by_id(of));
-    let elsewhere =
-        |p: &Member<'_>| p.pod.shard != m.pod.shard && p.node().is_some_and(|n| !n.slots().is_empty());
-    m.node().is_some_and(|n| n.keys > 0) && primary.is_some_and(elsewhere)
+    let Some((primary_id, _)) = m.link() else { return false };
+    let Some(primary) = v.by_id(primary_id) else { return false };
+    let has_keys = m.node().is_some_and(|node| node.keys > 0);
+    let primary_has_slots = primary.node().is_some_and(|node| !node.slots().is_empty());
+    has_keys && primary_has_slots && primary.pod.shard != m.pod.shard
 }
 
-/// Retires the member first and then deletes it, while the other shard has its copies without it.
-fn remove_stray_replica(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal> {
-    if m.node().is_some_and(NodeReport::is_retiring) {
-        return delete_if_safe(
-            m,
-            v.snapshot.desired.replicas,
-            "it replicates another shard, and it is retired",
-        );
+/// Retires the members that replicate another shard, and then deletes them, provided that the other
+/// shard has all its copies without them.
+fn remove_stray_replicas(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
+    for member in v.staying(shard).filter(|m| replicates_other_shard(v, m)) {
+        if member.node().is_some_and(NodeReport::is_retiring) {
+            let note = "it replicates another shard, and it is retired";
+            plan.steps.extend(delete_if_safe(member, v.snapshot.desired.replicas, note));
+        } else {
+            plan.steps.extend(retire_step(member, "it replicates another shard"));
+        }
     }
-    retire_step(m, "it replicates another shard")
 }
 
 /// Whether the node owns no slots and holds no key.
@@ -97,21 +96,13 @@ fn is_empty(m: &Member<'_>) -> bool {
     m.node().is_some_and(|n| n.slots().is_empty() && n.keys == 0)
 }
 
-/// Cancels the retirements that are no longer wanted.
-fn cancel_retirement(
-    v: &ClusterView<'_>,
-    shard: Shard,
-    which: impl Fn(&Member<'_>) -> bool,
-) -> Vec<Proposal> {
-    let retiring =
-        |m: &&Member<'_>| m.node().is_some_and(NodeReport::is_retiring) && !replicates_other_shard(v, m);
-    let retired = v.staying(shard).filter(|m| retiring(m) && !m.is_stale() && which(m));
-    retired
-        .filter_map(Member::target)
-        .map(|on| {
-            Proposal::new(NodeStep::CancelRetirement { on }, Reason::Repair, "its shard needs all its copies")
-        })
-        .collect()
+/// Cancels the member's retirement, unless it is stale or replicates another shard.
+fn cancel_retirement(v: &ClusterView<'_>, member: &Member<'_>) -> Option<Proposal> {
+    if !member.node()?.is_retiring() || member.is_stale() || replicates_other_shard(v, member) {
+        return None;
+    }
+    let step = NodeStep::CancelRetirement { on: member.target()? };
+    Some(Proposal::new(step, Reason::Repair, "its shard needs all its copies"))
 }
 
 fn reduce_shard(v: &ClusterView<'_>, shard: Shard, too_many: usize, plan: &mut Plan) {
@@ -119,7 +110,9 @@ fn reduce_shard(v: &ClusterView<'_>, shard: Shard, too_many: usize, plan: &mut P
     plan.wait(Some(shard), Stage::RemovingPods, format!("Shard {shard} has {too_many} surplus {members}"));
     if is_replacing(v, shard) {
         // The spec or the worker has changed back: other members leave now.
-        plan.steps.extend(cancel_retirement(v, shard, |m| v.replacement_reason(m).is_none()));
+        for member in v.staying(shard).filter(|m| v.replacement_reason(m).is_none()) {
+            plan.steps.extend(cancel_retirement(v, member));
+        }
     }
     if let Some(removal) = next_removal(v, shard) {
         remove_surplus(v, shard, &removal, plan);
@@ -129,9 +122,7 @@ fn reduce_shard(v: &ClusterView<'_>, shard: Shard, too_many: usize, plan: &mut P
 /// Translates the decision into steps, or into the reason why the member stays.
 fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, plan: &mut Plan) {
     let replicas = v.snapshot.desired.replicas;
-    let mut wait = |message| {
-        plan.wait(Some(shard), Stage::Syncing, message);
-    };
+
     match removal {
         Removal::DeleteNeverJoined(m) => {
             plan.steps.extend(delete_if_safe(m, 0, "surplus member that never joined"));
@@ -139,7 +130,11 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
         // The rule for outdated members does this.
         Removal::HandOverFirst => {}
         Removal::WaitForReplacement(replica) => {
-            wait(format!("{} stays until its replacement is in sync", replica.pod.name));
+            plan.wait(
+                Some(shard),
+                Stage::Syncing,
+                format!("{} stays until its replacement is in sync", replica.pod.name),
+            );
         }
         Removal::WouldLoseCopy { replica, others_in_sync: left } => plan.block(
             BlockReason::WouldLoseCopy,
@@ -149,10 +144,14 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
                 replica.pod.name
             ),
         ),
-        Removal::WaitForSpread { replica, pending } => wait(format!(
-            "{} stays until {pending} is in sync; otherwise all copies would be on one worker",
-            replica.pod.name
-        )),
+        Removal::WaitForSpread { replica, pending } => plan.wait(
+            Some(shard),
+            Stage::Syncing,
+            format!(
+                "{} stays until {pending} is in sync; otherwise all copies would be on one worker",
+                replica.pod.name
+            ),
+        ),
         Removal::Delete(replica) => {
             plan.steps.extend(delete_if_safe(replica, replicas, "surplus member, and it is retired"));
         }

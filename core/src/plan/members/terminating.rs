@@ -1,14 +1,14 @@
 //! Terminating members: a stopping member continues to serve until its shard is complete without
 //! it.
 //!
-//! The preStop hook holds a deleted or evicted Pod, which still serves. The member no longer counts
-//! as staying, so that its replacement is created at once. Its role moves to a replica that stays,
-//! and when enough other copies are in sync the member may end. The grace period of the Pod limits
-//! the delay, so that no disruption budget applies here.
+//! The preStop hook holds a deleted or evicted Pod, which still serves. The member no longer counts as
+//! staying, so that its replacement is created immediately. Its role moves to a replica that stays,
+//! and when enough other copies are in sync the member may end. The grace period of the Pod limits the
+//! delay, so that no disruption budget applies here.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{
-    NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Slots, Stage, Waiting,
+    NodeId, NodeReport, NodeStep, Phase, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting,
 };
 use crate::plan::analysis::connections::{is_still_redirecting, is_still_routed_to};
 use crate::plan::analysis::failover_candidates::last_resort_candidates;
@@ -18,75 +18,86 @@ use crate::plan::placement::successor::successor;
 use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
 
-/// Milliseconds before the end of its grace period from which a primary also hands over to a
-/// replica that clients cannot reach. The preStop hook gives up after half of them.
+/// With this many milliseconds of its grace period left, a primary hands over even to a replica that
+/// clients cannot reach. The preStop hook gives up halfway through this time.
 const LAST_RESORT_MS: i64 = 30_000;
 
 pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let held = v.all_members().filter(|m| m.is_stopping() && m.pod.phase == Phase::Running);
-    let answering = held.filter_map(|m| m.node().map(|n| (m, n)));
-    for (m, node) in answering.filter(|(m, n)| !n.is_released(&m.pod.uid)) {
-        if v.snapshot.desired.deleting {
-            plan.steps.extend(release_step(m, None, "the cluster is being deleted"));
-            continue;
-        }
-        let holds_nothing = node.slots().is_empty() && node.keys == 0;
-        match &node.role {
-            _ if is_still_redirecting(v, node) || (has_time(v, m) && is_still_routed_to(v, m, node)) => {
-                plan.waiting.push(keeps_serving(m, Stage::RemovingPods, "until its clients have moved"));
-            }
-            // Before the formation is complete, nothing waits for the member, whichever node it
-            // replicates from: that one may be missing.
-            _ if holds_nothing
-                && (m.link().is_none()
-                    || !v.snapshot.recorded.formation_complete
-                    || !has_slots(v, m.pod.shard)) =>
-            {
-                plan.steps.extend(release_step(m, Some(DeletionPrecondition::Empty), "it has no data"));
-            }
-            _ if is_isolated_duplicate_owner(v, node) => {
-                let note = "it is isolated and has no keys, and other nodes own its slots";
-                plan.steps.extend(release_step(m, Some(DeletionPrecondition::Isolated), note));
-            }
-            _ if holds_obsolete_data(v, m) => {
-                plan.steps.extend(release_step(
-                    m,
-                    Some(DeletionPrecondition::Obsolete),
-                    "its keys belong to other nodes",
-                ));
-            }
-            Role::Primary { .. } => hand_over_stopping_primary(v, m, &mut plan),
-            Role::Replica { of, .. } => release_stopping_replica(v, m, of, &mut plan),
+    for member in v.all_members().filter(|m| m.is_stopping() && m.pod.phase == Phase::Running) {
+        let Some(node) = member.node() else { continue };
+        if !node.is_released(&member.pod.uid) {
+            release_when_safe(v, member, node, &mut plan);
         }
     }
     plan
 }
 
+/// Releases a stopping member, hands its role over, or reports what it is waiting for.
+fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeReport, plan: &mut Plan) {
+    if v.snapshot.desired.deleting {
+        plan.steps.extend(release_step(member, None, "the cluster is being deleted"));
+    } else if is_waiting_for_clients(v, member, node) {
+        plan.waiting.push(keeps_serving(member, Stage::RemovingPods, "until its clients have moved"));
+    } else if is_empty_and_unneeded(v, member, node) {
+        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Empty), "it has no data"));
+    } else if is_isolated_duplicate_owner(v, node) {
+        let why = "it is isolated and has no keys, and other nodes own its slots";
+        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Isolated), why));
+    } else if holds_obsolete_data(v, member) {
+        let why = "its keys belong to other nodes";
+        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Obsolete), why));
+    } else {
+        match &node.role {
+            Role::Primary { .. } => hand_over_stopping_primary(v, member, plan),
+            Role::Replica { of, .. } => release_stopping_replica(v, member, of, plan),
+        }
+    }
+}
+
+fn is_waiting_for_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    is_still_redirecting(v, node) || (has_grace_time_left(v, member) && is_still_routed_to(v, member, node))
+}
+
+/// Whether the member has neither slots nor keys, and is not a replica in a serving shard.
+fn is_empty_and_unneeded(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    if !node.slots().is_empty() || node.keys > 0 {
+        return false;
+    }
+    // Until the cluster is formed, even a replica is released, because its primary may be missing.
+    member.link().is_none() || !v.snapshot.recorded.formation_complete || !has_slots(v, member.pod.shard)
+}
+
 /// Whether the node was given slots and then cut off during the formation, and the slots were given
 /// to another node.
 fn is_isolated_duplicate_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let others = v.responding().map(|(_, n)| n).filter(|n| n.id != node.id);
-    node.is_isolated()
-        && node.keys == 0
-        && node.slots().minus(&others.fold(Slots::none(), |all, n| all.or(n.slots()))).is_empty()
+    if !node.is_isolated() || node.keys > 0 {
+        return false;
+    }
+    let mut owned_by_others = Slots::none();
+    for (_, other) in v.responding().filter(|(_, other)| other.id != node.id) {
+        owned_by_others = owned_by_others.or(other.slots());
+    }
+    node.slots().minus(&owned_by_others).is_empty()
 }
 
-fn has_time(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn has_grace_time_left(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_MS)
 }
 
 /// Lets a stopping primary hand over first, to a replica that stays.
 fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mut Plan) {
     let leads = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
-    let candidate = if has_time(v, m) {
+    let candidate = if has_grace_time_left(v, m) {
         successor(v, m)
     } else {
         last_resort_candidates(v, m.pod.shard).first().copied()
     };
-    match candidate.filter(|_| leads) {
-        Some(to) => plan.steps.extend(hand_over_step(m, to, Reason::Repair, "the primary is terminating")),
-        None => plan.waiting.push(keeps_serving(m, Stage::Syncing, "until a replica can take over")),
+    match candidate {
+        Some(to) if leads => {
+            plan.steps.extend(hand_over_step(m, to, Reason::Repair, "the primary is terminating"))
+        }
+        _ => plan.waiting.push(keeps_serving(m, Stage::Syncing, "until a replica can take over")),
     }
 }
 
@@ -94,8 +105,7 @@ fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mu
 /// an accident this may be another shard than its own. While that shard has no primary, the replica
 /// may be the one that is elected.
 fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, of: &NodeId, plan: &mut Plan) {
-    let leads = |p: &&Member<'_>| v.primary(p.pod.shard).is_some_and(|(_, n)| n.id == *of);
-    let Some(shard) = v.by_id(of).filter(leads).map(|p| p.pod.shard) else {
+    let Some(shard) = shard_led_by(v, of) else {
         plan.waiting.push(keeps_serving(m, Stage::Electing, "until it replicates from its primary"));
         return;
     };
@@ -112,6 +122,13 @@ fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, of: &NodeId, pl
     } else {
         plan.waiting.push(keeps_serving(m, Stage::Syncing, "until another copy is in sync"));
     }
+}
+
+/// Returns the shard whose current primary is this node.
+fn shard_led_by(v: &ClusterView<'_>, id: &NodeId) -> Option<Shard> {
+    let shard = v.by_id(id)?.pod.shard;
+    let (_, primary) = v.primary(shard)?;
+    if primary.id == *id { Some(shard) } else { None }
 }
 
 fn release_step(m: &Member<'_>, only_if: Option<DeletionPrecondition>, note: &str) -> Option<Proposal> {

@@ -19,38 +19,57 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
+    if !v.snapshot.recorded.formation_complete {
+        return plan;
+    }
     // An operator that reaches only a minority of the slot owners may itself be cut off.
-    let has_majority = v.responding_owners().count() >= election_quorum(v);
-    // A node with a new epoch from behind a cut would take the slots on its return, and then be ended.
-    let may_be_outranked = epoch_to_exceed(v).is_some();
-    if v.snapshot.recorded.formation_complete && has_majority && !may_be_outranked {
-        let owners: Vec<_> = missing_primaries(v).into_iter().filter_map(|primary| primary.address).collect();
-        let others = v.all_members().filter(|m| m.pod.ip.is_none_or(|ip| !owners.contains(&ip)));
-        plan.steps.extend(others.filter_map(|m| delete_if_unreachable(v, m)));
+    if v.responding_owners().count() < election_quorum(v) {
+        return plan;
+    }
+    // A node that got a higher epoch during a partition would take the slots when it returns, and
+    // then be terminated.
+    if epoch_to_exceed(v).is_some() {
+        return plan;
+    }
+    let missing_owners: Vec<_> = missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
+    for member in v.all_members() {
+        let owns_slots = member.pod.ip.is_some_and(|ip| missing_owners.contains(&ip));
+        if !owns_slots {
+            plan.steps.extend(delete_if_unreachable(v, member));
+        }
     }
     plan
 }
 
 fn delete_if_unreachable(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal> {
-    let worker = v.snapshot.worker_of(m.pod);
-    let lost = worker.and_then(|w| w.unreachable_since);
-    let (only_if, note) = match m.pod.phase {
-        Phase::Running
-            if worker.is_some_and(Worker::is_given_up) && is_silent(v, m) && has_lasting_copy(v, m) =>
-        {
-            (DeletionPrecondition::Unreachable, "its worker is unreachable, and other nodes have its data")
-        }
-        Phase::Running if m.is_staying() && is_silent(v, m) && is_missing(v, m) && is_whole_without(v, m) => {
-            (DeletionPrecondition::Unresponsive, "no node reaches it, and its shard is complete without it")
-        }
-        Phase::Pending
-            if m.is_staying() && lost.is_some_and(|since| v.snapshot.now.since(since) >= UNREACHABLE_MS) =>
-        {
-            (DeletionPrecondition::NotRunning, "its worker is unreachable")
-        }
-        Phase::Running | Phase::Pending | Phase::Finished { .. } => return None,
+    let (only_if, note) = if is_lost_with_worker(v, m) && has_lasting_copy(v, m) {
+        (DeletionPrecondition::Unreachable, "its worker is unreachable, and other nodes have its data")
+    } else if is_lost_to_cluster(v, m) && is_fully_replicated_without(v, m) {
+        (DeletionPrecondition::Unresponsive, "no node reaches it, and its shard is complete without it")
+    } else if is_pending_on_lost_worker(v, m) {
+        (DeletionPrecondition::NotRunning, "its worker is unreachable")
+    } else {
+        return None;
     };
     Some(Proposal::new(ApiStep::DeletePod { pod: m.pod.reference(), only_if }, Reason::Repair, note))
+}
+
+/// Whether the member has long been unresponsive, and Kubernetes has given up on its worker.
+fn is_lost_with_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.pod.phase == Phase::Running
+        && v.snapshot.worker_of(m.pod).is_some_and(Worker::is_given_up)
+        && is_silent(v, m)
+}
+
+/// Whether the member has long been unresponsive, and most slot owners have lost it, too.
+fn is_lost_to_cluster(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.pod.phase == Phase::Running && m.is_staying() && is_silent(v, m) && is_missing(v, m)
+}
+
+fn is_pending_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    let Some(worker) = v.snapshot.worker_of(m.pod) else { return false };
+    let Some(since) = worker.unreachable_since else { return false };
+    m.pod.phase == Phase::Pending && m.is_staying() && v.snapshot.now.since(since) >= UNREACHABLE_MS
 }
 
 /// Whether its shard has a primary for a new copy to sync from, and a copy that is not about to end.
@@ -59,6 +78,6 @@ fn has_lasting_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     !primary.is_stopping() || !v.synced_replicas(m.pod.shard).is_empty()
 }
 
-fn is_whole_without(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn is_fully_replicated_without(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.synced_replicas(m.pod.shard).len() >= usize::from(v.snapshot.desired.replicas)
 }

@@ -1,5 +1,5 @@
 //! Replaces members that are outdated or on a draining worker: each leaves after its replacement is
-//! in sync. An upgrade, a change of resources and the draining of a worker are the same process.
+//! in sync. Rolling updates and drains use the same process.
 //!
 //! The shard gets one member more than it needs: a new Pod, or one that was prestarted. Once that
 //! is in sync, the rule for surplus members removes a replica that needs replacement. The primary
@@ -31,56 +31,98 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     // Report a memory limit that is refused. The members are otherwise as they should be.
-    plan.blocked.extend(
-        v.snapshot
-            .desired
-            .template
-            .limit_refused
-            .clone()
-            .map(|message| Blocked::new(BlockReason::WouldNotFit, None, message)),
-    );
-    let closed = closed_shards(v);
-    let mut todo: Vec<(Reason, Shard)> = v
-        .shards()
-        .filter(|(shard, _)| shards::has_slots(v, *shard))
-        .filter_map(|(shard, _)| Some((most_urgent_reason(v, shard)?, shard)))
-        .filter(|(why, shard)| closed.contains(shard) || is_worth_replacing(v, *shard, *why))
-        // Draining and better placement do not depend on the change that waits for a purge.
-        .filter(|(why, _)| *why != Reason::Upgrade || !purge::is_purge_pending(v))
-        .collect();
-    // A draining worker cannot wait. An outdated member can, and a better place can wait even
-    // longer. Closed shards may need their new Pods before they can be loaded.
-    todo.sort_by_key(|(why, shard)| {
-        (*why != Reason::Evacuate, *why == Reason::Placement, !closed.contains(shard), *shard)
-    });
-    let on_trial =
-        replacement_backoff::first_failing_shard(v).filter(|shard| todo.contains(&(Reason::Upgrade, *shard)));
-    let has_prestarted = v.all_members().any(Member::is_prestarted);
-    let mut is_start_awaited = false;
-    for (why, shard) in todo {
-        // A change whose new Pods fail is tried in one shard only.
-        let tried_elsewhere = why == Reason::Upgrade && on_trial.is_some_and(|first| first != shard);
-        if !replace_in_shard(v, shard, why, &mut plan) || tried_elsewhere {
+    if let Some(message) = &v.snapshot.desired.template.limit_refused {
+        plan.blocked.push(Blocked::new(BlockReason::WouldNotFit, None, message.clone()));
+    }
+    let queue = replacement_queue(v);
+    // A change whose new Pods fail is tried in one shard only.
+    let trial_shard = replacement_backoff::first_failing_shard(v)
+        .filter(|shard| queue.contains(&(Reason::Upgrade, *shard)));
+    let has_prestarted_pods = v.all_members().any(Member::is_prestarted);
+    let mut turn = JoinTurn::Free;
+    for (reason, shard) in queue {
+        let Some((primary, _)) = v.primary(shard) else { continue };
+        if let Some(successor) = successor_of_primary(v, shard, primary) {
+            hand_over(primary, successor, reason, &mut plan);
             continue;
         }
-        // Prestarted Pods are used up first, because there may be no room for another Pod. Later
-        // shards wait for one that is still starting, so that one shard is upgraded after another.
-        if why != Reason::Upgrade || !has_prestarted {
-            add_replacement(v, shard, why, &mut plan);
-        } else if let Some(next) = prestarted::prestarted_in(v, shard).first() {
-            is_start_awaited = is_start_awaited || !prestarted::can_join(v, next);
-            plan.steps.extend(join_step(next).filter(|_| !is_start_awaited));
+        report_progress(v, shard, reason, &mut plan);
+        if !is_ready_for_replacement(v, shard) {
+            continue;
+        }
+        match reason {
+            Reason::Upgrade if trial_shard.is_some_and(|trial| trial != shard) => {}
+            // Prestarted Pods are used first, because there may be no capacity for another Pod.
+            Reason::Upgrade if has_prestarted_pods => join_prestarted(v, shard, &mut turn, &mut plan),
+            _ => add_replacement(v, shard, reason, &mut plan),
         }
     }
     plan
 }
 
-/// Returns why members of the shard are to be replaced; of several reasons the more urgent one.
+/// Returns the shards that have members to replace, each with its reason, most urgent first.
+fn replacement_queue(v: &ClusterView<'_>) -> Vec<(Reason, Shard)> {
+    let closed = closed_shards(v);
+    let mut queue = Vec::new();
+    for (shard, _) in v.shards() {
+        if !shards::has_slots(v, shard) {
+            continue;
+        }
+        let Some(reason) = most_urgent_reason(v, shard) else { continue };
+        if !closed.contains(&shard) && !is_worth_replacing(v, shard, reason) {
+            continue;
+        }
+        // A spec change waits for a pending purge. Drains and placement moves do not depend on it.
+        if reason == Reason::Upgrade && purge::is_purge_pending(v) {
+            continue;
+        }
+        queue.push((reason, shard));
+    }
+    queue.sort_by_key(|&(reason, shard)| QueuePosition {
+        urgency: Urgency::of(reason),
+        is_open: !closed.contains(&shard),
+        shard,
+    });
+    queue
+}
+
+/// The sort key of the replacement queue. Fields are compared in order, and the lowest goes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct QueuePosition {
+    urgency: Urgency,
+    /// Closed shards go first, because they may need their new Pods before they can be loaded.
+    is_open: bool,
+    shard: Shard,
+}
+
+/// A draining worker cannot wait. An outdated member can, and a better placement can wait even longer.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Drain,
+    Outdated,
+    Placement,
+}
+
+impl Urgency {
+    fn of(reason: Reason) -> Self {
+        match reason {
+            Reason::Evacuate => Self::Drain,
+            Reason::Placement => Self::Placement,
+            _ => Self::Outdated,
+        }
+    }
+}
+
+/// Returns why members of the shard must be replaced: a drain if there is one, otherwise the first
+/// reason found.
 fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
     let mut reasons =
         v.staying(shard).filter(|m| !members::is_leaving(m)).filter_map(|m| v.replacement_reason(m));
     let first = reasons.next()?;
-    Some(if reasons.chain([first]).any(|w| w == Reason::Evacuate) { Reason::Evacuate } else { first })
+    if reasons.any(|reason| reason == Reason::Evacuate) {
+        return Some(Reason::Evacuate);
+    }
+    Some(first)
 }
 
 /// Whether members of the shard are replaced for this reason. A shard that is being removed gets a
@@ -89,30 +131,33 @@ fn is_worth_replacing(v: &ClusterView<'_>, shard: Shard, why: Reason) -> bool {
     v.snapshot.desired.wants(shard) || why == Reason::Evacuate || has_unreadable_keys(v, shard)
 }
 
-/// Hands over if that is due, and returns whether the shard is ready for its next replacement.
-fn replace_in_shard(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) -> bool {
-    let Some((primary, _)) = v.primary(shard) else { return false };
-    if let Some(candidate) = successor_of_primary(v, shard, primary) {
-        let note = replacement_note(why, &format!("{} is the primary of shard {shard}", primary.pod.name));
-        plan.wait(
-            Some(shard),
-            Stage::HandingOver,
-            format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, candidate.pod.name),
-        );
-        plan.steps.extend(hand_over_step(primary, candidate, why, note));
-        return false;
-    }
+fn hand_over(primary: &Member<'_>, successor: &Member<'_>, why: Reason, plan: &mut Plan) {
+    let shard = primary.pod.shard;
+    let message =
+        format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, successor.pod.name);
+    plan.wait(Some(shard), Stage::HandingOver, message);
+    let note = replacement_note(why, &format!("{} is the primary of shard {shard}", primary.pod.name));
+    plan.steps.extend(hand_over_step(primary, successor, why, note));
+}
 
-    let (have, wanted) = (remaining_members(v, shard).count(), copies_without_replacement(v, shard));
+fn report_progress(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) {
+    let have = remaining_members(v, shard).count();
     let unfit = remaining_members(v, shard).filter(|m| v.replacement_reason(m).is_some()).count();
     let what = modules::indexing_wait(v, shard)
         .unwrap_or_else(|| format!("Replacing {unfit} of {have} members of shard {shard}"));
-    let stage = if have > wanted { Stage::Syncing } else { Stage::AddingPods };
+    let has_replacement = have > copies_without_replacement(v, shard);
+    let stage = if has_replacement { Stage::Syncing } else { Stage::AddingPods };
     plan.wait(Some(shard), stage, replacement_note(why, &what));
-    // A shard that lacks a copy gets that first. After a failed replacement the next one is
-    // delayed.
-    let waits = || v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m));
-    have == wanted && v.synced_replicas(shard).len() + 1 >= wanted && !waits()
+}
+
+/// Whether the next replacement may start: the shard has exactly its usual number of members, they
+/// are in sync, and no backoff is running after a failed replacement.
+fn is_ready_for_replacement(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let wanted = copies_without_replacement(v, shard);
+    let synced_copies = v.synced_replicas(shard).len() + 1;
+    remaining_members(v, shard).count() == wanted
+        && synced_copies >= wanted
+        && !v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m))
 }
 
 /// Returns the members that are not being removed. A retired member that needs no replacement after
@@ -137,10 +182,27 @@ fn add_replacement(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Pl
     }
 }
 
-/// Returns the step after which a prestarted Pod joins like any new member.
-fn join_step(m: &Member<'_>) -> Option<Proposal> {
+/// Whether the next shard in the queue may let its prestarted Pod join.
+#[derive(PartialEq, Eq)]
+enum JoinTurn {
+    Free,
+    /// An earlier shard's Pod is still starting. Later shards wait, so that shards are updated in order.
+    HeldByEarlierShard,
+}
+
+/// Lets the shard's next prestarted Pod join like any new member, or holds the turn until it can.
+fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut JoinTurn, plan: &mut Plan) {
+    if *turn == JoinTurn::HeldByEarlierShard {
+        return;
+    }
+    let Some(next) = prestarted::prestarted_in(v, shard).first().copied() else { return };
+    if !prestarted::can_join(v, next) {
+        *turn = JoinTurn::HeldByEarlierShard;
+        return;
+    }
+    let Some(on) = next.target() else { return };
     let note = replacement_note(Reason::Upgrade, "it is the turn of the prestarted replacement");
-    Some(Proposal::new(NodeStep::EnableReplication { on: m.target()? }, Reason::Upgrade, note))
+    plan.steps.push(Proposal::new(NodeStep::EnableReplication { on }, Reason::Upgrade, note));
 }
 
 fn replacement_note(why: Reason, what: &str) -> String {

@@ -37,15 +37,22 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Starts a guard on each node that has the mark of one that no longer runs, whatever its role is by
-/// now. That pause outlasts the fork by far, and only a guard can tell when it may be lifted.
+/// Starts a fork guard on each node, whatever its current role, that was marked by a guard which is
+/// no longer running. The old guard's write pause lasts far longer than the fork, and only a guard
+/// can tell when it is safe to lift.
 fn take_over_abandoned_pauses(v: &ClusterView<'_>, plan: &mut Plan) {
     for (member, _) in v.responding().filter(|(_, node)| is_marked_by_guard(&node.config)) {
-        let guards_it = |step: &Step| matches!(step, Step::Node(NodeStep::GuardFork { on, .. }) if on.uid == member.pod.uid);
-        if forks::running_guard(v, member).is_none() && !plan.steps.iter().any(|p| guards_it(&p.step)) {
+        if forks::running_guard(v, member).is_none() && !starts_guard_on(plan, member) {
             plan.steps.extend(fork_guard::guard_step(v, member, GuardPurpose::Abandoned, Reason::Repair));
         }
     }
+}
+
+fn starts_guard_on(plan: &Plan, member: &Member<'_>) -> bool {
+    plan.steps.iter().any(|proposal| match &proposal.step {
+        Step::Node(NodeStep::GuardFork { on, .. }) => on.uid == member.pod.uid,
+        _ => false,
+    })
 }
 
 /// Whether the fork is that of a migration which has ended. A node notices the end of a child only
@@ -73,9 +80,10 @@ fn repeated_failure(
     let past = &v.snapshot.history;
     let attempts = past.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::REPEATED)?;
     // An older version that cannot read the data has a reason of its own.
-    let is_older = |m: &Member<'_>| m.node().is_some_and(|n| n.version.line() < node.version.line());
+    let has_older_version =
+        v.staying(shard).filter_map(Member::node).any(|other| other.version.line() < node.version.line());
     let lacks_copy = v.staying(shard).count() > v.synced_replicas(shard).len() + 1;
-    if !lacks_copy || v.staying(shard).any(is_older) {
+    if !lacks_copy || has_older_version {
         return None;
     }
     let cause = match past.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {

@@ -34,7 +34,8 @@ pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
 
 /// Marks a replica as stale. One that still waits for a fork is marked again, which disconnects it.
 fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
-    let primary = v.by_id(m.link()?.0)?;
+    let (primary_id, _) = m.link()?;
+    let primary = v.by_id(primary_id)?;
     let why = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
         if node.modules.allow_sync_beside_keys() {
             "it needs a full sync, and has no room for it beside its keys"
@@ -55,12 +56,15 @@ fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Op
 /// Accepts a stale copy that has become a primary, whether the operator or Valkey has promoted it.
 fn accept_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let was_stale = node.is_marked_stale() || v.snapshot.history.copies.behind.contains(&node.id);
-    let step = NodeStep::AcceptStale { on: m.target().filter(|_| was_stale)? };
+    if !was_stale {
+        return None;
+    }
+    let step = NodeStep::AcceptStale { on: m.target()? };
     Some(Proposal::new(step, Reason::Repair, "no better copy was left"))
 }
 
-/// Deletes a stale member when its shard is whole without it, or when the new member needs its
-/// place.
+/// Deletes a stale member when its shard is fully replicated without it, or when the new member
+/// needs its place.
 fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let shard = m.pod.shard;
     let wanted = if shard.0 < wanted_shards(v) { v.snapshot.desired.replicas } else { 0 };
@@ -92,6 +96,7 @@ fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
 /// Whether a new member of the shard finds no worker, and could take the place of this one.
 fn is_in_the_way(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let s = v.snapshot;
-    let waits = |new: &Member<'_>| new.pod.is_unschedulable() && s.now.since(new.pod.created) >= PATIENCE_MS;
-    s.worker_of(m.pod).is_some_and(|worker| worker.schedulable) && v.staying(m.pod.shard).any(waits)
+    s.worker_of(m.pod).is_some_and(|worker| worker.schedulable)
+        && v.staying(m.pod.shard)
+            .any(|new| new.pod.is_unschedulable() && s.now.since(new.pod.created) >= PATIENCE_MS)
 }
