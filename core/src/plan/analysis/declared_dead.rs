@@ -25,12 +25,13 @@ pub enum DeathConfirmation {
 pub fn death_confirmations<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a NodeId, DeathConfirmation)> {
     v.snapshot.requests.declared_dead.iter().map(move |id| {
         let known = v.by_id(id).is_some() || v.listed_ids_without_reply().contains(id);
-        let verdict = match evidence_of_life(v, id) {
-            _ if !known => DeathConfirmation::Unknown,
-            Some(why) => DeathConfirmation::Refused(why),
-            None => DeathConfirmation::Believed,
-        };
-        (id, verdict)
+        if !known {
+            return (id, DeathConfirmation::Unknown);
+        }
+        match evidence_of_life(v, id) {
+            Some(why) => (id, DeathConfirmation::Refused(why)),
+            None => (id, DeathConfirmation::Believed),
+        }
     })
 }
 
@@ -60,8 +61,10 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         None if at.is_some() => return Some(format!("node {node} was not checked yet")),
         None => {}
     }
-    let connected = v.peer_lists().lines_about(id).any(Peer::is_reached);
-    connected.then(|| format!("other nodes are still connected to node {node}"))
+    if v.peer_lists().lines_about(id).any(Peer::is_reached) {
+        return Some(format!("other nodes are still connected to node {node}"));
+    }
+    None
 }
 
 /// The price of giving up a member that may be the last copy.

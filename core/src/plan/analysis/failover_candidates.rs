@@ -1,4 +1,4 @@
-//! Replicas that can take over a shard, and the step that hands it over.
+//! Replicas that can take over a shard in a planned failover.
 //!
 //! `CLUSTER FAILOVER` replies OK even if the failover is going to fail, and a failed one blocks the
 //! writes for its whole timeout (measured on Valkey 8.0.1, 8.1.1 and 9.1.2). It is therefore sent
@@ -30,9 +30,8 @@ use super::{addresses, reach};
 use crate::model::{NodeReport, Peer, Role, Shard};
 use crate::view::{ClusterView, Member};
 
-/// Returns the replicas of the shard that would win an election, the best first: those that need no
-/// replacement before the others, then those at an address that clients know, then those on the
-/// workers with the fewest primaries.
+/// Returns the shard's replicas that would win an election and can serve clients, best first (see
+/// [`CandidateRank`]).
 pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let mut found = last_resort_candidates(v, shard);
     found.retain(|m| reach::can_take_clients(v, m) && !is_indexing(m));
@@ -56,28 +55,40 @@ pub(crate) fn electable_replicas<'v, 'a>(
     replicas: impl IntoIterator<Item = &'v Member<'a>>,
     primary: &NodeReport,
 ) -> Vec<&'v Member<'a>> {
-    let would_win = |m: &&Member<'a>| {
-        let Some(node) = m.node() else { return false };
-        !has_stalled_link(m)
-            && node.open_slots.all() == primary.open_slots.all()
-            && can_win_election(v, node, primary)
-            && has_met_followers(v.members(m.pod.shard), node, primary)
-            && host_names::is_known_by_name(v, node)
-            && admits_clients(v, m)
-    };
-    let mut found: Vec<_> = replicas.into_iter().filter(would_win).collect();
-    found.sort_by_key(|m| {
-        let load = m.pod.worker.as_ref().map_or(0, |w| v.primaries_on(w));
-        (
-            !reach::can_take_clients(v, m),
-            is_indexing(m),
-            v.replacement_reason(m).is_some(),
-            addresses::is_at_spare(v, m),
-            load,
-            m.pod.index,
-        )
+    let mut found: Vec<_> = replicas.into_iter().filter(|m| can_take_over(v, m, primary)).collect();
+    found.sort_by_key(|m| CandidateRank {
+        is_unreachable_for_clients: !reach::can_take_clients(v, m),
+        is_indexing: is_indexing(m),
+        needs_replacement: v.replacement_reason(m).is_some(),
+        is_at_spare_address: addresses::is_at_spare(v, m),
+        primaries_on_worker: m.pod.worker.as_ref().map_or(0, |worker| v.primaries_on(worker)),
+        index: m.pod.index,
     });
     found
+}
+
+/// A candidate's drawbacks, worst first. Fields are compared in order, and the lowest rank wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
+struct CandidateRank {
+    is_unreachable_for_clients: bool,
+    /// Its search indexes are incomplete.
+    is_indexing: bool,
+    needs_replacement: bool,
+    /// It is not at an address that clients already know.
+    is_at_spare_address: bool,
+    primaries_on_worker: usize,
+    index: u16,
+}
+
+fn can_take_over<'a>(v: &ClusterView<'a>, replica: &Member<'a>, primary: &NodeReport) -> bool {
+    let Some(node) = replica.node() else { return false };
+    !has_stalled_link(replica)
+        && node.open_slots.all() == primary.open_slots.all()
+        && can_win_election(v, node, primary)
+        && has_met_followers(v.members(replica.pod.shard), node, primary)
+        && host_names::is_known_by_name(v, node)
+        && admits_clients(v, replica)
 }
 
 /// Whether the replication link is up but receives nothing from the primary.
@@ -126,7 +137,11 @@ fn is_reached_replica_of(line: Option<&Peer>, primary: &NodeReport) -> bool {
 
 /// Whether the candidate and all other replicas of this primary in the shard list each other.
 fn has_met_followers(shard: &[Member<'_>], candidate: &NodeReport, primary: &NodeReport) -> bool {
-    let follows = |n: &&NodeReport| matches!(&n.role, Role::Replica { of, .. } if *of == primary.id);
-    let mut others = shard.iter().filter_map(Member::node).filter(|n| n.id != candidate.id).filter(follows);
-    others.all(|n| ClusterView::know_each_other(candidate, n))
+    for other in shard.iter().filter_map(Member::node) {
+        let follows_primary = matches!(&other.role, Role::Replica { of, .. } if *of == primary.id);
+        if follows_primary && other.id != candidate.id && !ClusterView::know_each_other(candidate, other) {
+            return false;
+        }
+    }
+    true
 }

@@ -2,7 +2,7 @@
 //! primaries are spread over them.
 //!
 //! Replicas take over without a majority only from primaries in one domain. A majority that spans
-//! two domains can therefore never be replaced, and needs no Lease to go on.
+//! two domains can therefore never be replaced, and needs no Lease to keep serving.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +22,9 @@ pub(crate) enum Domain<'a> {
 pub(crate) enum Spread {
     /// A majority of the primaries.
     Wide,
-    /// Exactly half of them, so that neither side of a cut can elect a replica.
+    /// Exactly half of them, so that neither side of a partition can elect a replica.
     Halved,
-    /// A minority, so that only the lost side of a cut can.
+    /// A minority, so that only the lost side of a partition can.
     Concentrated,
 }
 
@@ -81,12 +81,15 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
 
     /// Whether the node is connected to a majority of the primaries that spans two domains or more.
     pub(crate) fn is_with_wide_majority(&self, node: &NodeReport) -> bool {
-        let is_reached = |owner: &NodeReport| {
-            owner.id == node.id || node.peers.get(&owner.id).is_some_and(Peer::is_reached)
-        };
-        let reached: Vec<_> = self.replying_owners().filter(|(_, owner)| is_reached(owner)).collect();
-        let domains: BTreeSet<_> = reached.iter().map(|(member, _)| self.of(member)).collect();
-        reached.len() >= election_quorum(self.view) && domains.len() >= 2
+        let mut reached = 0;
+        let mut domains = BTreeSet::new();
+        for (member, owner) in self.replying_owners() {
+            if owner.id == node.id || node.peers.get(&owner.id).is_some_and(Peer::is_reached) {
+                reached += 1;
+                domains.insert(self.of(member));
+            }
+        }
+        reached >= election_quorum(self.view) && domains.len() >= 2
     }
 
     /// Returns the primaries that are missing and may still run.
@@ -100,7 +103,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         self.is_majority_missing() && self.view.peer_lists().voters() >= 3
     }
 
-    /// Whether the missing primaries are a majority, so that they go on by themselves.
+    /// Whether the missing primaries are a majority, so that they keep serving on their own.
     pub(crate) fn is_majority_missing(&self) -> bool {
         self.missing.len() >= election_quorum(self.view)
     }
@@ -116,8 +119,9 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
             }
         }
         // A replica that they elect in another domain would make their majority a wide one.
-        let is_lost_elsewhere = |m: &Member<'a>| may_hold_copy(self.view, m) && self.of(m) != Some(domain);
-        if self.can_elect_behind_cut() && self.view.all_members().any(is_lost_elsewhere) {
+        if self.can_elect_behind_cut()
+            && self.view.all_members().any(|m| may_hold_copy(self.view, m) && self.of(m) != Some(domain))
+        {
             return None;
         }
         Some(domain)

@@ -1,5 +1,5 @@
-//! Which nodes need a fence, how many replicas it asks for, and whether that of a lost primary
-//! closes.
+//! Which nodes need a fence, how many replicas it requires, and whether a lost primary's fence will
+//! close.
 
 use super::failure_domains::FailureDomains;
 use super::missing_primaries::{
@@ -14,38 +14,43 @@ use crate::view::{ClusterView, Member};
 pub(crate) struct Rivals {
     /// The number of those that reply and are in sync.
     pub linked: u64,
-    /// The number of those that do not reply, and may be promoted behind a cut.
+    /// The number of those that do not reply, and may be promoted across a partition.
     pub silent: u64,
     /// The number of linked ones in the failure domain of the member.
-    beside: u64,
-    /// For a replica, the number of members in its failure domain that are not in sync yet. They
-    /// would sync with it after its election behind a cut.
+    linked_in_domain: u64,
+    /// For a replica, the number of members in its failure domain that are not in sync yet. They would
+    /// sync with it after its election across a partition.
     pub joining: u64,
-    /// Whether one is on another worker, so that a cut can come between them.
+    /// Whether one is on another worker, so that a partition can come between them.
     is_apart: bool,
 }
 
 impl Rivals {
     /// Finds the rivals of a member whose shard has a primary that replies.
     pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
-        let mut rivals = Self { linked: 0, silent: 0, beside: 0, joining: 0, is_apart: false };
+        let mut rivals = Self { linked: 0, silent: 0, linked_in_domain: 0, joining: 0, is_apart: false };
         let Some((leader, primary)) = v.primary(member.pod.shard) else { return rivals };
         let is_replica = leader.pod.uid != member.pod.uid;
         for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
+            let shares_domain = domains.of(other) == domains.of(member);
             if is_linked(other, primary) {
                 rivals.linked += 1;
-                rivals.beside += u64::from(domains.of(other) == domains.of(member));
+                if shares_domain {
+                    rivals.linked_in_domain += 1;
+                }
             } else if may_hold_copy(v, other) {
                 rivals.silent += 1;
             } else {
-                let is_beside = other.node().is_some() && domains.of(other) == domains.of(member);
-                rivals.joining += u64::from(is_replica && is_beside);
+                if is_replica && shares_domain && other.node().is_some() {
+                    rivals.joining += 1;
+                }
                 continue;
             }
             rivals.is_apart |= other.pod.worker != member.pod.worker;
         }
         if rivals.silent == 0 && v.silent_copies(&primary.id).any(|id| may_be_promoted(v, id, primary)) {
-            (rivals.silent, rivals.is_apart) = (1, true);
+            rivals.silent = 1;
+            rivals.is_apart = true;
         }
         rivals
     }
@@ -53,12 +58,15 @@ impl Rivals {
     /// Returns how many replicas the fence asks for: one more than would be lost together with the
     /// member, but no more than it has. `None` if it needs no fence.
     pub(crate) fn needed_replicas(&self) -> Option<u64> {
-        self.is_apart.then(|| (self.beside + 1).min(self.linked + self.silent))
+        if !self.is_apart {
+            return None;
+        }
+        Some((self.linked_in_domain + 1).min(self.linked + self.silent))
     }
 }
 
-/// Whether a silent replica may be promoted although its Pod does not show that: it was in sync and
-/// is leaving, or this process is cut off from the API server and does not know the newest Pods.
+/// Whether an unresponsive replica may be promoted although its Pod does not show that: it was in sync
+/// and is leaving, or this process is cut off from the API server and does not know the newest Pods.
 fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
     let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
     (was_in_sync || !may_hold_fences(v.snapshot))
@@ -96,28 +104,33 @@ pub(crate) fn will_be_fenced<'a>(
     primary: &MissingPrimary<'_, 'a>,
     successor: &NodeId,
 ) -> bool {
-    let history = &v.snapshot.history;
     let Some(member) = primary.pod else { return false };
-    let was_linked = |replica: &NodeId| {
-        history.synced_with(replica, primary.id).is_some()
-            && !history.copies.unlinked_since.contains_key(replica)
-    };
-    if !was_armed(v, member) || !was_linked(successor) {
+    if !was_armed(v, member) || !was_linked(v, successor, primary.id) {
         return false;
     }
     // The fence has allowed for the replicas in the domain of the primary, and for no others.
     let mut allowed_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
         let silent = evidence_about(v, replica, Slots::none());
-        if !was_linked(replica) || domains.of_missing(&silent) != domains.of(member) {
+        if !was_linked(v, replica, primary.id) || domains.of_missing(&silent) != domains.of(member) {
             return false;
         }
         allowed_for.push(silent.address);
     }
-    // A member that has joined the cluster may have begun to sync, before anyone here heard of that.
-    let may_follow = |m: &&Member<'_>| may_hold_copy(v, m) || (may_run_unseen(v, m) && is_listed(v, m));
-    let others = v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid);
-    others.filter(may_follow).all(|other| allowed_for.contains(&other.pod.ip))
+    for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
+        // A member that has joined the cluster may have started to sync without this side knowing.
+        let may_follow = may_hold_copy(v, other) || (may_run_unseen(v, other) && is_listed(v, other));
+        if may_follow && !allowed_for.contains(&other.pod.ip) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Whether the replica was seen in sync with this primary, and is not recorded as unlinked.
+fn was_linked(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
+    let history = &v.snapshot.history;
+    history.synced_with(replica, primary).is_some() && !history.copies.unlinked_since.contains_key(replica)
 }
 
 /// Whether every node of a lost majority that could serve beside a primary on this side has a fence.
@@ -134,14 +147,16 @@ pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &Failure
     if !domains.can_elect_behind_cut() {
         return true;
     }
-    let has_primary_here = |m: &&Member<'_>| v.primary(m.pod.shard).is_some();
-    v.all_members().filter(has_primary_here).filter(|m| may_hold_copy(v, m)).all(|m| was_armed(v, m))
+    let mut cut_off_copies =
+        v.all_members().filter(|m| v.primary(m.pod.shard).is_some() && may_hold_copy(v, m));
+    cut_off_copies.all(|m| was_armed(v, m))
 }
 
 /// Whether Valkey or the operator could promote this replica of a lost primary.
 fn may_succeed(v: &ClusterView<'_>, replica: &Member<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
-    let was_in_sync = |node: &NodeReport| v.snapshot.history.synced_with(&node.id, primary.id).is_some();
-    (replica.is_in_service() || replica.node().is_some_and(was_in_sync)) && !replica.is_stale()
+    let was_in_sync =
+        replica.node().is_some_and(|node| v.snapshot.history.synced_with(&node.id, primary.id).is_some());
+    (replica.is_in_service() || was_in_sync) && !replica.is_stale()
 }
 
 /// Whether the fence of a lost member was being renewed when it last replied.

@@ -26,13 +26,17 @@ pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// Whether a primary without a Pod is given up, because this worker of it has been unreachable for
 /// long enough.
 pub(crate) fn is_given_up_with(s: &Snapshot, worker: &Worker) -> bool {
-    let lost_ms = worker.unreachable_since.map(|since| s.now.since(since));
-    lost_ms.zip(patience_ms(s)).is_some_and(|(lost_ms, patience_ms)| lost_ms >= patience_ms)
+    let Some(patience_ms) = patience_ms(s) else { return false };
+    worker.unreachable_since.is_some_and(|since| s.now.since(since) >= patience_ms)
 }
 
-/// Returns the time of the spec. A primary that is busy always gets the node timeout.
+/// Returns the configured timeout, but at least the node timeout, since the primary may only be busy.
+/// Returns `None` if it is not set, or if this process is not the leader.
 fn patience_ms(s: &Snapshot) -> Option<i64> {
-    let asked = s.desired.failover.give_up_after_ms.filter(|_| s.leadership == LeadershipState::Leader)?;
+    if s.leadership != LeadershipState::Leader {
+        return None;
+    }
+    let asked = s.desired.failover.give_up_after_ms?;
     Some(asked.max(i64::from(s.desired.node_timeout_ms())))
 }
 

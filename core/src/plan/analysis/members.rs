@@ -1,14 +1,11 @@
 //! State of the members: which stay, which leave, and which hold obsolete data.
 
 use crate::model::history::UNREACHABLE_MS;
-use crate::model::{
-    Moment, NodeId, NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName,
-};
+use crate::model::{NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName};
 use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
-use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
 /// The most data of a shard whose members on a lost worker are replaced early, in bytes. Its full
@@ -45,11 +42,13 @@ pub(crate) fn is_retired(m: &Member<'_>) -> bool {
 /// Returns the workers with a missing member. New members are not placed there, whatever Kubernetes
 /// still reports about these workers.
 pub(crate) fn workers_with_missing_members<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = &'a WorkerName> {
-    // The Pod of a member that was given up stays until its worker returns.
-    let is_left_behind =
-        |m: &Member<'_>| m.pod.terminating && v.snapshot.is_unacknowledged(m.pod) && !v.is_alive(m);
-    let lost = v.all_members().filter(move |m| (m.is_staying() && is_missing(v, m)) || is_left_behind(m));
+    let lost = v.all_members().filter(move |m| (m.is_staying() && is_missing(v, m)) || is_left_behind(v, m));
     lost.filter_map(|m| m.pod.worker.as_ref())
+}
+
+/// Whether the Pod was deleted on a lost worker. It stays terminating until the worker returns.
+fn is_left_behind(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.pod.terminating && v.snapshot.is_unacknowledged(m.pod) && !v.is_alive(m)
 }
 
 /// Whether the member needs a replacement because it is unreachable, both for this operator and for
@@ -64,20 +63,31 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
     let patience = if is_host_lost && is_small { SMALL_SHARD_PATIENCE_MS } else { UNREACHABLE_MS };
-    let counts_on = |p: &Peer| p.ip == m.pod.ip && if is_host_lost { p.is_reached() } else { !p.failed };
-    let without_it = v.peer_lists().iter().filter(|list| !list.lines().any(|(_, p)| counts_on(p)));
-    v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= patience
-        && without_it.map(PeerList::witnesses).sum::<usize>() >= election_quorum(v)
+    if v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < patience {
+        return false;
+    }
+    let mut witnesses = 0;
+    for list in v.peer_lists().iter() {
+        let mut entries = list.lines().map(|(_, peer)| peer).filter(|peer| peer.ip == m.pod.ip);
+        // If its host is lost, the peers need not have marked it as failed yet.
+        let has_lost_it =
+            if is_host_lost { !entries.any(Peer::is_reached) } else { entries.all(|peer| peer.failed) };
+        if has_lost_it {
+            witnesses += list.witnesses();
+        }
+    }
+    witnesses >= election_quorum(v)
 }
 
-/// Whether a quota or the scheduler has refused a new member a short while ago. A backup then gives
-/// up its Pod. If that does not help in time, the room was not in its way, and backups go on.
+/// Whether a quota or the scheduler recently rejected a new member. A backup then gives up its Pod.
+/// If that does not help in time, the backup was not the cause, and backups resume.
 pub(crate) fn has_just_found_no_room(v: &ClusterView<'_>) -> bool {
-    let is_recent = |since: Moment| v.snapshot.now.since(since) < ROOM_PATIENCE_MS;
-    let is_needed = |m: &&Member<'_>| !m.is_prestarted() && m.pod.placement.replaces.is_none();
-    let mut needed = v.all_members().filter(is_needed);
-    v.snapshot.history.quota_refusals.is_some_and(|refusals| is_recent(refusals.first))
-        || needed.any(|m| m.pod.is_unschedulable() && is_recent(m.pod.created))
+    let s = v.snapshot;
+    if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < ROOM_PATIENCE_MS) {
+        return true;
+    }
+    let mut needed = v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
+    needed.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < ROOM_PATIENCE_MS)
 }
 
 /// Whether the node has not replied to this operator for long.
@@ -95,38 +105,54 @@ pub(crate) fn has_migrating_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether this is a disconnected replica whose primary has no Pod and is listed without slots.
 pub(crate) fn replicates_no_slot_owner(v: &ClusterView<'_>, role: &Role) -> bool {
-    let missing = |of: &NodeId| v.by_id(of).is_none() && v.listed_slots(of).is_empty();
-    matches!(role, Role::Replica { of, link } if !link.up && !link.syncing && missing(of))
+    let Role::Replica { of: primary, link } = role else { return false };
+    !link.up && !link.syncing && v.by_id(primary).is_none() && v.listed_slots(primary).is_empty()
 }
 
 /// Whether the data of the member is of no use any more.
 pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some(node) = m.node() else { return false };
-    let shard = m.pod.shard;
-    let is_shard_removed = || !v.snapshot.desired.wants(shard) && !has_slots(v, shard);
-    let alone = match &node.role {
-        // Otherwise the member may hold all that is left of the shard, or be about to get its first
-        // slots.
-        Role::Primary { slots } => {
-            let has_other_owner = v.primary(shard).is_some_and(|(_, n)| n.id != node.id);
-            // The keys of a partly migrated slot are on its target before that owns it.
-            let is_left_over = || is_shard_removed() && !v.responding().any(|(_, n)| n.is_moving_slots());
-            slots.is_empty() && (has_other_owner || is_left_over())
-        }
+    if !v.snapshot.recorded.formation_complete || node.keys == 0 || node.loading || node.is_isolated() {
+        return false;
+    }
+    let is_left_over = match &node.role {
+        Role::Primary { .. } => is_left_over_primary(v, m.pod.shard, node),
         // In a shard that has an owner, the replica is attached to that owner instead.
-        role @ Role::Replica { .. } => is_shard_removed() && replicates_no_slot_owner(v, role),
+        Role::Replica { .. } => {
+            is_shard_removed(v, m.pod.shard)
+                && replicates_no_slot_owner(v, &node.role)
+                && !has_migrating_slots(v, m)
+        }
     };
-    // Slots that are being imported go to the current owner of the shard by now.
-    let busy = if m.link().is_none() { node.is_exporting_slots() } else { has_migrating_slots(v, m) };
-    let idle = node.keys > 0 && !node.loading && !node.is_isolated() && !busy;
-    v.snapshot.recorded.formation_complete && alone && idle && v.owned_slots().is_all()
+    is_left_over && v.owned_slots().is_all()
+}
+
+/// Whether a primary has no slots, and its shard has another owner or was removed. Otherwise it may
+/// hold all that is left of the shard, or be about to get its first slots.
+fn is_left_over_primary(v: &ClusterView<'_>, shard: Shard, node: &NodeReport) -> bool {
+    // Imports do not count here: those slots now go to the shard's current owner.
+    if !node.slots().is_empty() || node.is_exporting_slots() {
+        return false;
+    }
+    if v.primary(shard).is_some_and(|(_, owner)| owner.id != node.id) {
+        return true;
+    }
+    // The keys of a partly migrated slot reach the target before it owns the slot.
+    is_shard_removed(v, shard) && !v.responding().any(|(_, other)| other.is_moving_slots())
+}
+
+fn is_shard_removed(v: &ClusterView<'_>, shard: Shard) -> bool {
+    !v.snapshot.desired.wants(shard) && !has_slots(v, shard)
 }
 
 /// Returns why the member must be recreated before its shard gets slots. It holds no data, so it
 /// needs no replacement first.
 pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
     let (s, shard) = (v.snapshot, m.pod.shard);
-    let node = m.node().filter(|node| node.keys == 0 && s.desired.wants(shard))?;
+    let node = m.node()?;
+    if node.keys > 0 || !s.desired.wants(shard) {
+        return None;
+    }
     let is_outdated = s.recorded.formation_complete && s.is_outdated(m.pod);
     let reason = if is_outdated && slot_ownership::is_too_old(v, node) {
         "it has an outdated spec and cannot read the keys that its shard will get"
@@ -139,7 +165,10 @@ pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<
         return None;
     };
     let is_moving = v.staying(shard).filter_map(Member::node).any(NodeReport::is_moving_slots);
-    (!has_slots(v, shard) && !is_moving).then_some(reason)
+    if has_slots(v, shard) || is_moving {
+        return None;
+    }
+    Some(reason)
 }
 
 /// Returns whether the member serves as it should, or else what is wrong.

@@ -14,7 +14,6 @@ use crate::model::{
     NodeId, NodeReport, Observed, Peer, Phase, PodUid, ProbeFailure, Role, Shard, Slots, WorkerName,
 };
 use crate::plan::analysis::declared_dead::silent_member_at;
-use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
 /// How a node fails to reply to the operator.
@@ -70,12 +69,22 @@ pub(crate) fn pods_needed_as_evidence<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a P
     {
         return BTreeSet::new();
     }
-    let addresses = v.listed_ids_without_reply().iter().filter_map(|id| v.peer_lists().address(id));
-    // The nodes that list a dead member may themselves not reply for a moment.
-    let has_silent =
-        |shard| v.members(shard).iter().any(|m| m.pod.phase == Phase::Running && m.node().is_none());
-    let unlisted = v.all_members().filter(|m| v.primary(m.pod.shard).is_none() && has_silent(m.pod.shard));
-    addresses.filter_map(|ip| silent_member_at(v, ip)).chain(unlisted).map(|m| &m.pod.uid).collect()
+    let mut needed = BTreeSet::new();
+    for id in v.listed_ids_without_reply() {
+        if let Some(ip) = v.peer_lists().address(id)
+            && let Some(member) = silent_member_at(v, ip)
+        {
+            needed.insert(&member.pod.uid);
+        }
+    }
+    // The nodes that list a dead member may themselves be briefly unresponsive.
+    for (shard, members) in v.shards() {
+        let has_unresponsive = members.iter().any(|m| m.pod.phase == Phase::Running && m.node().is_none());
+        if has_unresponsive && v.primary(shard).is_none() {
+            needed.extend(members.iter().map(|m| &m.pod.uid));
+        }
+    }
+    needed
 }
 
 fn reachability_of(
@@ -105,8 +114,9 @@ fn reachability_of(
     }
 }
 
-/// Whether a silent member may be a node that others list only by its stable address. That happens if
-/// its Service was deleted before this process started, and that address then refuses connections.
+/// Whether an unresponsive member may be a node that others list only by its stable address. That
+/// happens if its Service was deleted before this process started, and that address then refuses
+/// connections.
 fn has_unidentified_member(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|member| may_hold_copy(v, member) && !is_listed(v, member))
 }
@@ -119,15 +129,20 @@ pub(crate) fn is_listed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 impl<'a> MissingPrimary<'_, 'a> {
     /// Whether a node that replies, other than `except`, is not connected to it or does not list
     /// it.
-    pub(crate) fn is_unreachable_for_all(&self, v: &ClusterView<'_>, except: Option<&NodeId>) -> bool {
-        let mut lists =
-            v.peer_lists().iter().filter(|list| list.line(self.id).is_none_or(Peer::is_unreachable));
-        let other = |n: &NodeReport| Some(&n.id) != except && !n.is_isolated();
-        lists.any(|list| list.holders.iter().any(|(_, n)| other(n)))
+    pub(crate) fn is_lost_by_a_peer(&self, v: &ClusterView<'_>, except: Option<&NodeId>) -> bool {
+        for list in v.peer_lists().iter() {
+            let has_lost_it = list.line(self.id).is_none_or(Peer::is_unreachable);
+            if has_lost_it
+                && list.holders.iter().any(|(_, node)| Some(&node.id) != except && !node.is_isolated())
+            {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether one of its replicas is still connected to it.
-    pub(crate) fn is_reached_by_others(&self) -> bool {
+    pub(crate) fn has_connected_replica(&self) -> bool {
         self.replicas.iter().any(|m| m.link().is_some_and(|(_, link)| link.up))
     }
 
@@ -153,9 +168,9 @@ impl<'a> MissingPrimary<'_, 'a> {
             return Some(proof);
         }
         let lost = self.reachability == Reachability::Refused
-            && !self.is_reached_by_others()
-            && self.is_unreachable_for_all(v, None);
-        lost.then_some(DeathEvidence::Refused)
+            && !self.has_connected_replica()
+            && self.is_lost_by_a_peer(v, None);
+        if lost { Some(DeathEvidence::Refused) } else { None }
     }
 
     /// Returns the proof that comes from Kubernetes or from a user, not from a node.
@@ -164,16 +179,21 @@ impl<'a> MissingPrimary<'_, 'a> {
             Some(m) => proof_for_member(v, m),
             None => self.worker(v).and_then(|worker| self.proof_without_pod(v, worker)),
         };
+        if proof.is_none() && declared_dead::is_confirmed_dead(v, self.id) {
+            return Some(DeathEvidence::DeclaredByUser);
+        }
         proof
-            .or_else(|| declared_dead::is_confirmed_dead(v, self.id).then_some(DeathEvidence::DeclaredByUser))
     }
 
     fn proof_without_pod(&self, v: &ClusterView<'_>, worker: &WorkerName) -> Option<DeathEvidence> {
+        if let Some(proof) = proof_for_worker(v, worker) {
+            return Some(proof);
+        }
         let known = v.snapshot.kubernetes.workers.get(worker);
         let is_given_up = self.reachability == Reachability::TimedOut
             && self.replicas.iter().all(|m| has_no_data(m) || m.is_stale())
             && known.is_some_and(|worker| given_up::is_given_up_with(v.snapshot, worker));
-        proof_for_worker(v, worker).or(is_given_up.then_some(DeathEvidence::GivenUp))
+        if is_given_up { Some(DeathEvidence::GivenUp) } else { None }
     }
 
     /// Returns the worker of its process, if it is known. The Pod may be deleted, but a process
@@ -196,8 +216,11 @@ pub(crate) fn proof_for_member(v: &ClusterView<'_>, m: &Member<'_>) -> Option<De
     if matches!(m.pod.phase, Phase::Finished { .. }) {
         return Some(DeathEvidence::ContainerExited);
     }
-    let proof = proof_for_worker(v, m.pod.worker.as_ref()?);
-    proof.or_else(|| given_up::is_given_up(v, m).then_some(DeathEvidence::GivenUp))
+    let worker = m.pod.worker.as_ref()?;
+    if let Some(proof) = proof_for_worker(v, worker) {
+        return Some(proof);
+    }
+    if given_up::is_given_up(v, m) { Some(DeathEvidence::GivenUp) } else { None }
 }
 
 /// Returns what Kubernetes proves about every process on this worker.
@@ -237,19 +260,24 @@ fn count_votes_if(
     primary: &NodeId,
     grants: impl Fn(&Peer) -> bool,
 ) -> usize {
-    let knows = |p: &Peer| !p.handshake && p.replica_of.as_ref() == Some(primary);
-    let lists = v.peer_lists().iter().filter(|list| list.line(replica).is_some_and(knows));
+    let mut votes = 0;
     // Neither of the two votes itself: the replica owns no slots, and the primary does not reply.
-    lists.filter(|list| list.line(primary).is_some_and(&grants)).map(PeerList::voters).sum()
+    for list in v.peer_lists().iter() {
+        let Some(listed) = list.line(replica) else { continue };
+        let knows_replica = !listed.handshake && listed.replica_of.as_ref() == Some(primary);
+        if knows_replica && list.line(primary).is_some_and(&grants) {
+            votes += list.voters();
+        }
+    }
+    votes
 }
 
 /// Whether the replica holds no data of its primary: it never completed a sync, or the shard was
 /// empty.
 pub(crate) fn has_no_data(m: &Member<'_>) -> bool {
-    m.node().is_some_and(|n| {
-        let done = matches!(n.role, Role::Replica { link, .. } if !link.up && !link.syncing);
-        done && !n.loading && n.keys == 0
-    })
+    let Some(node) = m.node() else { return false };
+    let is_disconnected = matches!(node.role, Role::Replica { link, .. } if !link.up && !link.syncing);
+    is_disconnected && !node.loading && node.keys == 0
 }
 
 /// Returns the ids that are listed as replicas of this primary, do not reply, and are not proven
@@ -269,8 +297,8 @@ pub(crate) fn silent_member_with_copy<'v, 'a>(
     v.members(primary.shard()?).iter().find(|m| m.pod.ip != primary.address && may_hold_copy(v, m))
 }
 
-/// Whether the member has served its shard, and neither replies nor is proven dead. It may hold a
-/// copy whatever the lists say: nodes that have joined after it fell silent never learn its role or
+/// Whether the member has served its shard, and neither replies nor is proven dead. It may hold a copy
+/// whatever the lists say: nodes that have joined after it stopped responding never learn its role or
 /// its slots.
 pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     (m.is_in_service() || m.pod.is_labelled_primary()) && may_run_unseen(v, m)

@@ -16,11 +16,11 @@ use crate::plan::analysis::members;
 use crate::plan::analysis::modules::missing_module_problem;
 use crate::view::{ClusterView, Member};
 
-/// The run time in milliseconds below which a node that was in service has failed.
+/// A node that was in service counts as failed if it exits within this many milliseconds of its start.
 const QUICK_MS: i64 = 10_000;
 
-/// The same for a node that was never in service or was killed, in milliseconds. Its data or its
-/// load ends it, and the next Pod gets both.
+/// The same for a node that was never in service or was killed, in milliseconds. The cause is its
+/// data or its load, and the next Pod inherits both.
 const EARLY_MS: i64 = 600_000;
 
 /// The delay after the second failure in a row, in milliseconds. It doubles with each further one.
@@ -28,10 +28,10 @@ const EARLY_MS: i64 = 600_000;
 const PAUSE_MS: i64 = 1_000;
 
 /// The same delay if no copy is missing, or if each attempt costs the primary a full sync, in
-/// milliseconds. It is the first back-off of the kubelet.
+/// milliseconds. It is the first backoff of the kubelet.
 const LONG_PAUSE_MS: i64 = 10_000;
 
-/// The longest delay, in milliseconds: that of the back-off of the kubelet for containers.
+/// The longest delay, in milliseconds: that of the backoff of the kubelet for containers.
 const LONGEST_MS: i64 = 300_000;
 
 /// Returns how a Pod failed, as a part of a message.
@@ -59,13 +59,14 @@ pub(crate) fn failures_before_next_pod(v: &ClusterView<'_>, shard: Shard) -> u16
 
 /// Returns how many milliseconds after the end of this Pod the next one is created.
 pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
-    let complete = || members::expected_members(v, m.pod.shard).count() >= v.snapshot.desired.copies();
-    let copied = m.pod.killed && !m.is_in_service() && v.primary(m.pod.shard).is_some();
-    let first = if copied || complete() { LONG_PAUSE_MS } else { PAUSE_MS };
-    match failures_in_a_row(v, m) {
-        0 | 1 => 0,
-        n => doubled_delay(first, u32::from(n - 2), LONGEST_MS),
+    let failures = failures_in_a_row(v, m);
+    if failures < 2 {
+        return 0;
     }
+    let costs_full_sync = m.pod.killed && !m.is_in_service() && v.primary(m.pod.shard).is_some();
+    let has_all_members = members::expected_members(v, m.pod.shard).count() >= v.snapshot.desired.copies();
+    let first = if costs_full_sync || has_all_members { LONG_PAUSE_MS } else { PAUSE_MS };
+    doubled_delay(first, u32::from(failures - 2), LONGEST_MS)
 }
 
 /// Whether the next Pod still has to wait after the end of this one.
@@ -76,9 +77,9 @@ pub(crate) fn delays_next_pod(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Returns the member that was created after this ended Pod.
 pub(crate) fn replacement_of<'v, 'a>(v: &'v ClusterView<'a>, m: &Member<'_>) -> Option<&'v Member<'a>> {
-    let follows =
-        |next: &&Member<'_>| v.replacement_reason(next).is_none() && next.pod.created >= m.pod.created;
-    v.staying(m.pod.shard).filter(follows).max_by_key(|next| next.pod.created)
+    v.staying(m.pod.shard)
+        .filter(|next| v.replacement_reason(next).is_none() && next.pod.created >= m.pod.created)
+        .max_by_key(|next| next.pod.created)
 }
 
 /// Whether no other Pod of its shard has failed after it.
@@ -92,11 +93,13 @@ pub(crate) fn is_last_failure(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// until the replacement is in service.
 pub(crate) fn is_kept_for_diagnosis(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let failures = failures_in_a_row(v, m);
-    let is_awaited = || match replacement_of(v, m) {
+    if failures == 0 || !is_last_failure(v, m) {
+        return false;
+    }
+    match replacement_of(v, m) {
         Some(next) => (failures > 1 || missing_module_problem(v, m).is_some()) && !next.is_in_service(),
         None => v.staying(m.pod.shard).any(|member| v.replacement_reason(member).is_some()),
-    };
-    failures > 0 && is_last_failure(v, m) && is_awaited()
+    }
 }
 
 /// Returns the first shard with a failed Pod. A change of the spec is tried only there until a new

@@ -1,6 +1,6 @@
-//! Takeover without a majority: when too few primaries are left to elect a replica, Kubernetes is
-//! the witness. Only one side of a cut can renew the Lease, and the primaries on the other side
-//! stop accepting writes.
+//! Takeover without a majority: when too few primaries are left to elect a replica, Kubernetes is the
+//! witness. Only one side of a partition can renew the Lease, and the primaries on the other side stop
+//! accepting writes.
 
 use super::failure_domains::FailureDomains;
 use super::fences::{is_lost_majority_fenced, will_be_fenced};
@@ -9,10 +9,10 @@ use crate::model::fence::FENCED_AFTER_MS;
 use crate::model::step::StopEvidence;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{MigrationState, NodeId, NodeReport, Worker};
-use crate::view::{ClusterView, Member};
+use crate::view::ClusterView;
 
-/// Milliseconds that a primary gets while one of its replicas is lost with it. That one may confirm
-/// writes, which a short cut must not lose.
+/// Milliseconds to wait when a replica is lost together with its primary. That replica may acknowledge
+/// writes, which a brief partition must not lose.
 const WITH_REPLICA_MS: i64 = 3_000;
 
 /// Milliseconds after the node timeout by which a primary has found itself in a minority.
@@ -24,9 +24,9 @@ const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
 /// Whether a replica may take over from a primary that is not proven dead.
 pub(crate) enum Takeover {
     Now(StopEvidence),
-    /// Later, without a person; the text says what it waits for.
+    /// Later, automatically; the text says what it waits for.
     Later(&'static str),
-    /// Only a person can know that the primary has stopped.
+    /// Only a user can know that the primary has stopped.
     Never,
 }
 
@@ -79,8 +79,8 @@ fn how_it_stops<'a>(
     if is_fenced && !is_safe {
         return Some((StopEvidence::Fence, 0));
     }
-    // This comes first in the safe mode, because a standby may have opened the fence of a primary
-    // that was part of a majority a moment before the cut.
+    // This comes first in the safe mode, because a standby may have opened the fence of a primary that
+    // was part of a majority a moment before the partition.
     if !domains.is_majority_missing() {
         return Some((StopEvidence::Minority, i64::from(s.desired.node_timeout_ms()) + MINORITY_MARGIN_MS));
     }
@@ -88,10 +88,13 @@ fn how_it_stops<'a>(
         return Some((StopEvidence::Fence, FENCED_AFTER_MS));
     }
     let worker = primary.worker(v).and_then(|name| s.kubernetes.workers.get(name));
-    (!is_safe && worker.is_some_and(Worker::is_given_up)).then_some((StopEvidence::WorkerNotReady, 0))
+    if !is_safe && worker.is_some_and(Worker::is_given_up) {
+        return Some((StopEvidence::WorkerNotReady, 0));
+    }
+    None
 }
 
-/// Returns for how many milliseconds a cut must not cause a takeover, because that could lose what
+/// Returns how many milliseconds a partition must last before a takeover that could lose data which
 /// two nodes had.
 fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
     if may_have_migrated_keys_alone(v, primary) {
@@ -102,11 +105,14 @@ fn patience_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
 
 /// Whether the primary may have received keys that its replicas lack, and their source has deleted.
 pub(crate) fn may_have_migrated_keys_alone(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
-    let has_open_slots = |m: &&Member<'_>| m.node().is_some_and(NodeReport::is_moving_slots);
-    let migrates_with_it = |n: &NodeReport| {
-        let mut jobs = n.slot_migrations.iter().filter(|job| job.other.as_ref() == Some(primary.id));
-        n.open_slots.outgoing.contains_key(primary.id)
-            || jobs.any(|job| job.state == MigrationState::Running || job.age_ms < REPLICATED_MS)
-    };
-    primary.replicas.iter().any(has_open_slots) || v.responding_owners().any(migrates_with_it)
+    primary.replicas.iter().filter_map(|m| m.node()).any(NodeReport::is_moving_slots)
+        || v.responding_owners().any(|owner| has_recent_migration_with(owner, primary.id))
+}
+
+fn has_recent_migration_with(node: &NodeReport, other: &NodeId) -> bool {
+    if node.open_slots.outgoing.contains_key(other) {
+        return true;
+    }
+    let mut jobs = node.slot_migrations.iter().filter(|job| job.other.as_ref() == Some(other));
+    jobs.any(|job| job.state == MigrationState::Running || job.age_ms < REPLICATED_MS)
 }

@@ -22,21 +22,24 @@ pub(crate) fn explain_unconfirmed_failures(
     primary: &MissingPrimary<'_, '_>,
     why: &str,
 ) -> Option<String> {
-    let owner = primary.proof_of_death(v).is_none().then_some(primary.id);
-    let copies = possibly_alive_replicas(v, primary)
-        .filter(|_| primary.replicas.is_empty() || has_only_stale_copies(primary));
-    let open: Vec<MissingPrimary<'_, '_>> =
-        owner.into_iter().chain(copies).map(|id| evidence_about(v, id, Slots::none())).collect();
-    if open.is_empty() || open.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m)) {
+    let mut ids = Vec::new();
+    if primary.proof_of_death(v).is_none() {
+        ids.push(primary.id);
+    }
+    if primary.replicas.is_empty() || has_only_stale_copies(primary) {
+        ids.extend(possibly_alive_replicas(v, primary));
+    }
+    let unproven: Vec<_> = ids.into_iter().map(|id| evidence_about(v, id, Slots::none())).collect();
+    if unproven.is_empty() || unproven.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m)) {
         return None;
     }
-    let names: Vec<&str> = open.iter().map(|a| short_id(a.id)).collect();
+    let names: Vec<&str> = unproven.iter().map(|a| short_id(a.id)).collect();
     let (nodes, do_not) = if names.len() == 1 { ("node", "does not") } else { ("nodes", "do not") };
     Some(format!(
         "Slots {} are unavailable: {nodes} {} {do_not} respond but may still be running, and {why}; {}",
         primary.slots,
         names.join(", "),
-        manual_remedy(v, &open, price_of_declaring(primary))
+        manual_remedy(v, &unproven, price_of_declaring(primary))
     ))
 }
 
@@ -52,11 +55,13 @@ fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
 }
 
 /// Returns the commands for a user who is sure that these nodes are dead.
-fn manual_remedy(v: &ClusterView<'_>, open: &[MissingPrimary<'_, '_>], price: &str) -> String {
+fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], price: &str) -> String {
     let (mut by_pod_or_worker, mut ids) = (BTreeSet::new(), Vec::new());
-    for node in open {
+    for node in unproven {
         match pod_or_worker_advice(v, node, price) {
-            Some(advice) => drop(by_pod_or_worker.insert(advice)),
+            Some(advice) => {
+                by_pod_or_worker.insert(advice);
+            }
             None => ids.push(node.id),
         }
     }

@@ -1,9 +1,9 @@
-//! Fences: every primary that a replica could replace behind a cut gets one, and a fence that has
-//! closed is opened when its node may go on.
+//! Fences: arms one on every primary that a replica could replace during a network partition, and
+//! reopens a closed fence once its node may accept writes again.
 //!
-//! A node may go on if no copy of its shard can be promoted unseen, if it belongs to a majority that
-//! cannot be replaced, or if this process has just renewed the Lease. Only in the last case does it
-//! depend on the operator.
+//! A node may accept writes if no copy of its shard can be promoted unnoticed, if it belongs to a
+//! majority that cannot be replaced, or if this process has just renewed the Lease. Only the last case
+//! depends on the operator.
 
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
@@ -33,14 +33,16 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
             continue;
         };
         match decide(v, &domains, spread, member, node) {
-            Decision::Hold(fence) => drop(plan.fences.insert(on.uid.clone(), FenceOrder::Arm(fence))),
+            Decision::Hold(fence) => {
+                plan.fences.insert(on.uid.clone(), FenceOrder::Arm(fence));
+            }
             Decision::Remove => {}
             Decision::LetClose => {
                 plan.fences.insert(on.uid, FenceOrder::LetClose);
                 continue;
             }
         }
-        if has_to_change(v, node) {
+        if needs_spec_settings(v, node) {
             let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
             let why = "its fence has closed, or the spec has other values";
             plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Settings, why));
@@ -49,8 +51,9 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node is to get the values of the spec. In a pause only a fence is undone.
-fn has_to_change(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+/// Whether the node's write settings must be reset to the spec. While reconciliation is paused, only
+/// a closed fence is reset.
+fn needs_spec_settings(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let open = WriteCondition::of_spec(&v.snapshot.desired);
     match WriteCondition::in_settings(&node.config) {
         Some(_) if v.snapshot.desired.paused => is_closed(v, node),
@@ -81,8 +84,8 @@ fn decide<'a>(
     }
     // Where one domain has most primaries, they can elect a replica after the operator has replaced
     // them.
-    let can_be_elected_behind_cut = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
-    let needs_fence = leads || (can_be_elected_behind_cut && is_linked(member, primary));
+    let is_electable_in_partition = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
+    let needs_fence = leads || (is_electable_in_partition && is_linked(member, primary));
     if !needs_fence {
         return Decision::Remove;
     }
@@ -90,15 +93,18 @@ fn decide<'a>(
     let Some(needed) = rivals.needed_replicas() else { return Decision::Remove };
     let lacks_replicas = rivals.linked < needed;
     if !may_hold_fences(s) {
-        let is_worth_asking = lacks_replicas || is_closed(v, node);
-        let may_go_on = is_worth_asking && domains.is_with_wide_majority(node);
-        return if may_go_on { Decision::Remove } else { Decision::LetClose };
+        let would_block_writes = lacks_replicas || is_closed(v, node);
+        if would_block_writes && domains.is_with_wide_majority(node) {
+            return Decision::Remove;
+        }
+        return Decision::LetClose;
     }
     if lacks_replicas && domains.is_with_wide_majority(node) {
         return Decision::Remove;
     }
     if rivals.silent > 0 && domains.is_majority_missing() {
-        // They will elect its replica, whose epoch wins unless they are replaced themselves.
+        // The missing majority will elect this node's replica, whose epoch wins unless that majority
+        // is itself replaced.
         return Decision::LetClose;
     }
     // No replica takes over without a majority in a pause, so a fence could only do harm.
@@ -107,12 +113,15 @@ fn decide<'a>(
     }
     let open = WriteCondition::of_spec(&s.desired);
     // With a wide spread, a primary that is cut off is in a minority, and stops by itself.
-    let expires_after_ms = (spread == Spread::Wide).then(|| u64::from(s.desired.node_timeout_ms()));
+    let expires_after_ms = match spread {
+        Spread::Wide => Some(u64::from(s.desired.node_timeout_ms())),
+        Spread::Halved | Spread::Concentrated => None,
+    };
     Decision::Hold(Fence {
         open,
         closed: open.closed(needed + rivals.joining),
         expires_after_ms,
-        replicated_slot: primary.slots().iter().next().filter(|_| !leads),
+        replicated_slot: if leads { None } else { primary.slots().iter().next() },
     })
 }
 
@@ -120,5 +129,5 @@ fn decide<'a>(
 /// has to give itself the permissions.
 fn allows_fence(node: &NodeReport) -> bool {
     let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
-    rules.is_some_and(|rules| NEEDED_FOR_FENCE.iter().all(|right| rules.contains(*right)))
+    rules.is_some_and(|rules| NEEDED_FOR_FENCE.iter().all(|permission| rules.contains(*permission)))
 }

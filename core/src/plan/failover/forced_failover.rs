@@ -1,5 +1,5 @@
-//! Forced failover: the replica of a dead primary takes over at once, instead of after Valkey's own
-//! election, which begins after the node timeout.
+//! Forced failover: the replica of a dead primary takes over immediately, instead of after Valkey's
+//! own election, which begins after the node timeout.
 //!
 //! A failover is forced only if the primary cannot be both alive and reachable:
 //!
@@ -20,8 +20,6 @@
 //! running election is not visible to the operator. Shards take turns, so that an election without
 //! a chance does not block the others.
 
-use std::cmp::Reverse;
-
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
 use crate::model::{
@@ -33,16 +31,17 @@ use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
     missing_primaries, possibly_alive_replicas, silent_member_with_copy,
 };
+use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
-use crate::view::{ClusterView, Member};
+use crate::view::ClusterView;
 
 /// The number of nodes, apart from the other replicas, that are queried again before a failover is
 /// forced.
 const WITNESSES: usize = 8;
 
-/// Milliseconds that elections get at least. On Valkey 8.0, a replica that has lost one tries again
-/// only after four node timeouts.
+/// The minimum time allowed for elections, in milliseconds. On Valkey 8.0, a replica that loses one
+/// retries only after four node timeouts.
 const ELECTION_MS: i64 = 10_000;
 
 /// Milliseconds that a node must have been unreachable before a user is asked to act.
@@ -57,41 +56,54 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let domains = FailureDomains::new(v);
-    let decide = |primary| (decide_failover(v, &domains, &primary), primary);
-    let decisions: Vec<_> = missing_primaries(v).into_iter().map(decide).collect();
-    let ready = decisions.iter().filter(|(decision, _)| matches!(decision, Decision::Promote { .. }));
-    let longest_ago =
-        ready.map(|(_, primary)| primary.id).min_by_key(|id| v.snapshot.history.last_forced_at(id));
-    // An election is over when no node lists slots for the dead primary any more.
-    let mut just_forced = v.snapshot.history.just_forced(v.snapshot.now);
-    let is_electing = just_forced.any(|dead| !v.listed_slots(dead).is_empty());
-    let next = longest_ago.filter(|_| !is_electing).cloned();
+    let mut decisions = Vec::new();
+    for primary in missing_primaries(v) {
+        decisions.push((decide_failover(v, &domains, &primary), primary));
+    }
+    let is_electing = is_forced_election_running(v);
+    let next = next_in_turn(v, &decisions);
     for (decision, primary) in decisions {
-        let blocked = |message| Blocked::new(BlockReason::Unproven, primary.shard(), message);
         match decision {
             Decision::Promote { on, by, offset } => {
-                if votes_refused_repeatedly(v, &primary) {
-                    plan.blocked.extend(
-                        explain_unconfirmed_failures(v, &primary, "its replica gets no votes").map(blocked),
-                    );
+                if votes_refused_repeatedly(v, &primary)
+                    && let Some(message) =
+                        explain_unconfirmed_failures(v, &primary, "its replica gets no votes")
+                {
+                    plan.blocked.push(Blocked::new(BlockReason::Unproven, primary.shard(), message));
                 }
                 // The primaries of a lost worker are replaced together: none of them needs a vote.
-                let is_takeover = matches!(by, FailoverBasis::WithoutMajority(_)) && !is_electing;
-                if is_takeover || next.as_ref() == Some(primary.id) {
-                    let witnesses = failover_witnesses(v, &primary, &on.node, by);
-                    let (dead, at) = (primary.id.clone(), primary.address);
-                    let step = NodeStep::ForceFailover { on, dead, at, by, offset, witnesses };
-                    plan.steps.push(Proposal::new(step, Reason::Repair, failover_note(&primary, by)));
-                } else {
+                let has_turn = matches!(by, FailoverBasis::WithoutMajority(_)) || next == Some(primary.id);
+                if is_electing || !has_turn {
                     plan.waiting.push(waiting_for_election(&primary, "waiting for another failover"));
+                    continue;
                 }
+                let witnesses = failover_witnesses(v, &primary, &on.node, by);
+                let (dead, at) = (primary.id.clone(), primary.address);
+                let step = NodeStep::ForceFailover { on, dead, at, by, offset, witnesses };
+                plan.steps.push(Proposal::new(step, Reason::Repair, failover_note(&primary, by)));
             }
             Decision::Wait(why) => plan.waiting.push(waiting_for_election(&primary, why)),
-            Decision::Blocked(message) => plan.blocked.push(blocked(message)),
+            Decision::Blocked(message) => {
+                plan.blocked.push(Blocked::new(BlockReason::Unproven, primary.shard(), message));
+            }
             Decision::Nothing => {}
         }
     }
     plan
+}
+
+/// Whether a failover was just forced, and some node still lists slots for the dead primary.
+fn is_forced_election_running(v: &ClusterView<'_>) -> bool {
+    v.snapshot.history.just_forced(v.snapshot.now).any(|dead| !v.listed_slots(dead).is_empty())
+}
+
+/// Returns the primary to replace next: the one whose failover was attempted least recently.
+fn next_in_turn<'a>(
+    v: &ClusterView<'_>,
+    decisions: &[(Decision, MissingPrimary<'_, 'a>)],
+) -> Option<&'a NodeId> {
+    let ready = decisions.iter().filter(|(decision, _)| matches!(decision, Decision::Promote { .. }));
+    ready.map(|(_, primary)| primary.id).min_by_key(|id| v.snapshot.history.last_forced_at(id))
 }
 
 fn waiting_for_election(primary: &MissingPrimary<'_, '_>, why: &str) -> Waiting {
@@ -115,17 +127,6 @@ enum Decision {
     Nothing,
 }
 
-/// A replica of a missing primary that has a complete copy and does not receive writes any more.
-struct Candidate<'v, 'a> {
-    member: &'v Member<'a>,
-    node: &'a NodeReport,
-    /// Its replication offset now.
-    offset: u64,
-    /// Its replication offset when it was last observed in sync with this primary. `None` if it
-    /// never was, or if its data was replaced since.
-    last_synced_offset: Option<u64>,
-}
-
 /// Decides about a missing primary. The first condition that applies decides.
 fn decide_failover<'a>(
     v: &ClusterView<'a>,
@@ -139,21 +140,27 @@ fn decide_failover<'a>(
     };
     let proof = primary.proof_of_death(v);
     if primary.replicas.is_empty() {
+        if proof.is_some()
+            && let Some(blocked) = decide_silent_copy(v, primary)
+        {
+            return blocked;
+        }
         // If it is dead and no copy is left, the rule for lost shards is responsible.
-        return match proof.and_then(|_| decide_silent_copy(v, primary)) {
-            Some(waiting) => waiting,
-            None if timed_out => decide_unproven(v, primary),
-            None => Decision::Nothing,
-        };
+        return if timed_out { decide_unproven(v, primary) } else { Decision::Nothing };
     }
     if timed_out && proof.is_none() && v.responding_owners().count() < election_quorum(v) {
         return decide_without_majority(v, domains, primary);
     }
-    let majority = timed_out.then(|| lost_by_majority(v, domains, primary)).flatten();
-    // The link to a worker without power stays open until its own timeout.
+    let majority = if timed_out { lost_by_majority(v, domains, primary) } else { None };
+    let mut candidates = surviving_replicas(v, primary);
+    // A replica whose link is up may still receive writes. Stronger evidence overrides this, because
+    // the link to a worker that lost power stays open until it times out.
     let ignore_links = majority.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
-    let candidates = takeover_candidates(v, primary, ignore_links);
-    let Some(synced) = candidate_with_most_data(&candidates, |c| c.last_synced_offset.is_some()) else {
+    if !ignore_links {
+        candidates.retain(|candidate| !candidate.is_link_up);
+    }
+    let seen_in_sync = candidates.iter().filter(|candidate| candidate.last_synced_offset.is_some());
+    let Some(synced) = candidate_with_most_data(seen_in_sync) else {
         return match proof {
             Some(proof) => decide_without_synced_replica(v, primary, proof, &candidates),
             None if timed_out && has_only_stale_copies(primary) => decide_unproven(v, primary),
@@ -163,29 +170,33 @@ fn decide_failover<'a>(
     let (Some(on), Some(offset)) = (synced.member.target(), synced.last_synced_offset) else {
         return Decision::Nothing;
     };
-    let promote = |by| Decision::Promote { on, by, offset };
-    let has_voters = count_votes(v, &synced.node.id, primary.id) >= election_quorum(v);
-    let votes_refused =
-        || votes_refused_repeatedly(v, primary) || has_stale_epoch(v, synced.node, primary.id);
-    match proof {
-        Some(proof) if !has_voters || votes_refused() => return promote(FailoverBasis::WithoutVotes(proof)),
-        None if !has_voters => return decide_unproven(v, primary),
-        _ => {}
+    let has_voters = has_enough_voters(v, synced.node, primary);
+    if let Some(proof) = proof {
+        if !has_voters || votes_refused_repeatedly(v, primary) || has_stale_epoch(v, synced.node, primary.id)
+        {
+            return Decision::Promote { on, by: FailoverBasis::WithoutVotes(proof), offset };
+        }
+    } else if !has_voters {
+        return decide_unproven(v, primary);
     }
     // From here on, the other primaries vote.
     if let Some(basis) = majority {
-        return promote(basis);
+        return Decision::Promote { on, by: basis, offset };
     }
     if timed_out {
         return Decision::Wait("no response; waiting until a majority reports it as failing");
     }
-    if primary.is_reached_by_others() {
+    if primary.has_connected_replica() {
         return Decision::Wait("a replica is still connected to it");
     }
-    if !primary.is_unreachable_for_all(v, Some(&synced.node.id)) {
+    if !primary.is_lost_by_a_peer(v, Some(&synced.node.id)) {
         return Decision::Wait("waiting until another node loses the connection to it");
     }
-    promote(FailoverBasis::ConnectionRefused)
+    Decision::Promote { on, by: FailoverBasis::ConnectionRefused, offset }
+}
+
+fn has_enough_voters(v: &ClusterView<'_>, replica: &NodeReport, primary: &MissingPrimary<'_, '_>) -> bool {
+    count_votes(v, &replica.id, primary.id) >= election_quorum(v)
 }
 
 /// Returns the evidence that the majority of the slot owners has lost a primary that does not
@@ -202,7 +213,8 @@ fn lost_by_majority(
     if s.desired.failover.is_safe || !primary.is_host_unreachable(v) {
         return None;
     }
-    // A short cut must not lose what two nodes had. A silent replica may still get the writes.
+    // A brief partition must not lose data that two nodes had, and an unresponsive replica may still
+    // be receiving the writes.
     if possibly_alive_replicas(v, primary).next().is_some() || may_have_migrated_keys_alone(v, primary) {
         return None;
     }
@@ -210,25 +222,18 @@ fn lost_by_majority(
     let is_wide = v.responding_owners().next().is_some_and(|voter| domains.is_with_wide_majority(voter));
     let is_with_api =
         s.history.lost_primaries.get(primary.id).is_some_and(|since| s.has_reached_api_since(*since));
-    (is_wide || is_with_api).then_some(FailoverBasis::HostUnreachable)
+    if is_wide || is_with_api { Some(FailoverBasis::HostUnreachable) } else { None }
 }
 
-/// Decides where the primary may still run, and too few others reply to elect a replica.
-///
-/// An operator that has just started does not know which replicas were in sync. It relies on their
-/// readiness gates, which do not change while the primary is missing.
+/// Handles the case where the primary may still run, and too few others reply to elect a replica.
 fn decide_without_majority<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &MissingPrimary<'_, 'a>,
 ) -> Decision {
-    let is_complete = |c: &Candidate<'_, '_>| {
-        let was_in_sync =
-            c.last_synced_offset.is_some() || (c.member.is_in_service() && !c.member.is_stale());
-        was_in_sync && !v.snapshot.history.copies.behind.contains(&c.node.id)
-    };
-    let candidates = takeover_candidates(v, primary, true);
-    let Some(best) = candidate_with_most_data(&candidates, is_complete) else {
+    let candidates = surviving_replicas(v, primary);
+    let complete = candidates.iter().filter(|candidate| candidate.has_complete_copy(v));
+    let Some(best) = candidate_with_most_data(complete) else {
         return decide_unproven(v, primary);
     };
     match (decide_takeover(v, domains, primary, &best.node.id), best.member.target()) {
@@ -240,7 +245,7 @@ fn decide_without_majority<'a>(
     }
 }
 
-/// Decides where the primary is proven dead and no replica is known to have been in sync.
+/// Handles the case where the primary is proven dead and no replica is known to have been in sync.
 ///
 /// If Valkey can elect a replica, its own election decides, because it knows more. If it cannot,
 /// waiting does not help: the replica with the most data takes over, and one without data as the
@@ -267,21 +272,21 @@ fn decide_without_synced_replica(
         return explain_unconfirmed_failures(v, primary, ONLY_STALE)
             .map_or(Decision::Nothing, Decision::Blocked);
     }
-    let has_voters = |m: &&Member<'_>| {
-        !only_stale && m.node().is_some_and(|n| count_votes(v, &n.id, primary.id) >= election_quorum(v))
-    };
+    let is_electable = !only_stale
+        && replicas.iter().filter_map(|m| m.node()).any(|node| has_enough_voters(v, node, primary));
     // A former primary whose new primary died before they were in sync has the data and is never
     // elected: for Valkey it has never replicated anything.
-    if replicas.iter().any(has_voters) && !is_election_overdue(v) {
+    if is_electable && !is_election_overdue(v) {
         return Decision::Wait("waiting for the replicas to elect a new primary");
     }
-    match candidate_with_most_data(candidates, |c| c.node.keys > 0).and_then(|c| c.member.target()) {
+    let with_keys = candidates.iter().filter(|candidate| candidate.node.keys > 0);
+    match candidate_with_most_data(with_keys).and_then(|best| best.member.target()) {
         Some(on) => Decision::Promote { on, by: FailoverBasis::WithoutVotes(proof), offset: 0 },
         None => Decision::Wait("waiting for its replicas to finish their syncs"),
     }
 }
 
-/// Decides where a dead primary has a silent copy that no node lists as its replica.
+/// Handles the case where a dead primary has an unresponsive copy that no node lists as its replica.
 fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<Decision> {
     if possibly_alive_replicas(v, primary).next().is_some() {
         return None;
@@ -292,49 +297,6 @@ fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> 
         "Slots {} are unavailable: {} does not respond, but may still have their keys; {way_out}",
         primary.slots, copy.pod.name
     )))
-}
-
-/// Returns the replicas that could take over. Those with a link to the primary are left out, unless
-/// `ignore_links` is set.
-fn takeover_candidates<'v, 'a>(
-    v: &ClusterView<'_>,
-    primary: &MissingPrimary<'v, 'a>,
-    ignore_links: bool,
-) -> Vec<Candidate<'v, 'a>> {
-    let mut found = Vec::new();
-    for member in primary.replicas.iter().copied() {
-        let (Some(node), Some((_, link))) = (member.node(), member.link()) else { continue };
-        if link.syncing || node.loading || (link.up && !ignore_links) {
-            continue;
-        }
-        let last_synced_offset = v
-            .snapshot
-            .history
-            .synced_with(&node.id, primary.id)
-            .filter(|synced| link.offset >= *synced && !member.is_stale());
-        found.push(Candidate { member, node, offset: link.offset, last_synced_offset });
-    }
-    found
-}
-
-/// Returns the accepted candidate with the most data, even if it is about to leave: only that one
-/// may have a write that two nodes acknowledged. Stale replicas and those whose process is ending
-/// come last.
-fn candidate_with_most_data<'c, 'v, 'a>(
-    candidates: &'c [Candidate<'v, 'a>],
-    accept: impl Fn(&Candidate<'_, '_>) -> bool,
-) -> Option<&'c Candidate<'v, 'a>> {
-    candidates.iter().filter(|c| accept(c)).max_by_key(|c| {
-        let released = c.node.is_released(&c.member.pod.uid);
-        (
-            !c.member.is_stale(),
-            !released,
-            c.offset,
-            c.member.is_staying(),
-            !c.node.is_retiring(),
-            Reverse(c.member.pod.index),
-        )
-    })
 }
 
 /// Whether Valkey has had time for its own election. One that succeeds ends within two node
@@ -412,7 +374,7 @@ fn failover_witnesses(
     siblings.chain(others).collect()
 }
 
-/// Decides where an owner, or a node that may hold a copy, is not proven dead and no replica can be
+/// Handles the case where an owner, or a node that may hold a copy, is not proven dead and no replica can be
 /// elected: only a user can know it.
 fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
     if primary.reachability == Reachability::Refused {

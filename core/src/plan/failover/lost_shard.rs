@@ -13,15 +13,15 @@ use std::collections::BTreeSet;
 
 use crate::model::ids::short_id;
 use crate::model::{
-    BlockReason, Blocked, NodeId, NodeReport, NodeStep, Observed, Phase, Plan, Proposal, Reason, Shard,
-    Slots, Stage, Target,
+    BlockReason, Blocked, NodeReport, NodeStep, Observed, Phase, Plan, Proposal, Reason, Shard, Slots, Stage,
+    Target,
 };
-use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, may_hold_copy, missing_primaries, possibly_alive_replicas,
     proof_for_member, silent_member_with_copy,
 };
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
+use crate::plan::analysis::{declared_dead, formation};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
@@ -90,25 +90,20 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     if orphaned.is_empty() || moving || missing.iter().any(|primary| primary.shard().is_none()) {
         return;
     }
-    let taken: BTreeSet<Shard> = missing.iter().filter_map(MissingPrimary::shard).collect();
-    let ownerless = (0..count_shards_with_slots(v)).map(Shard);
-    let ownerless: Vec<Shard> =
-        ownerless.filter(|s| has_slots(v, *s) && v.primary(*s).is_none() && !taken.contains(s)).collect();
-    // New nodes list others before they have learned of their slots. Only the list of a slot owner
-    // counts, and even that may not know the slots of a member that fell silent long ago.
-    let has_no_owner = v.responding_owners().next().is_none();
-    let is_unproven = |m: &&Member<'_>| {
-        (has_no_owner && may_own_slots(v, m)) || (ownerless.contains(&m.pod.shard) && may_hold_copy(v, m))
-    };
-    if let Some(m) = v.all_members().find(is_unproven) {
+    let ownerless = ownerless_shards(v, missing);
+    if let Some(m) = possible_unseen_owner(v, &ownerless) {
         plan.blocked.extend(unproven_owner_problem(v, m, &orphaned));
         return;
     }
-    let mut wait = |stage, message: String| plan.wait(None, stage, message);
+
     if orphaned == Slots::all()
         && v.snapshot.valkey.podless_nodes.values().any(|g| matches!(g, Observed::Reported(_)))
     {
-        wait(Stage::Electing, "Slots are unassigned, but a node without a Pod is still running".to_owned());
+        plan.wait(
+            None,
+            Stage::Electing,
+            "Slots are unassigned, but a node without a Pod is still running".to_owned(),
+        );
         return;
     }
     let receivers: Vec<(Shard, Option<Target>)> =
@@ -116,7 +111,7 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     // If no slots are left, the new members are introduced to each other first: a node with slots
     // does not count as new any more.
     if orphaned == Slots::all() && receivers.iter().any(|(_, receiver)| receiver.is_none()) {
-        wait(Stage::JoiningNodes, "All data was lost; forming the cluster again".to_owned());
+        plan.wait(None, Stage::JoiningNodes, "All data was lost; forming the cluster again".to_owned());
         return;
     }
     let shares = split_orphaned_slots(v, &orphaned, &ownerless);
@@ -140,6 +135,34 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     if ownerless.is_empty() && missing.is_empty() {
         plan.steps.extend(assign_to_smallest_shard(v, orphaned));
     }
+}
+
+/// Returns the shards that should have slots but have no primary, not even a missing one.
+fn ownerless_shards(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>]) -> Vec<Shard> {
+    let with_missing_primary: BTreeSet<Shard> = missing.iter().filter_map(MissingPrimary::shard).collect();
+    (0..count_shards_with_slots(v))
+        .map(Shard)
+        .filter(|&shard| {
+            has_slots(v, shard) && v.primary(shard).is_none() && !with_missing_primary.contains(&shard)
+        })
+        .collect()
+}
+
+/// Returns an unresponsive member that may still own the orphaned slots or hold their data.
+///
+/// New nodes list their peers before they learn which slots those own. Only a slot owner's list
+/// counts, and even that may omit the slots of a member that stopped responding long ago.
+fn possible_unseen_owner<'v, 'a>(v: &'v ClusterView<'a>, ownerless: &[Shard]) -> Option<&'v Member<'a>> {
+    let no_owner_replies = v.responding_owners().next().is_none();
+    for member in v.all_members() {
+        if no_owner_replies && may_own_slots(v, member) {
+            return Some(member);
+        }
+        if ownerless.contains(&member.pod.shard) && may_hold_copy(v, member) {
+            return Some(member);
+        }
+    }
+    None
 }
 
 /// Returns the share of each shard: the slots that it had according to the status, or else an even
@@ -177,16 +200,20 @@ fn assign_to_smallest_shard(v: &ClusterView<'_>, slots: Slots) -> Option<Proposa
 /// A member that holds keys comes before a new one: it was promoted before it had learned of its
 /// slots, and has what is left of their data.
 fn slot_receiver(v: &ClusterView<'_>, shard: Shard) -> Option<Target> {
-    let known = |id: &NodeId| {
-        let mut others =
-            v.responding().filter(|(m, n)| m.is_staying() && n.replication_enabled && n.id != *id);
-        others.all(|(_, n)| n.peers.get(id).is_some_and(|p| !p.handshake))
-    };
-    let new = v.staying(shard).filter(|m| {
-        m.link().is_none() && m.node().is_some_and(|n| n.replication_enabled && !n.loading && known(&n.id))
-    });
-    let keys = |m: &Member<'_>| m.node().map_or(0, |n| n.keys);
-    new.max_by_key(|m| (keys(m), Reverse(m.pod.index))).and_then(Member::target)
+    let candidates = v.staying(shard).filter(|m| can_receive_slots(v, m));
+    let best = candidates.max_by_key(|m| (m.node().map_or(0, |node| node.keys), Reverse(m.pod.index)))?;
+    best.target()
+}
+
+fn can_receive_slots(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some(node) = member.node() else { return false };
+    if member.link().is_some() || !node.replication_enabled || node.loading {
+        return false;
+    }
+    let mut others = v
+        .responding()
+        .filter(|(m, other)| m.is_staying() && other.replication_enabled && other.id != node.id);
+    others.all(|(_, other)| other.peers.get(&node.id).is_some_and(|peer| !peer.handshake))
 }
 
 /// Whether the process runs without a reply and is not proven dead. When no slot owner replies, it
@@ -197,14 +224,14 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 }
 
 fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
-    let long = v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now)
-        > crate::plan::analysis::formation::PATIENCE_MS;
-    (long && !v.is_alive(m)).then(|| {
-        let way_out = declared_dead::give_up_advice(v, m, declared_dead::DATA_IS_GIVEN_UP);
-        let message = format!(
-            "Slots {slots} are unavailable: {} does not respond but may still be running; {way_out}",
-            m.pod.name
-        );
-        Blocked::new(BlockReason::Unproven, Some(m.pod.shard), message)
-    })
+    let silent_ms = v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now);
+    if silent_ms <= formation::PATIENCE_MS || v.is_alive(m) {
+        return None;
+    }
+    let way_out = declared_dead::give_up_advice(v, m, declared_dead::DATA_IS_GIVEN_UP);
+    let message = format!(
+        "Slots {slots} are unavailable: {} does not respond but may still be running; {way_out}",
+        m.pod.name
+    );
+    Some(Blocked::new(BlockReason::Unproven, Some(m.pod.shard), message))
 }

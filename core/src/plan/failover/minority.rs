@@ -2,8 +2,8 @@
 //! the other nodes would answer `CLUSTERDOWN` after the node timeout, and for up to 5 s after a
 //! takeover. Their node timeout is suspended until they have a majority again.
 //!
-//! That timeout also stops a primary that was replaced behind a cut. It is therefore suspended only
-//! on the side of the API server, and only where a fence does that job or none is needed.
+//! That timeout also stops a primary that was replaced across a partition. It is therefore suspended
+//! only on the side of the API server, and only where a fence does that job or none is needed.
 
 use crate::model::fence::SUSPENDED_TIMEOUT_MS;
 use crate::model::valkey_config::NODE_TIMEOUT;
@@ -24,7 +24,7 @@ pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
                 continue;
             }
             (v.snapshot.desired.node_timeout_ms(), "it has a majority of the primaries again")
-        } else if is_needed && node.state_ok && may_go_on(v, &domains, member, node) {
+        } else if is_needed && node.state_ok && may_keep_serving(v, &domains, member, node) {
             (SUSPENDED_TIMEOUT_MS, "it is to serve while half of the primaries or more are lost")
         } else {
             continue;
@@ -36,8 +36,8 @@ pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node does not have to stop by itself.
-fn may_go_on<'a>(
+/// Whether the node can safely keep serving without the protection of its node timeout.
+fn may_keep_serving<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     member: &Member<'a>,
@@ -55,10 +55,15 @@ fn may_go_on<'a>(
     node.slots().is_empty() || is_held || is_closed(v, node)
 }
 
-/// Whether the node would not find itself in a minority with the usual timeout. After a long cut its
-/// own links recover slowly, but the messages that it gets from the others count as well.
+/// Whether the node would see a majority with the normal timeout. Its own links recover slowly after
+/// a long partition, but messages that it receives from the others count as well.
 fn has_majority_again(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let reaches = |from: &NodeReport, to: &NodeReport| from.peers.get(&to.id).is_some_and(Peer::is_reached);
-    let is_heard = |owner: &&NodeReport| owner.id == node.id || reaches(node, owner) || reaches(owner, node);
-    v.responding_owners().filter(is_heard).count() >= election_quorum(v) || v.peer_lists().voters() == 0
+    let in_contact = v
+        .responding_owners()
+        .filter(|owner| owner.id == node.id || reaches(node, owner) || reaches(owner, node));
+    in_contact.count() >= election_quorum(v) || v.peer_lists().voters() == 0
+}
+
+fn reaches(from: &NodeReport, to: &NodeReport) -> bool {
+    from.peers.get(&to.id).is_some_and(Peer::is_reached)
 }

@@ -10,11 +10,11 @@
 //! the formation.
 
 use crate::model::ids::short_id;
-use crate::model::{NodeReport, NodeStep, Plan, PodName, PodUid, Proposal, Reason, Stage, Target};
+use crate::model::{NodeReport, NodeStep, Observed, Plan, PodName, PodUid, Proposal, Reason, Stage, Target};
 use crate::plan::analysis::failover_candidates::electable_replicas;
 use crate::plan::analysis::missing_primaries::{MissingPrimary, Reachability, missing_primaries};
+use crate::view::ClusterView;
 use crate::view::member::is_in_sync_with;
-use crate::view::{ClusterView, Member};
 
 pub(crate) fn hand_over_podless_primaries(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -24,9 +24,7 @@ pub(crate) fn hand_over_podless_primaries(v: &ClusterView<'_>) -> Plan {
     for primary in
         missing_primaries(v).iter().filter(|primary| primary.reachability == Reachability::Responding)
     {
-        let Some(node) =
-            v.snapshot.valkey.podless_nodes.get(primary.id).and_then(crate::model::Observed::reported)
-        else {
+        let Some(node) = v.snapshot.valkey.podless_nodes.get(primary.id).and_then(Observed::reported) else {
             continue;
         };
         match podless_hand_over_step(v, primary, node) {
@@ -46,8 +44,7 @@ fn podless_hand_over_step(
     primary: &MissingPrimary<'_, '_>,
     node: &NodeReport,
 ) -> Option<Proposal> {
-    let ready = |m: &&Member<'_>| m.is_staying() && is_in_sync_with(m, node);
-    let ready: Vec<&Member<'_>> = primary.replicas.iter().copied().filter(ready).collect();
+    let ready = primary.replicas.iter().copied().filter(|m| m.is_staying() && is_in_sync_with(m, node));
     let on = electable_replicas(v, ready, node).first()?.target()?;
     // The name for the logs: the node has neither a Pod name nor a UID any more.
     let pod = PodName::new(format!("node-{}", short_id(primary.id)));

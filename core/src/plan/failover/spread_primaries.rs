@@ -22,14 +22,15 @@ pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let Some(ready) = possible_primaries(v, |shard| failover_candidates(v, shard)) else { return plan };
-    // Without such a replica, the same spread may take more hand-overs.
+    // Wait until clients reach every replica: with fewer candidates, the same spread may take more
+    // failovers.
     let awaits_clients = has_replica(v, |m| !reach::can_take_clients(v, m));
     let is_held_up = awaits_clients || has_replica(v, has_stalled_link);
-    if let Some((from, to)) = next_hand_over(v, &ready).filter(|_| !awaits_clients) {
+    if !awaits_clients && let Some((from, to)) = next_hand_over(v, &ready) {
         let (here, there) = (location_of(v, from), location_of(v, to));
         let note = format!("balance primaries: from worker {} to {}", here.worker, there.worker);
         plan.steps.extend(hand_over_step(from, to, Reason::SpreadPrimaries, note));
-    } else if let Some((from, to)) = is_held_up.then(|| later_hand_over(v)).flatten() {
+    } else if is_held_up && let Some((from, to)) = later_hand_over(v) {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
         let until = if awaits_clients {
             "clients reach all replicas".to_owned()
@@ -57,15 +58,17 @@ fn possible_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
     replicas: impl Fn(Shard) -> Vec<&'v Member<'a>>,
 ) -> Option<Choices<'v, 'a>> {
-    let served = v.shards().filter(|(s, _)| shards::has_slots(v, *s));
-    let of_shard = |(shard, _)| {
+    let mut choices = Choices::new();
+    for (shard, _) in v.shards().filter(|(shard, _)| shards::has_slots(v, *shard)) {
         let (primary, _) = v.primary(shard)?;
+        let mut members = vec![primary];
         // A primary that a user has requested stays.
-        let free = requested_hand_over::requested_shard(v) != Some(shard);
-        let others = replicas(shard).into_iter().filter(|m| free && v.replacement_reason(m).is_none());
-        Some((shard, [primary].into_iter().chain(others).collect()))
-    };
-    served.map(of_shard).collect()
+        if requested_hand_over::requested_shard(v) != Some(shard) {
+            members.extend(replicas(shard).into_iter().filter(|m| v.replacement_reason(m).is_none()));
+        }
+        choices.insert(shard, members);
+    }
+    Some(choices)
 }
 
 /// Returns the first of the fewest changes that spread the primaries as evenly as possible: the
@@ -99,21 +102,32 @@ fn uneven_spread_problem(v: &ClusterView<'_>) -> Option<Blocked> {
         return None;
     }
     let scheduling = &v.snapshot.desired.template.scheduling;
-    let required = |mode: SpreadMode| mode == SpreadMode::Required;
-    let workers = required(scheduling.node.primaries)
-        .then(|| ("worker", "node", primaries_by_place(v, |s| Some(s.worker))));
-    let zones =
-        required(scheduling.zone.primaries).then(|| ("zone", "zone", primaries_by_place(v, |s| s.zone)));
-    let uneven = |(what, field, loads): (&str, &str, BTreeMap<&str, usize>)| {
-        let (most, many) = loads.iter().max_by_key(|(_, n)| **n)?;
-        let (least, few) = loads.iter().min_by_key(|(_, n)| **n)?;
-        (many - few > 1).then(|| Blocked::new(BlockReason::PrimariesUneven, None, format!(
-                "Primaries are not balanced: {what} {most} has {many} and {what} {least} has {few}, spec.scheduling.{field}.spread.primaries is \
-                 Required, and no replica is where it could take over; raise spec.replicas, spread the copies with \
-                 {field}.spread.shard, or set spread.primaries to Preferred"
-            )))
-    };
-    workers.into_iter().chain(zones).find_map(uneven)
+    if scheduling.node.primaries == SpreadMode::Required {
+        let per_worker = primaries_by_place(v, |location| Some(location.worker));
+        if let Some(problem) = imbalance_problem("worker", "node", &per_worker) {
+            return Some(problem);
+        }
+    }
+    if scheduling.zone.primaries == SpreadMode::Required {
+        return imbalance_problem("zone", "zone", &primaries_by_place(v, |location| location.zone));
+    }
+    None
+}
+
+/// Returns a problem if the primary counts differ by more than one. `what` is the kind of place, and
+/// `field` is its name in `spec.scheduling`.
+fn imbalance_problem(what: &str, field: &str, loads: &BTreeMap<&str, usize>) -> Option<Blocked> {
+    let (most, many) = loads.iter().max_by_key(|(_, n)| **n)?;
+    let (least, few) = loads.iter().min_by_key(|(_, n)| **n)?;
+    if many - few <= 1 {
+        return None;
+    }
+    let message = format!(
+        "Primaries are not balanced: {what} {most} has {many} and {what} {least} has {few}, spec.scheduling.{field}.spread.primaries is \
+         Required, and no replica is where it could take over; raise spec.replicas, spread the copies with \
+         {field}.spread.shard, or set spread.primaries to Preferred"
+    );
+    Some(Blocked::new(BlockReason::PrimariesUneven, None, message))
 }
 
 /// Counts the primaries in each place that has a copy.

@@ -1,0 +1,84 @@
+//! The replicas that a forced failover can promote, and which of them has the most data.
+
+use std::cmp::Reverse;
+
+use super::missing_primaries::MissingPrimary;
+use crate::model::NodeReport;
+use crate::view::{ClusterView, Member};
+
+/// A replica of a missing primary that replies, and is neither syncing nor loading.
+pub(crate) struct Candidate<'v, 'a> {
+    pub member: &'v Member<'a>,
+    pub node: &'a NodeReport,
+    /// Whether it still reports its replication link as up.
+    pub is_link_up: bool,
+    /// Its current replication offset.
+    pub offset: u64,
+    /// Its replication offset when it was last observed in sync with this primary. `None` if it
+    /// never was, if it is stale, or if its data was replaced since.
+    pub last_synced_offset: Option<u64>,
+}
+
+impl Candidate<'_, '_> {
+    /// Whether it was in sync, and is not known to have fallen behind.
+    ///
+    /// An operator that has just started does not know which replicas were in sync. It relies on their
+    /// readiness gates, which do not change while the primary is missing.
+    pub(crate) fn has_complete_copy(&self, v: &ClusterView<'_>) -> bool {
+        if v.snapshot.history.copies.behind.contains(&self.node.id) {
+            return false;
+        }
+        self.last_synced_offset.is_some() || (self.member.is_in_service() && !self.member.is_stale())
+    }
+}
+
+/// Returns the replicas that could take over from this primary.
+pub(crate) fn surviving_replicas<'v, 'a>(
+    v: &ClusterView<'_>,
+    primary: &MissingPrimary<'v, 'a>,
+) -> Vec<Candidate<'v, 'a>> {
+    let mut found = Vec::new();
+    for member in primary.replicas.iter().copied() {
+        let (Some(node), Some((_, link))) = (member.node(), member.link()) else { continue };
+        if link.syncing || node.loading {
+            continue;
+        }
+        let last_synced_offset = match v.snapshot.history.synced_with(&node.id, primary.id) {
+            Some(synced) if link.offset >= synced && !member.is_stale() => Some(synced),
+            _ => None,
+        };
+        found.push(Candidate { member, node, is_link_up: link.up, offset: link.offset, last_synced_offset });
+    }
+    found
+}
+
+/// Ranks candidates for promotion. Fields are compared in order, and the highest rank wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
+struct PromotionRank {
+    /// It is not stale.
+    is_current: bool,
+    /// It has not been released, so its process is not about to exit.
+    keeps_running: bool,
+    /// The most data wins even if that member is about to leave: it may be the only one with a write
+    /// that two nodes acknowledged.
+    offset: u64,
+    is_staying: bool,
+    /// It is not retired.
+    is_electable: bool,
+    lowest_index: Reverse<u16>,
+}
+
+/// Returns the best candidate according to [`PromotionRank`].
+pub(crate) fn candidate_with_most_data<'c, 'v, 'a>(
+    candidates: impl Iterator<Item = &'c Candidate<'v, 'a>>,
+) -> Option<&'c Candidate<'v, 'a>> {
+    candidates.max_by_key(|candidate| PromotionRank {
+        is_current: !candidate.member.is_stale(),
+        keeps_running: !candidate.node.is_released(&candidate.member.pod.uid),
+        offset: candidate.offset,
+        is_staying: candidate.member.is_staying(),
+        is_electable: !candidate.node.is_retiring(),
+        lowest_index: Reverse(candidate.member.pod.index),
+    })
+}
