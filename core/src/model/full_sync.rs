@@ -42,7 +42,7 @@ pub struct GuardState {
     pub allows_sync: bool,
     /// Whether it has delayed writers.
     pub slows_writers: bool,
-    /// Why its copy did not complete.
+    /// Why its fork did not complete.
     pub failure: Option<GuardFailure>,
 }
 
@@ -109,9 +109,10 @@ impl SyncAttempts {
 
     /// Returns how many seconds the next sync waits after the last failure: 2, 4 … 60.
     pub fn delay_s(&self) -> u32 {
-        self.failures
-            .checked_sub(Self::REPEATED)
-            .map_or(0, |more| doubled_delay(Self::FIRST_DELAY_S, more, Self::LONGEST_DELAY_S))
+        if self.failures < Self::REPEATED {
+            return 0;
+        }
+        doubled_delay(Self::FIRST_DELAY_S, self.failures - Self::REPEATED, Self::LONGEST_DELAY_S)
     }
 }
 
@@ -128,7 +129,10 @@ impl MeasuredSync {
     /// Returns how many milliseconds a sync of this many bytes takes at the same rate. `None` for
     /// more than four times the measured size: the time of a small sync is mostly its start.
     pub fn ms_for(self, bytes: u64) -> Option<u64> {
+        if bytes / 4 > self.bytes {
+            return None;
+        }
         let ms = (u128::from(self.ms) * u128::from(bytes)).checked_div(u128::from(self.bytes))?;
-        u64::try_from(ms).ok().filter(|_| bytes / 4 <= self.bytes)
+        u64::try_from(ms).ok()
     }
 }

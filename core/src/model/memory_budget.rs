@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::setting_values::{buffer_limits, parse_bytes, without_quotes};
 use super::valkey_config::{BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, MAXMEMORY, UNCOUNTED_REPLIES};
 
-/// Share of the limit for `maxmemory`, in percent. It must never sink: running caches would evict
+/// Share of the limit for `maxmemory`, in percent. It must never decrease: running caches would evict
 /// keys, and stores would refuse writes.
 pub const DATA_PERCENT: u64 = 65;
 /// Replication backlog without a memory limit, in bytes.
@@ -52,26 +52,33 @@ impl MemoryBudget {
     /// Divides a limit. Values in `config` (`spec.config`) win; one that means "unlimited" counts
     /// as the whole limit, and a `maxmemory` above the limit is ignored, because it is never set.
     pub fn new(limit: u64, config: &BTreeMap<String, String>) -> Self {
-        let of_spec = |key: &str| config.get(key).map(|value| without_quotes(value));
-        let or_all = |size: u64| if size == 0 { limit } else { size };
-        let given_data = of_spec(MAXMEMORY).and_then(parse_bytes).filter(|size| *size <= limit).map(or_all);
+        let given_data = match setting(config, MAXMEMORY).and_then(parse_bytes) {
+            Some(size) if size <= limit => Some(size_or_limit(size, limit)),
+            _ => None,
+        };
         let share = (limit / SMALL_SHARE).max(SMALLEST_BACKLOG);
         // A backlog above the usual one is added to `maxmemory`, so that it displaces no keys.
-        let own_backlog = if given_data.is_some() { share.min(USUAL_BACKLOG) } else { share };
-        let own_data = percent_of(limit, DATA_PERCENT) + share.saturating_sub(USUAL_BACKLOG);
-        let data = given_data.unwrap_or(own_data);
-        let usual_spare = spare_memory(limit, own_data);
-        let free = spare_memory(limit, data).clamp(usual_spare / 2, usual_spare);
-        let given_clients = of_spec(CLIENT_MEMORY).and_then(|value| client_memory(value, data));
-        let replica_buffer =
-            of_spec(BUFFER_LIMITS).and_then(replica_limit).map_or(percent_of(free, REPLICA_PERCENT), or_all);
+        let default_backlog = if given_data.is_some() { share.min(USUAL_BACKLOG) } else { share };
+        let default_data = percent_of(limit, DATA_PERCENT) + share.saturating_sub(USUAL_BACKLOG);
+        let data = given_data.unwrap_or(default_data);
+        let default_spare = spare_memory(limit, default_data);
+        let free = spare_memory(limit, data).clamp(default_spare / 2, default_spare);
+        let client_buffers = match setting(config, CLIENT_MEMORY).and_then(|value| client_memory(value, data))
+        {
+            Some(size) => size_or_limit(size, limit),
+            None => percent_of(free, CLIENT_PERCENT),
+        };
+        let replica_buffer = match setting(config, BUFFER_LIMITS).and_then(replica_limit) {
+            Some(size) => size_or_limit(size, limit),
+            None => percent_of(free, REPLICA_PERCENT),
+        };
         Self {
             limit,
             data,
-            backlog: of_spec(BACKLOG).and_then(parse_bytes).unwrap_or(own_backlog),
+            backlog: setting(config, BACKLOG).and_then(parse_bytes).unwrap_or(default_backlog),
             server: server_overhead(limit, data),
             replica_buffer,
-            client_buffers: given_clients.map_or(percent_of(free, CLIENT_PERCENT), or_all),
+            client_buffers,
             migration: share.min(data / 8).min(replica_buffer / MIGRATIONS_IN_BUFFER),
         }
     }
@@ -99,18 +106,26 @@ impl MemoryBudget {
     /// Returns the settings that keep the buffers of a node within this budget, except those that
     /// `config` sets itself. Older versions lack some of them.
     pub fn buffer_settings(&self, config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let of_spec =
-            config.get(BUFFER_LIMITS).map(|value| buffer_limits(without_quotes(value))).unwrap_or_default();
+        let mut settings = BTreeMap::new();
+        let mut sizes = vec![(BACKLOG, self.backlog), (CLIENT_MEMORY, self.client_buffers)];
+        sizes.extend(UNCOUNTED_REPLIES.map(|key| (key, 0)));
+        for (key, size) in sizes {
+            if !config.contains_key(key) {
+                settings.insert(key.to_owned(), size.to_string());
+            }
+        }
+
+        let given_classes = setting(config, BUFFER_LIMITS).map(buffer_limits).unwrap_or_default();
         let replica = format!("{} 0 0", self.replica_buffer);
-        let classes = OTHER_CLASSES.into_iter().chain([("replica", replica.as_str())]);
-        let classes = classes.filter(|(class, _)| !of_spec.contains_key(*class));
-        let classes: Vec<String> = classes.map(|(class, limits)| format!("{class} {limits}")).collect();
-        let sizes = [(BACKLOG, self.backlog), (CLIENT_MEMORY, self.client_buffers)];
-        let sizes = sizes.into_iter().chain(UNCOUNTED_REPLIES.map(|key| (key, 0)));
-        let sizes = sizes.filter(|(key, _)| !config.contains_key(*key));
-        let mut settings: BTreeMap<_, _> =
-            sizes.map(|(key, size)| (key.to_owned(), size.to_string())).collect();
-        settings.extend((!classes.is_empty()).then(|| (BUFFER_LIMITS.to_owned(), classes.join(" "))));
+        let mut classes = Vec::new();
+        for (class, limits) in OTHER_CLASSES.into_iter().chain([("replica", replica.as_str())]) {
+            if !given_classes.contains_key(class) {
+                classes.push(format!("{class} {limits}"));
+            }
+        }
+        if !classes.is_empty() {
+            settings.insert(BUFFER_LIMITS.to_owned(), classes.join(" "));
+        }
         settings
     }
 
@@ -123,6 +138,15 @@ impl MemoryBudget {
 /// Returns a share of a size, rounded down.
 pub fn percent_of(size: u64, percent: u64) -> u64 {
     (size / 100).saturating_mul(percent).saturating_add(size % 100 * percent / 100)
+}
+
+fn setting<'a>(config: &'a BTreeMap<String, String>, key: &str) -> Option<&'a str> {
+    config.get(key).map(|value| without_quotes(value))
+}
+
+/// Valkey reads a size of 0 as unlimited, which counts as the whole memory limit.
+fn size_or_limit(size: u64, limit: u64) -> u64 {
+    if size == 0 { limit } else { size }
 }
 
 fn server_overhead(limit: u64, data: u64) -> u64 {

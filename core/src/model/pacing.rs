@@ -1,12 +1,13 @@
-//! How fast clients may write while a primary forks for a full sync or a slot migration.
+//! Computes how fast clients may write while a node forks.
 //!
-//! Each write during a fork copies pages, and waits in a buffer until the copy is complete. A
-//! client can use up the free memory in 10 ms, and the child reports its pages once a second at
-//! most. So the writers are paused by default, and admitted for short times that the free memory
-//! can bear. The free memory is spread over the time that the copy still needs.
+//! Each write during a fork duplicates memory pages, and stays in the replica buffer until the fork
+//! finishes. A client can use up the free memory in 10 ms, but the child reports its pages at most
+//! once a second, so reacting to reports would be too late. Instead, writes are paused by default and
+//! let through in short *admissions*, which spread the free memory over the rest of the fork.
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::num::NonZeroU64;
 
 /// Memory that one changed key may copy, in bytes: pages of the hash table, the key and the
 /// allocator. Small values copied one to three pages of 4 kB (measured on Valkey 9.1.2).
@@ -16,7 +17,7 @@ const BYTES_A_CHANGE: u64 = 16 << 10;
 const COPIES_OF_A_WRITE: u64 = 3;
 /// The fastest growth of memory, in bytes per millisecond: one page fault each microsecond.
 const FASTEST_GROWTH: u64 = 4 << 20;
-/// How much more processor time the same writes take when they have to copy their pages.
+/// How much more CPU time the same writes take when they have to copy their pages.
 const SLOWDOWN_IN_A_FORK: u64 = 5;
 /// Size of a short write, in bytes.
 const SHORT_WRITE: u64 = 64;
@@ -24,7 +25,7 @@ const SHORT_WRITE: u64 = 64;
 const CODE: u64 = 8 << 20;
 /// Memory of the child besides copied pages and page tables, in bytes.
 const CHILD: u64 = 2 << 20;
-/// Speed of a copy until it reports its progress, in bytes per millisecond (measured on two cores:
+/// Speed of a fork until it reports its progress, in bytes per millisecond (measured on two cores:
 /// 40 MB/s for values of 100 bytes, 240 MB/s for large ones).
 pub const ASSUMED_SPEED: u64 = 50_000;
 /// Wanted time from one admission of the writers to the next, in milliseconds.
@@ -33,21 +34,21 @@ const CYCLE_MS: u64 = 100;
 const LONGEST_ADMISSION_MS: u64 = 50;
 /// Longest pause between two admissions while memory is left, in milliseconds.
 const LONGEST_WAIT_MS: u64 = LONGEST_HOLD_MS / 2;
-/// The same until the child reports its progress: the copy may be much faster than assumed.
+/// The same until the child reports its progress: the fork may be much faster than assumed.
 const EARLY_WAIT_MS: u64 = 900;
 /// Pause while replicas are far behind, in milliseconds. It only slows the writers, because the
 /// replica may be dead.
 const CATCH_UP_MS: u64 = 25;
-/// Longest pause of a guard on a node without its mark, in milliseconds. A longer one is that of an
-/// administrator.
+/// The longest pause that a guard sets without marking the node, in milliseconds. A longer one is
+/// taken to be an administrator's.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
-/// Time without any admission after which the copy is ended, in milliseconds.
+/// Time without any admission after which the fork is aborted, in milliseconds.
 const LONGEST_HOLD_MS: u64 = 30_000;
 /// For how many milliseconds a backup may delay writers, besides the time that the bytes copied so
 /// far take at [`SLOWEST_STORAGE`].
 pub const DELAY_BUDGET_MS: u64 = 30_000;
-/// The lowest speed at which a backup may delay writers until its end, in bytes per millisecond: a
-/// quarter of what a node sends at least.
+/// The lowest speed at which a backup never exhausts its delay budget, in bytes per millisecond: a
+/// quarter of a node's slowest sending speed.
 pub const SLOWEST_STORAGE: u64 = 10_000;
 
 /// What a fork has to fit into. Sizes are in bytes.
@@ -57,9 +58,9 @@ pub struct ForkLimits {
     pub memory: u64,
     /// The writes that can wait for a replica.
     pub replica_buffer: u64,
-    /// The size of the copy.
+    /// The amount of data that the child sends.
     pub copy: u64,
-    /// Whether an earlier source in this shard died during a copy. Writes then count four times.
+    /// Whether an earlier source in this shard died during a fork. Writes then count four times.
     pub cautious: bool,
 }
 
@@ -78,7 +79,7 @@ pub struct ForkSample {
     pub written: u64,
     /// Number of keys that were changed, evicted or have expired so far.
     pub changes: u64,
-    /// Processor time of the server process so far, in microseconds, if it is known.
+    /// CPU time of the server process so far, in microseconds, if it is known.
     pub cpu_us: Option<u64>,
     /// Whether no fork runs or can begin, so that only the replica buffer is at risk.
     pub only_replicates: bool,
@@ -89,7 +90,7 @@ pub struct ForkSample {
 impl ForkSample {
     /// Returns the sample for the fork of a replica: its memory and child, and the writes of this
     /// primary, which reach it a moment later. The primary copies no pages for them, so they cost
-    /// the replica more processor time.
+    /// the replica more CPU time.
     #[must_use]
     pub fn with_fork_of(self, replica: &Self) -> Self {
         let cpu_us = self.cpu_us.map(|us| us.saturating_mul(SLOWDOWN_IN_A_FORK));
@@ -130,11 +131,11 @@ pub enum Pace {
     },
     /// They stay paused.
     Held,
-    /// The copy has to end, or must not begin.
+    /// The fork must be aborted, or must not start.
     Abort(GuardFailure),
 }
 
-/// Why a guarded copy did not complete.
+/// Why a guarded fork did not complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GuardFailure {
     /// The fork does not fit into the memory limit, even without writes.
@@ -200,11 +201,18 @@ impl Cost {
         let buffer = later.written.saturating_sub(earlier.written);
         let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_A_CHANGE);
         let by_writes = pages.saturating_add(buffer.saturating_mul(COPIES_OF_A_WRITE));
-        // Many changes of one key, such as the fields of a small hash, copy its pages only once.
-        let cpu_us = later.cpu_us.zip(earlier.cpu_us).map(|(later, earlier)| later.saturating_sub(earlier));
-        let growth = FASTEST_GROWTH / 1000 * if earlier.child.is_some() { 1 } else { SLOWDOWN_IN_A_FORK };
-        let memory = cpu_us.map_or(by_writes, |us| by_writes.min(us.saturating_mul(growth)));
-        Self { memory: memory.saturating_mul(if limits.cautious { 4 } else { 1 }), buffer }
+        let mut memory = by_writes;
+        // Many changes to one key, such as the fields of a small hash, copy its pages only once. The
+        // CPU time that was spent caps how much can have been copied.
+        if let (Some(earlier_us), Some(later_us)) = (earlier.cpu_us, later.cpu_us) {
+            let slowdown = if earlier.child.is_some() { 1 } else { SLOWDOWN_IN_A_FORK };
+            let bytes_per_us = FASTEST_GROWTH / 1000 * slowdown;
+            memory = memory.min(later_us.saturating_sub(earlier_us).saturating_mul(bytes_per_us));
+        }
+        if limits.cautious {
+            memory = memory.saturating_mul(4);
+        }
+        Self { memory, buffer }
     }
 
     /// Returns the longest admission in which even the fastest writers leave most of this memory.
@@ -214,8 +222,9 @@ impl Cost {
 
     /// Returns how often `part` fits into this.
     fn how_often_fits(self, part: Self) -> u64 {
-        let times = |all: u64, one: u64| all.checked_div(one).unwrap_or(u64::MAX);
-        times(self.memory, part.memory).min(times(self.buffer, part.buffer))
+        let by_memory = self.memory.checked_div(part.memory).unwrap_or(u64::MAX);
+        let by_buffer = self.buffer.checked_div(part.buffer).unwrap_or(u64::MAX);
+        by_memory.min(by_buffer)
     }
 }
 
@@ -227,6 +236,12 @@ struct Fork {
     start: ForkSample,
     /// Time and memory cost of each sample that the report of the child may not cover.
     unreported: VecDeque<(u64, u64)>,
+}
+
+impl Fork {
+    fn unreported_memory(&self) -> u64 {
+        self.unreported.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
+    }
 }
 
 impl Pacer {
@@ -247,11 +262,14 @@ impl Pacer {
     /// that paused clients have sent: a node executes them all at once, however short the
     /// admission.
     pub fn confirm(&mut self, queued: u64) -> Pace {
-        let Some((now, pace)) = self.last else { return Pace::Held };
-        let factor = self.rate.memory.checked_div(self.rate.buffer).unwrap_or(BYTES_A_CHANGE / SHORT_WRITE);
-        let is_too_much =
-            self.free_memory.is_some_and(|free| queued.saturating_mul(factor.max(1)) > free / 2);
-        let pace = if is_too_much && matches!(pace, Pace::Slowed { .. }) { self.hold(&now) } else { pace };
+        let Some((now, mut pace)) = self.last else { return Pace::Held };
+        let memory_per_byte =
+            self.rate.memory.checked_div(self.rate.buffer).unwrap_or(BYTES_A_CHANGE / SHORT_WRITE);
+        let queued_cost = queued.saturating_mul(memory_per_byte.max(1));
+        let is_too_much = self.free_memory.is_some_and(|free| queued_cost > free / 2);
+        if is_too_much && matches!(pace, Pace::Slowed { .. }) {
+            pace = self.hold(&now);
+        }
         self.last = Some((now, pace));
         pace
     }
@@ -267,25 +285,35 @@ impl Pacer {
             self.admitted_at_ms = now.at_ms;
         }
         let cost = Cost::between(&before, &now, limits);
-        if let Some((memory, buffer)) =
-            cost.memory.checked_div(admitted_ms).zip(cost.buffer.checked_div(admitted_ms))
-        {
-            // An admission may miss a writer, so the rate sinks only by half.
-            let (memory, buffer) = (memory.max(self.rate.memory / 2), buffer.max(self.rate.buffer / 2));
-            self.rate = Cost { memory, buffer };
+        if let Some(admitted_ms) = NonZeroU64::new(admitted_ms) {
+            // An admission may miss a writer, so the rate drops by at most half.
+            self.rate.memory = (cost.memory / admitted_ms).max(self.rate.memory / 2);
+            self.rate.buffer = (cost.buffer / admitted_ms).max(self.rate.buffer / 2);
         }
-        self.fork = now.child.map(|child| {
-            let known = self.fork.take().filter(|fork| fork.number == child.number);
-            let mut fork =
-                known.unwrap_or(Fork { number: child.number, start: before, unreported: VecDeque::new() });
-            fork.unreported.extend((cost.memory > 0).then_some((now.at_ms, cost.memory)));
-            let is_reported =
-                |(at_ms, _): &(u64, u64)| child.copied > 0 && at_ms + child.copied_age_ms <= now.at_ms;
-            while fork.unreported.front().is_some_and(is_reported) {
-                fork.unreported.pop_front();
-            }
-            fork
-        });
+        self.track_fork(&before, &now, cost);
+    }
+
+    /// Charges `cost` to the running fork, and drops the estimates that the child's report now covers.
+    fn track_fork(&mut self, before: &ForkSample, now: &ForkSample, cost: Cost) {
+        let Some(child) = now.child else {
+            self.fork = None;
+            return;
+        };
+        let mut fork = match self.fork.take() {
+            Some(fork) if fork.number == child.number => fork,
+            _ => Fork { number: child.number, start: *before, unreported: VecDeque::new() },
+        };
+        if cost.memory > 0 {
+            fork.unreported.push_back((now.at_ms, cost.memory));
+        }
+        let has_reported = child.copied > 0;
+        while has_reported
+            && let Some((written_at_ms, _)) = fork.unreported.front()
+            && written_at_ms + child.copied_age_ms <= now.at_ms
+        {
+            fork.unreported.pop_front();
+        }
+        self.fork = Some(fork);
     }
 
     fn decide(&mut self, now: &ForkSample, limits: &ForkLimits) -> Pace {
@@ -304,13 +332,12 @@ impl Pacer {
         let Some(left) = limits.memory.checked_sub(server + server / 256 + CHILD + copied) else {
             return Pace::Abort(GuardFailure::NoRoom);
         };
-        let left = left.saturating_sub(limits.memory / 32);
-        let copies_all_pages = left.saturating_add(copied) >= server + limits.replica_buffer;
-        let (unreported, buffered) = self.fork.as_ref().map_or((0, 0), |fork| {
-            let unreported = fork.unreported.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
-            (unreported.min(server), now.written.saturating_sub(fork.start.written))
-        });
-        if copies_all_pages && !limits.cautious && self.keeps_up(buffered.max(now.unread), limits) {
+        let safety_margin = limits.memory / 32;
+        let left = left.saturating_sub(safety_margin);
+        let can_copy_all_pages = left.saturating_add(copied) >= server + limits.replica_buffer;
+        let unreported = self.fork.as_ref().map_or(0, Fork::unreported_memory).min(server);
+        let buffered = self.fork.as_ref().map_or(0, |fork| now.written.saturating_sub(fork.start.written));
+        if can_copy_all_pages && !limits.cautious && self.keeps_up(buffered.max(now.unread), limits) {
             return Pace::Free;
         }
         let free = Cost {
@@ -318,8 +345,11 @@ impl Pacer {
             buffer: limits.replica_buffer.saturating_sub(buffered),
         };
         self.free_memory = Some(free.memory);
+        let affordable_ms = free.how_often_fits(self.rate);
+        if free.memory == 0 || affordable_ms < 2 {
+            return self.hold(now);
+        }
         match self.remaining_ms(now, limits) {
-            _ if free.memory == 0 || free.how_often_fits(self.rate) < 2 => self.hold(now),
             Some(remaining_ms) => self.spread(now, free, remaining_ms),
             None => self.without_child(now, limits, free),
         }
@@ -343,8 +373,8 @@ impl Pacer {
         if self.is_batched && !now.only_replicates { 1 } else { free.safe_ms() }
     }
 
-    /// Spreads the milliseconds of writing that are affordable evenly over the rest of the copy. A
-    /// long wait is decided again with each sample, because the copy may end earlier.
+    /// Spreads the milliseconds of writing that are affordable evenly over the rest of the fork. A
+    /// long wait is decided again with each sample, because the fork may end earlier.
     fn spread(&self, now: &ForkSample, free: Cost, remaining_ms: u64) -> Pace {
         let affordable_ms = free.how_often_fits(self.rate).max(1);
         let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms)
@@ -357,6 +387,7 @@ impl Pacer {
         if wait_ms > 2 * CYCLE_MS { Pace::Held } else { Pace::Slowed { wait_ms, admit_ms } }
     }
 
+    /// Keeps writes paused, or aborts the fork if none were admitted for [`LONGEST_HOLD_MS`].
     fn hold(&self, now: &ForkSample) -> Pace {
         let is_over = now.at_ms.saturating_sub(self.admitted_at_ms) >= LONGEST_HOLD_MS;
         if is_over { Pace::Abort(GuardFailure::TooSlow) } else { Pace::Held }
@@ -367,8 +398,11 @@ impl Pacer {
     fn remaining_ms(&self, now: &ForkSample, limits: &ForkLimits) -> Option<u64> {
         let elapsed = now.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
         let done = now.child?.percent_done.min(100);
-        let assumed = || (limits.copy / ASSUMED_SPEED).saturating_sub(elapsed).max(elapsed);
-        Some((elapsed * (100 - done)).checked_div(done).unwrap_or_else(assumed).max(2 * CYCLE_MS))
+        let remaining_ms = match done {
+            0 => (limits.copy / ASSUMED_SPEED).saturating_sub(elapsed).max(elapsed),
+            _ => elapsed * (100 - done) / done,
+        };
+        Some(remaining_ms.max(2 * CYCLE_MS))
     }
 }
 

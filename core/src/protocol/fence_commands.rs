@@ -6,8 +6,9 @@ use crate::model::Slots;
 use crate::model::fence::{CLOSES_AFTER_MS, Fence, LAST_WAIT_MS, WriteCondition};
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
 
-/// Returns the command that disarms the fence on the connection with this id. It also stands before
-/// the first fence, because its statistics show that fences are renewed.
+/// Returns the command that disarms a fence by killing its connection. Before the first fence it is
+/// sent with an unused ID, because the node's statistics for this command show that fences are being
+/// renewed.
 pub fn disarm(client: Option<u64>) -> Burst {
     burst(&format!("CLIENT KILL ID {}", client.unwrap_or(i64::MAX.unsigned_abs())))
 }

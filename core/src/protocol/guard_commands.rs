@@ -18,7 +18,8 @@ pub const SENT: &str = "total_net_repl_output_bytes";
 /// Start of the names of the keys that the dead man's switch of a replica waits for. None exists.
 const SWITCH_KEYS: &str = "valkey-operator:switch:";
 
-/// Blocks only this connection for the milliseconds that follow: there are fewer replicas.
+/// Followed by a timeout in milliseconds, blocks this connection for that long: no node has a million
+/// replicas.
 const WAIT: &str = "WAIT 1000000";
 
 /// Returns the reading of a primary that forks itself. `at_ms` is the time of the reply.
@@ -55,12 +56,12 @@ pub fn allow_sync(allows: bool) -> Burst {
     burst(&format!("CONFIG SET {COMPRESSION} no {SYNC_DELAY} {}", if allows { "0" } else { SYNCS_WAIT }))
 }
 
-/// Records that the pause of the node is that of a guard, or removes the record.
+/// Records that the node's pause belongs to a guard, or removes the record.
 pub fn mark(is_guarded: bool) -> Burst {
     burst(&format!("CONFIG SET {GUARD_MARK} {}", if is_guarded { GUARDED } else { "0" }))
 }
 
-/// Returns the operator's dead man's switch: it ends the copy and frees the writers, unless its
+/// Returns the operator's dead man's switch: it aborts the fork and unpauses writes, unless its
 /// connection is closed in time. Replicas that are in sync reconnect while writes are paused.
 pub fn operator_switch() -> Burst {
     let end_copy =
@@ -75,10 +76,14 @@ pub fn backup_switch(user: &str, key: Option<&str>) -> Burst {
         .concat()
 }
 
-/// Blocks the connection second by second, so that a node that is busy for long loses only one.
+/// Returns the countdown of a dead man's switch. It waits one second at a time, so that a long stall
+/// of the node uses up only one of them.
 fn fuse(owner: Owner, key: Option<&str>) -> Burst {
-    let seconds = (0..owner.fuse_s()).flat_map(|_| wait(1000, key));
-    key.into_iter().flat_map(|_| burst("READONLY")).chain(seconds).collect()
+    let mut commands = if key.is_some() { burst("READONLY") } else { Burst::new() };
+    for _ in 0..owner.fuse_s() {
+        commands.extend(wait(1000, key));
+    }
+    commands
 }
 
 /// Blocks the connection for this many milliseconds; on a replica, by waiting for `key`.

@@ -1,7 +1,7 @@
-//! The connection on which the commands of a fence wait.
+//! The connection on which a fence's commands wait.
 //!
-//! It does without the client library, which sends a packet for each command. A cut between two of
-//! them would disarm the old fence without arming the new one.
+//! It bypasses the client library, which sends one packet per command. A network partition between
+//! two packets would disarm the old fence without arming the new one.
 
 use std::io::{Error, ErrorKind, Result};
 use std::net::SocketAddr;
@@ -86,7 +86,11 @@ impl FenceConnection {
         if !(renewal.permit)() {
             return Err(Error::other("this process may no longer renew it"));
         }
-        self.commands.take_if(|(fence, _)| *fence != renewal.fence);
+        if let Some((cached, _)) = &self.commands
+            && *cached != renewal.fence
+        {
+            self.commands = None;
+        }
         let (_, arm) =
             self.commands.get_or_insert_with(|| (renewal.fence, fence_commands::arm(&renewal.fence)));
         let disarm = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
@@ -118,7 +122,11 @@ impl FenceConnection {
         // A reset leaves no entry in TIME_WAIT, neither on the hosts nor in a table of connections.
         socket.set_zero_linger()?;
         let Some(tls) = tls else { return Ok(Box::new(socket)) };
-        self.tls.take_if(|(known, _)| known != tls);
+        if let Some((cached, _)) = &self.tls
+            && cached != tls
+        {
+            self.tls = None;
+        }
         let (_, config) = self.tls.get_or_insert_with(|| {
             let mut config = ClientConfig::clone(tls.config());
             config.resumption = Resumption::in_memory_sessions(SESSIONS);

@@ -42,11 +42,11 @@ impl Fences {
         self.0.retain(|pod, _| orders.contains_key(pod));
         for (pod, order) in orders {
             if let Some(task) = self.0.get(&pod) {
-                // Another fence is armed at once. Anything else can wait for the next renewal.
+                // A changed fence wakes the task immediately. Other changes wait for the next renewal.
                 task.renewal.send_if_modified(|known| {
-                    let is_other = known.as_ref().map(|r| r.fence) != order.as_ref().map(|r| r.fence);
+                    let has_changed = known.as_ref().map(|r| r.fence) != order.as_ref().map(|r| r.fence);
                     *known = order;
-                    is_other
+                    has_changed
                 });
             } else if order.is_some() {
                 let (renewal, orders) = watch::channel(order);

@@ -1,8 +1,7 @@
-//! Guards of forks: one task for each primary that copies its data. It pauses and admits the
-//! writers as [`ForkGuard`](crate::model::fork_guard::ForkGuard) decides.
+//! Runs the operator's [fork guards](crate::model::fork_guard), one task for each forking primary.
 //!
-//! A guard runs beside the passes, because it has to react within milliseconds and must go on while
-//! the API server is away. It ends by itself after the copy.
+//! They run in the background, because they must react within milliseconds and keep working while the
+//! API server is unavailable. A task exits automatically after its fork.
 
 mod task;
 
@@ -53,7 +52,7 @@ impl ForkGuards {
             let (state, changed) = *lock(&guard.shared.state);
             state.is_running || (state.failure.is_some() && changed.elapsed() < REMEMBERED)
         });
-        guards.iter().map(|(uid, guard)| (uid.clone(), lock(&guard.shared.state).0)).collect()
+        guards.iter().map(|(uid, guard)| (uid.clone(), guard.shared.current_state())).collect()
     }
 
     /// Gives an order to the running guard of a Pod, and returns when it is in force.
@@ -75,7 +74,7 @@ impl ForkGuards {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (reply, answer) = oneshot::channel();
         // The cause of the last failure is reported until a copy succeeds.
-        let failure = lock(&self.0).get(&on.uid).and_then(|guard| lock(&guard.shared.state).0.failure);
+        let failure = lock(&self.0).get(&on.uid).and_then(|guard| guard.shared.current_state().failure);
         let state = GuardState {
             shard: on.shard,
             is_running: true,
@@ -84,17 +83,18 @@ impl ForkGuards {
             failure,
         };
         let state = Mutex::new((state, Instant::now()));
-        let shared = Arc::new(Shared { state, turn: Arc::default(), stops: AtomicBool::new(false) });
+        let shared =
+            Arc::new(Shared { state, unpause_lock: Arc::default(), is_stopping: AtomicBool::new(false) });
         lock(&self.0).insert(on.uid.clone(), Guard { requests, shared: Arc::clone(&shared) });
         tokio::spawn(task::guard_until_copied(on.pod.clone(), primary, shared, (order, reply), inbox));
         answer.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
     }
 
-    /// Ends all guards because the process ends, and returns when their nodes have free writers.
+    /// Stops all guards at shutdown, and waits for their tasks to exit.
     pub async fn stop(&self) {
         let guards: Vec<Guard> = lock(&self.0).values().cloned().collect();
         for guard in &guards {
-            guard.shared.stops.store(true, Ordering::Relaxed);
+            guard.shared.is_stopping.store(true, Ordering::Relaxed);
         }
         for guard in &guards {
             guard.requests.closed().await;
@@ -105,8 +105,8 @@ impl ForkGuards {
     /// guard runs.
     pub async fn suspend(&self, on: &PodUid) -> Option<OwnedMutexGuard<()>> {
         let shared = lock(&self.0).get(on).map(|guard| Arc::clone(&guard.shared))?;
-        let turn = Arc::clone(&shared.turn).lock_owned().await;
-        lock(&shared.state).0.is_running.then_some(turn)
+        let held = Arc::clone(&shared.unpause_lock).lock_owned().await;
+        if shared.current_state().is_running { Some(held) } else { None }
     }
 }
 

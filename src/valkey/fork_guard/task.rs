@@ -45,12 +45,16 @@ pub(super) struct Shared {
     /// The state, and when it last changed.
     pub(super) state: Mutex<(GuardState, Instant)>,
     /// Held by whoever may lift the pause of the node.
-    pub(super) turn: Arc<tokio::sync::Mutex<()>>,
+    pub(super) unpause_lock: Arc<tokio::sync::Mutex<()>>,
     /// Whether the process is about to end.
-    pub(super) stops: AtomicBool,
+    pub(super) is_stopping: AtomicBool,
 }
 
 impl Shared {
+    pub(super) fn current_state(&self) -> GuardState {
+        lock(&self.state).0
+    }
+
     fn update(&self, change: impl FnOnce(&mut GuardState)) {
         let mut state = lock(&self.state);
         change(&mut state.0);
@@ -72,7 +76,7 @@ struct Task {
     began: Instant,
 }
 
-/// Guards a primary until its copy has ended, and leaves it with free writers and waiting syncs.
+/// Guards a primary until its fork is over, and publishes the result.
 pub(super) async fn guard_until_copied(
     pod: PodName,
     primary: Primary,
@@ -93,10 +97,13 @@ pub(super) async fn guard_until_copied(
         began: Instant::now(),
     };
     let error = task.guard(&mut inbox).await.err();
-    let is_lost = task.guard.is_forked() && error.as_ref().is_some_and(ValkeyError::is_connection);
-    let failure = task.guard.failure().or(is_lost.then_some(GuardFailure::SourceLost));
+    let is_source_lost = task.guard.is_forked() && error.as_ref().is_some_and(ValkeyError::is_connection);
+    let mut failure = task.guard.failure();
+    if failure.is_none() && is_source_lost {
+        failure = Some(GuardFailure::SourceLost);
+    }
     tracing::info!(%pod, delayed_ms = task.guard.delayed_ms(), ?failure, ?error, "fork guard ended");
-    // After an error a child may run. The pause and the mark then stay for the next guard.
+    // Clean up after an error, unless a child may be running: then the next guard inherits the pause.
     if error.is_some() && !task.guard.has_fork() {
         let actions = task.guard.leave();
         if let Err(error) = task.carry_out(actions).await {
@@ -104,14 +111,19 @@ pub(super) async fn guard_until_copied(
         }
     }
     task.shared.update(|state| {
-        (state.is_running, state.allows_sync, state.slows_writers) = (false, false, false);
+        state.is_running = false;
+        state.allows_sync = false;
+        state.slows_writers = false;
         state.failure = failure.or(state.failure);
     });
-    // A former primary needs no more than the end of the pause that was left on it.
-    let is_freed = is_marked && error.is_none() && !task.reading.is_primary;
-    if let Some((reply, result)) = task.reply.zip(failure.map(Err).or(is_freed.then_some(Ok(())))) {
-        // The pass may have ended.
-        let _ = reply.send(result);
+    // Answer an order that was never confirmed. Dropping `reply` reports `Refusal::Ended`, and sending
+    // only fails if the reconcile pass is no longer waiting.
+    let Some(reply) = task.reply else { return };
+    if let Some(failure) = failure {
+        let _ = reply.send(Err(failure));
+    } else if is_marked && error.is_none() && !task.reading.is_primary {
+        // A demoted primary only needed the previous guard's pause lifted.
+        let _ = reply.send(Ok(()));
     }
 }
 
@@ -128,12 +140,14 @@ impl Task {
             self.reading = self.read().await?;
             let mut actions = self.guard.next_actions(&self.reading);
             tracing::trace!(reading = ?self.reading, ?actions, "guarded a fork");
-            if self.shared.stops.load(Ordering::Relaxed) {
+            if self.shared.is_stopping.load(Ordering::Relaxed) {
                 actions.extend(self.guard.stop());
             }
             self.shared.update(|state| {
                 state.slows_writers = self.guard.delayed_ms() > 0;
-                state.failure = state.failure.filter(|_| !self.guard.has_copied());
+                if self.guard.has_copied() {
+                    state.failure = None;
+                }
             });
             self.carry_out(actions).await?;
         }
@@ -157,7 +171,8 @@ impl Task {
     async fn carry_out(&mut self, actions: Vec<Action>) -> Result<(), ValkeyError> {
         for action in actions {
             let lifts = matches!(action, Action::Lift | Action::Admit { .. } | Action::Release(_));
-            let _turn = if lifts { Some(Arc::clone(&self.shared.turn).lock_owned().await) } else { None };
+            let _held =
+                if lifts { Some(Arc::clone(&self.shared.unpause_lock).lock_owned().await) } else { None };
             self.act(action).await?;
         }
         Ok(())
@@ -186,8 +201,12 @@ impl Task {
                     .await?;
                 commands::cancel_slot_migrations(node).await?;
             }
-            // The pass may have ended.
-            Action::Confirm => drop(self.reply.take().map(|reply| reply.send(Ok(())))),
+            Action::Confirm => {
+                if let Some(reply) = self.reply.take() {
+                    // The reconcile pass may no longer be waiting.
+                    let _ = reply.send(Ok(()));
+                }
+            }
         }
         Ok(())
     }

@@ -1,9 +1,8 @@
-//! Carries out the actions of the [`ForkGuard`] for the fork of a backup, and gives way to other
-//! copies.
+//! Runs the [`ForkGuard`] for a backup, and yields to full syncs and slot migrations.
 //!
-//! A replica copies its pages for the writes that its primary takes, so the memory of one node is
-//! read, and the writers of the other are paced. The guard runs here and not in the operator,
-//! because it has to be one with the pause for one moment of all shards.
+//! When a replica forks, the writes that duplicate its pages come from its primary. The guard then
+//! watches the replica's memory and throttles the primary's clients. It runs here rather than in the
+//! operator because it must also own the write pause of a cluster-wide snapshot.
 
 use std::collections::BTreeSet;
 use std::net::{Shutdown, TcpStream};
@@ -38,11 +37,11 @@ pub(super) struct GuardedNodes {
     access: Access,
     guard: ForkGuard,
     /// Whether the nodes have a memory limit. Only then do their syncs wait for a guard.
-    is_limited: bool,
+    has_memory_limit: bool,
     /// Whether the snapshot was requested.
     is_requested: bool,
     /// Whether the primary copies its data for a replica or a slot migration, or is about to.
-    has_rival: bool,
+    has_competing_fork: bool,
     began: Instant,
 }
 
@@ -64,11 +63,15 @@ impl GuardedNodes {
         stream: &Connection,
         ShardFacts { access, slots, memory, size }: ShardFacts<'_>,
     ) -> Result<Self> {
-        let (limit, replica_buffer) = memory.map_or((UNLIMITED, UNLIMITED), |m| (m.limit, m.replica_buffer));
-        let limits = ForkLimits { memory: limit, replica_buffer, copy: size, cautious: false };
+        let limits = ForkLimits {
+            memory: memory.map_or(UNLIMITED, |memory| memory.limit),
+            replica_buffer: memory.map_or(UNLIMITED, |memory| memory.replica_buffer),
+            copy: size,
+            cautious: false,
+        };
         let order = Order { limits, sync_except: Some(BTreeSet::new()) };
         let user = access.login.as_ref().map_or("default", |login| &login.user);
-        let key = replica.as_ref().and_then(|_| switch_key_in(slots));
+        let key = if replica.is_some() { switch_key_in(slots) } else { None };
         let mut this = Self {
             primary,
             replica,
@@ -77,9 +80,9 @@ impl GuardedNodes {
             switch_commands: guard_commands::backup_switch(user, key.as_deref()),
             access: access.clone(),
             guard: ForkGuard::new(Owner::Backup, order, false),
-            is_limited: memory.is_some(),
+            has_memory_limit: memory.is_some(),
             is_requested: false,
-            has_rival: false,
+            has_competing_fork: false,
             began: Instant::now(),
         };
         while !this.guard.takes_orders() {
@@ -91,9 +94,12 @@ impl GuardedNodes {
     /// Guards the fork until it has ended, or until its snapshot `is_read`.
     pub(super) fn watch(&mut self, is_read: &Stop) -> Result<()> {
         self.is_requested = true;
-        let needs_guard = self.is_limited || self.replica.is_none();
+        let needs_guard = self.has_memory_limit || self.replica.is_none();
         while needs_guard && !self.guard.has_ended() && !is_read.is_requested() {
-            self.step().inspect_err(|_| self.end_copy())?;
+            if let Err(error) = self.step() {
+                self.end_copy();
+                return Err(error);
+            }
         }
         Ok(())
     }
@@ -119,8 +125,12 @@ impl GuardedNodes {
         let reading = self.read()?;
         let actions = self.guard.next_actions(&reading);
         self.carry_out(actions)?;
-        let failure = self.guard.failure().filter(|_| self.guard.has_ended());
-        failure.map_or(Ok(()), |failure| Err(Error::Refused(failure.to_string())))
+        if self.guard.has_ended()
+            && let Some(failure) = self.guard.failure()
+        {
+            return Err(Error::Refused(failure.to_string()));
+        }
+        Ok(())
     }
 
     /// Reads the nodes, and gives up if the backup is in the way of another copy.
@@ -130,19 +140,22 @@ impl GuardedNodes {
         if !reading.is_primary {
             return Err(Error::Interrupted("its shard has failed over".to_owned()));
         }
-        let (syncs, is_source) = (&reading.syncs, self.replica.is_none());
-        self.has_rival = if is_source && self.is_requested {
+        let syncs = &reading.syncs;
+        let reads_from_primary = self.replica.is_none();
+        self.has_competing_fork = if reads_from_primary && self.is_requested {
+            // One of the receivers is this backup.
             syncs.waiting.len() > 1
         } else {
             syncs.is_forked || !syncs.waiting.is_empty()
         };
-        if self.has_rival && (is_source || self.guard.paces_writers()) {
+        if self.has_competing_fork && (reads_from_primary || self.guard.paces_writers()) {
             return Err(Error::Interrupted("it gives way to a full sync or a slot migration".to_owned()));
         }
         if let Some(replica) = &mut self.replica {
             let info = replica.info(&SECTIONS)?;
             reading.sample = reading.sample.with_fork_of(&info.fork_sample(at_ms));
-            (reading.syncs, reading.sent) = (info.full_syncs(), info.count(SENT));
+            reading.syncs = info.full_syncs();
+            reading.sent = info.count(SENT);
         }
         if reading.syncs.is_forked && !self.is_requested {
             return Err(Error::Interrupted("it has forked for another copy".to_owned()));
@@ -159,9 +172,9 @@ impl GuardedNodes {
     }
 
     fn act(&mut self, action: Action) -> Result<()> {
-        // The operator owns the pause while it guards a copy of the primary. That of the backup
-        // runs out.
-        let yields = self.has_rival && self.is_limited;
+        // The operator owns the pause while it guards a fork of the primary, so the backup lets its own
+        // pause expire instead of lifting it.
+        let yields = self.has_competing_fork && self.has_memory_limit;
         match action {
             Action::Sleep(ms) => sleep(Duration::from_millis(ms)),
             Action::Pause(ms) | Action::Release(ms) => send(&mut self.primary, &guard_commands::pause(ms))?,
@@ -170,7 +183,7 @@ impl GuardedNodes {
             Action::Admit { admit_ms, pause_ms } => {
                 send(&mut self.primary, &guard_commands::admit(admit_ms, pause_ms))?;
             }
-            Action::AllowSync(allows) if allows || self.is_limited => {
+            Action::AllowSync(allows) if allows || self.has_memory_limit => {
                 send(self.source(), &guard_commands::allow_sync(allows))?;
             }
             Action::Arm => {
@@ -213,6 +226,8 @@ impl Drop for GuardedNodes {
 /// Sends commands together. Only the last one has to succeed.
 fn send(node: &mut Connection, burst: &Burst) -> Result<()> {
     node.send_all(burst.iter().map(Vec::as_slice))?;
-    burst.iter().skip(1).try_for_each(|_| node.receive().map(drop))?;
+    for _ in 1..burst.len() {
+        node.receive()?;
+    }
     node.expect_reply().map(drop)
 }

@@ -6,14 +6,14 @@ use crate::model::pacing::ForkSample;
 /// The process that runs a guard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
-    /// The copy goes to another node, and continues if the operator is killed.
+    /// The data goes to another node, so the fork continues if the operator is killed.
     Operator,
-    /// The Pod of a backup reads the copy itself, so the fork ends if it is killed.
+    /// The backup Pod reads the snapshot itself, so the child exits if the Pod is killed.
     Backup,
 }
 
 impl Owner {
-    /// Returns after how many seconds without a renewal the dead man's switch ends the copy.
+    /// Returns after how many seconds without a renewal the dead man's switch aborts the fork.
     pub fn fuse_s(self) -> u64 {
         match self {
             Self::Operator => 5,
@@ -61,7 +61,7 @@ pub enum Action {
     /// Executes the writes that are waiting, and pauses for this time. The node does both in one
     /// go, so it is never left with free writers.
     Release(u64),
-    /// Records on the node that its pause is that of a guard, or removes the record.
+    /// Records on the node that its pause belongs to a guard, or removes the record.
     Mark(bool),
     /// Lets a full sync fork, or makes it wait.
     AllowSync(bool),
@@ -69,7 +69,7 @@ pub enum Action {
     Arm,
     /// Disarms the dead man's switch.
     Disarm,
-    /// Disconnects the receivers of the fork, so that the node ends its child.
+    /// Disconnects the receivers of the fork, so that the node terminates its child.
     EndCopy,
     /// Reports that the order is in force.
     Confirm,

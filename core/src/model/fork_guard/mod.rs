@@ -1,8 +1,46 @@
-//! The guard of a fork: decides from each reading of a node what is done to it next. The operator,
-//! the Pod of a backup and the simulation all run this guard, and only carry out its [`Action`]s.
+//! The fork guard keeps a node from being killed for exceeding its memory limit while it forks.
 //!
-//! Every action leaves the node in a state that is safe if no other action follows. See
-//! docs/contribute/design/memory.md.
+//! A node forks for a full sync, a slot migration or a backup. While the child process runs, writes
+//! duplicate memory pages, which can double the node's memory. The guard throttles them to fit.
+//!
+//! This is a pure state machine. The operator, the backup Pod and the simulation each call
+//! [`ForkGuard::next_actions`] in a loop with a fresh [`Reading`], and execute the [`Action`]s.
+//! [`pacing`](super::pacing) computes the affordable write rate, and `writers` turns it into pauses.
+//!
+//! # When a full node may fork
+//!
+//! Under a memory limit, nodes postpone full syncs indefinitely. A guard allows one sync if:
+//!
+//! 1. its [`Order`] asks for one,
+//! 2. the fork fits into the memory limit, at least without writes,
+//! 3. the order is confirmed, so writes are already throttled if they need to be, and
+//! 4. no replica that the order excludes is waiting for the same fork.
+//!
+//! # States
+//!
+//! ```text
+//! Guarding ---- the fork is over, or never started ----> Ended
+//!    | failure, or stop() while writes are throttled       ^
+//!    v                                                     |
+//! Aborting ---- receivers disconnected ----> AwaitingChildExit
+//! ```
+//!
+//! An abort skips the states that have nothing to do. The guard also goes straight to `Ended` when
+//! the node is no longer a primary.
+//!
+//! # When the guard itself fails
+//!
+//! Every action leaves the node safe even if no other action follows.
+//!
+//! * **Its process freezes or is partitioned.** The *dead man's switch* aborts the fork. It is a
+//!   blocked connection with the abort commands queued behind it, which a healthy guard keeps
+//!   replacing before they run.
+//! * **The operator is killed.** Its sockets close, which discards the switch, and the fork continues.
+//!   The write pause is therefore sized to outlast the fork. A *mark* in the node's configuration
+//!   tells the next operator that it may take over that pause.
+//! * **The backup Pod is killed.** The child exits with its reader, and the pause expires.
+//!
+//! See `docs/contribute/design/memory.md`.
 
 mod action;
 mod writers;
@@ -16,20 +54,20 @@ use writers::{POLL_MS, Writers};
 
 pub use action::{Action, Owner, Reading};
 
-/// How long a guard waits for the fork of its order if nothing announces it, and how long it stays
-/// after that fork, in milliseconds. A replica that was just attached asks for its sync at once.
+/// How long a guard waits for an expected fork to start, and how long it stays after the fork, in
+/// milliseconds. A newly attached replica requests its sync immediately.
 const LINGER_MS: u64 = 700;
-/// How long a guard stays after it has last delayed writers, in milliseconds. Writers that are
-/// faster than the replicas would otherwise cost one replica after another.
+/// How long a guard stays after it last delayed writes, in milliseconds. Writers that outpace the
+/// replicas would otherwise disconnect one replica after another.
 const STAY_MS: u64 = 10_000;
-/// How long a child may take to exit after its copy was ended, in milliseconds. One that lasts
-/// longer was started by a client or a module.
+/// How long a child may take to exit after an abort, in milliseconds. One that runs longer was
+/// started by a client or a module.
 pub const CHILD_EXIT_MS: u64 = 2000;
-/// Samples before an order is in force. The second one shows what the writers cost.
+/// Samples before an order that needs throttling is confirmed. Measuring the write rate takes two.
 const FIRST_SAMPLES: u32 = 2;
 /// Time between two renewals of the dead man's switch, in milliseconds.
 const RENEWAL_MS: u64 = 500;
-/// Divisor of the memory limit for the data whose fork fits whatever is written meanwhile.
+/// A node that uses at most the memory limit divided by this can fork under any write load.
 const HARMLESS_SHARE: u64 = 8;
 
 /// What a guard is asked to do.
@@ -37,19 +75,20 @@ const HARMLESS_SHARE: u64 = 8;
 pub struct Order {
     /// What a fork has to fit into.
     pub limits: ForkLimits,
-    /// Allows one full sync, unless a replica at one of these addresses asks for it, too.
+    /// `Some` allows one full sync, unless a replica at one of these addresses would receive it too.
+    /// `None` only guards a fork that is started by other means.
     pub sync_except: Option<BTreeSet<IpAddr>>,
 }
 
-/// The guard of the forks of one node.
+/// The state machine that guards one node's forks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ForkGuard {
     owner: Owner,
     order: Order,
-    /// Number of samples since the order, until it is in force.
-    unconfirmed: Option<u32>,
+    /// Number of samples since the order arrived; `None` once it is confirmed.
+    unconfirmed_samples: Option<u32>,
     writers: Writers,
-    /// The fork of the order, until it has ended.
+    /// `None` if no fork is running or expected.
     fork: Option<Fork>,
     has_copied: bool,
     allows_sync: bool,
@@ -64,19 +103,25 @@ pub struct ForkGuard {
 /// The state of the one fork that an order covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fork {
-    /// It has not begun. The node had forked `after` times, and something announced it `at_ms` last.
+    /// The child has not been seen yet.
     Expected {
-        after: u64,
-        at_ms: u64,
+        /// The node's fork counter. It reveals a fork that starts and finishes between two readings.
+        forks_before: u64,
+        /// When a new order or a waiting replica last gave reason to expect the fork.
+        announced_at_ms: u64,
     },
     Running,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
+    /// Watching the node, and throttling writes as needed.
     Guarding,
-    /// It ends the copy, and waits for the exit of the child. The time is that of the first attempt.
-    Ending(Option<u64>),
+    /// The next reading shows whether there is a fork to abort.
+    Aborting,
+    /// The fork was aborted. Any pause stays until the child exits, for at most [`CHILD_EXIT_MS`].
+    AwaitingChildExit { since_ms: u64 },
+    /// The guard's pause is lifted, and full syncs are postponed again.
     Ended,
 }
 
@@ -86,7 +131,7 @@ impl ForkGuard {
         Self {
             owner,
             order,
-            unconfirmed: Some(0),
+            unconfirmed_samples: Some(0),
             writers: Writers::new(owner, is_marked),
             fork: None,
             has_copied: false,
@@ -100,7 +145,8 @@ impl ForkGuard {
 
     /// Replaces the order. [`Action::Confirm`] says when the new one is in force.
     pub fn renew(&mut self, order: Order) {
-        (self.order, self.unconfirmed) = (order, Some(0));
+        self.order = order;
+        self.unconfirmed_samples = Some(0);
     }
 
     /// Returns what to do before the next reading, in this order.
@@ -109,36 +155,46 @@ impl ForkGuard {
             Phase::Ended => Vec::new(),
             _ if !now.is_primary => self.leave(),
             Phase::Guarding => self.guard(now),
-            Phase::Ending(since_ms) => self.end_copy(now, since_ms),
+            Phase::Aborting => self.abort_fork(now),
+            Phase::AwaitingChildExit { since_ms } => self.await_child_exit(now, since_ms),
         }
     }
 
-    /// Makes the guard end because its process does. A copy that depends on paused writers ends
-    /// with it, and any other goes on.
+    /// Stops the guard because its process is shutting down. A fork that depends on throttling is
+    /// aborted, and any other fork continues.
     pub fn stop(&mut self) -> Vec<Action> {
         match self.phase {
             Phase::Guarding if self.fork.is_some() && self.writers.are_paced() => {
-                self.phase = Phase::Ending(None);
+                self.phase = Phase::Aborting;
                 self.forbid_sync().into_iter().collect()
             }
             Phase::Guarding => self.leave(),
-            Phase::Ending(_) | Phase::Ended => Vec::new(),
+            Phase::Aborting | Phase::AwaitingChildExit { .. } | Phase::Ended => Vec::new(),
         }
     }
 
-    /// Ends the guard of a node that has no fork any more, and leaves it with free writers and
-    /// waiting syncs.
+    /// Stops guarding immediately: postpones full syncs again, and unpauses writes.
     pub fn leave(&mut self) -> Vec<Action> {
         self.phase = Phase::Ended;
-        let disarm = self.armed_at_ms.take().map(|_| Action::Disarm);
-        self.forbid_sync().into_iter().chain(disarm).chain(self.writers.leave()).collect()
+        let mut actions = Vec::new();
+        actions.extend(self.forbid_sync());
+        actions.extend(self.disarm_switch());
+        actions.extend(self.writers.leave());
+        actions
     }
 
     /// Pauses the writers until [`Self::end_hold`], so that several nodes can fork at one moment.
     pub fn hold(&mut self, at_ms: u64) -> Vec<Action> {
-        let arm = self.armed_at_ms.as_mut().map(|armed_at_ms| *armed_at_ms = at_ms).map(|()| Action::Arm);
-        let allow = self.allows_sync.then_some(Action::AllowSync(true));
-        arm.into_iter().chain(allow).chain([self.writers.hold(at_ms, &self.order.limits)]).collect()
+        let mut actions = Vec::new();
+        if self.armed_at_ms.is_some() {
+            self.armed_at_ms = Some(at_ms);
+            actions.push(Action::Arm);
+        }
+        if self.allows_sync {
+            actions.push(Action::AllowSync(true));
+        }
+        actions.push(self.writers.hold(at_ms, &self.order.limits));
+        actions
     }
 
     /// Lifts the pause of [`Self::hold`], unless the fork needs it.
@@ -153,13 +209,13 @@ impl ForkGuard {
 
     /// Whether the reading at this time needs [`Reading::is_exporting`].
     pub fn asks_for_exports(&self, now_ms: u64) -> bool {
-        matches!(self.fork, Some(Fork::Expected { at_ms, .. })
-            if now_ms >= at_ms + LINGER_MS || self.phase != Phase::Guarding)
+        let Some(Fork::Expected { announced_at_ms, .. }) = self.fork else { return false };
+        now_ms >= announced_at_ms + LINGER_MS || self.phase != Phase::Guarding
     }
 
     /// Whether it can take another order.
     pub fn takes_orders(&self) -> bool {
-        self.unconfirmed.is_none() && self.phase == Phase::Guarding
+        self.unconfirmed_samples.is_none() && self.phase == Phase::Guarding
     }
 
     /// Whether it has nothing more to do.
@@ -167,12 +223,12 @@ impl ForkGuard {
         self.phase == Phase::Ended
     }
 
-    /// Returns why it has ended the copy, if it has.
+    /// Returns why the guard aborted or prevented the fork, if it did.
     pub fn failure(&self) -> Option<GuardFailure> {
         self.failure
     }
 
-    /// Whether a fork runs or may begin.
+    /// Whether a fork is running or expected.
     pub fn has_fork(&self) -> bool {
         self.fork.is_some()
     }
@@ -182,130 +238,191 @@ impl ForkGuard {
         self.fork == Some(Fork::Running)
     }
 
-    /// Whether a fork has ended by itself under this guard.
+    /// Whether a fork has finished without being aborted by this guard.
     pub fn has_copied(&self) -> bool {
         self.has_copied
     }
 
-    /// Whether the fork would not fit with free writers.
+    /// Whether writes are being throttled.
     pub fn paces_writers(&self) -> bool {
         self.writers.are_paced()
     }
 
-    /// Returns for how many milliseconds it has delayed writers in all.
+    /// Returns the total time for which writes were delayed, in milliseconds.
     pub fn delayed_ms(&self) -> u64 {
         self.writers.delayed_ms()
     }
 
-    /// Whether it has delayed writers for seconds longer than the progress of its copy justifies.
+    /// Whether writes were delayed several seconds longer than the fork's progress justifies.
     pub fn is_behind(&self) -> bool {
         self.writers.is_behind()
     }
 
+    /// Handles one reading in [`Phase::Guarding`].
     fn guard(&mut self, now: &Reading) -> Vec<Action> {
-        let at_ms = now.sample.at_ms;
         self.track_fork(now);
-        let stays = self.owner == Owner::Operator && at_ms < self.stays_until_ms;
-        if self.fork.is_none() && !stays {
-            // A sync that was allowed until now may still fork, which the next reading shows.
-            return self.forbid_sync().map_or_else(|| self.leave(), |forbid| vec![forbid]);
+        if !self.is_needed(now.sample.at_ms) {
+            return match self.forbid_sync() {
+                // The sync was allowed until now and may still fork, so take one more reading.
+                Some(forbid) => vec![forbid],
+                None => self.leave(),
+            };
         }
-        let sample = ForkSample { only_replicates: self.fork.is_none(), ..now.sample };
-        let delayed_ms = self.writers.delayed_ms();
-        let pacing = match self.writers.pace(&Reading { sample, ..now.clone() }, &self.order.limits) {
+        let throttling = match self.throttle_writes(now) {
             Ok(actions) => actions,
             Err(failure) => {
                 self.failure = Some(failure);
-                return self.end_copy(now, None);
+                return self.abort_fork(now);
             }
         };
-        if self.writers.delayed_ms() > delayed_ms {
-            self.stays_until_ms = at_ms + STAY_MS;
+        let is_newly_confirmed = self.advance_confirmation();
+        // An order grants its sync once. After that, the permission can only be kept or withdrawn.
+        let grants_sync = is_newly_confirmed && self.order.sync_except.is_some();
+        let may_sync = (grants_sync || self.allows_sync) && !self.must_forbid_sync(&now.syncs);
+
+        // The order matters: a sync is forbidden first, but allowed only after the switch and the pause.
+        let mut actions = Vec::new();
+        if !may_sync {
+            actions.extend(self.forbid_sync());
         }
-        let confirms = self.count_sample();
-        let is_wanted = self.allows_sync || (confirms && self.order.sync_except.is_some());
-        let allows = is_wanted && self.may_sync(&now.syncs);
-        let mut actions = Vec::from_iter(if allows { None } else { self.forbid_sync() });
-        actions.extend(self.renew_switch(&sample));
-        actions.extend(pacing);
-        // After the pause, and again with each reading: someone else may have reset the setting.
-        self.allows_sync = allows;
-        actions.extend(allows.then_some(Action::AllowSync(true)));
-        actions.extend(confirms.then_some(Action::Confirm));
-        if !confirms && !self.writers.is_pausing() {
+        actions.extend(self.renew_switch(&now.sample));
+        actions.extend(throttling);
+        if may_sync {
+            // Repeated with each reading, because someone else may have reset the setting.
+            self.allows_sync = true;
+            actions.push(Action::AllowSync(true));
+        }
+        if is_newly_confirmed {
+            actions.push(Action::Confirm);
+        } else if !self.writers.is_pausing() {
             actions.push(Action::Sleep(POLL_MS));
         }
         actions
     }
 
-    /// Follows the fork of the order from its announcement to its end.
+    /// Whether there is a fork to guard, or replicas may still be catching up after one.
+    fn is_needed(&self, now_ms: u64) -> bool {
+        self.fork.is_some() || (self.owner == Owner::Operator && now_ms < self.stays_until_ms)
+    }
+
+    /// Returns the actions that throttle writes, and extends the guard's stay if they delay any.
+    fn throttle_writes(&mut self, now: &Reading) -> Result<Vec<Action>, GuardFailure> {
+        let mut reading = now.clone();
+        reading.sample.only_replicates = self.fork.is_none();
+        let delayed_before_ms = self.writers.delayed_ms();
+        let actions = self.writers.pace(&reading, &self.order.limits)?;
+        if self.writers.delayed_ms() > delayed_before_ms {
+            self.stays_until_ms = now.sample.at_ms + STAY_MS;
+        }
+        Ok(actions)
+    }
+
+    /// Updates whether the fork is expected, running or over.
     fn track_fork(&mut self, now: &Reading) {
-        let (syncs, now_ms) = (&now.syncs, now.sample.at_ms);
-        let is_announced = self.unconfirmed.is_some() || (self.allows_sync && !syncs.waiting.is_empty());
-        self.fork = match self.fork {
-            _ if syncs.is_forked => Some(Fork::Running),
-            _ if is_announced => Some(Fork::Expected { after: syncs.forks, at_ms: now_ms }),
-            Some(Fork::Expected { after, at_ms }) if after == syncs.forks => {
-                self.fork.filter(|_| now_ms < at_ms + LINGER_MS || now.is_exporting)
+        let now_ms = now.sample.at_ms;
+        if now.syncs.is_forked {
+            self.fork = Some(Fork::Running);
+            return;
+        }
+        let has_new_order = self.unconfirmed_samples.is_some();
+        let is_sync_imminent = self.allows_sync && !now.syncs.waiting.is_empty();
+        if has_new_order || is_sync_imminent {
+            self.fork = Some(Fork::Expected { forks_before: now.syncs.forks, announced_at_ms: now_ms });
+            return;
+        }
+        match self.fork {
+            // The node has not forked yet. Give up after a while, unless a slot migration is pending.
+            Some(Fork::Expected { forks_before, announced_at_ms }) if forks_before == now.syncs.forks => {
+                let is_overdue = now_ms >= announced_at_ms + LINGER_MS;
+                if is_overdue && !now.is_exporting {
+                    self.fork = None;
+                }
             }
+            // The node has forked, and the child has exited.
             Some(Fork::Expected { .. } | Fork::Running) => {
                 self.stays_until_ms = self.stays_until_ms.max(now_ms + LINGER_MS);
                 self.has_copied = true;
-                None
+                self.fork = None;
             }
-            None => None,
-        };
+            None => {}
+        }
     }
 
-    /// Counts a sample, and returns whether a new order comes into force with it.
-    fn count_sample(&mut self) -> bool {
-        let Some(samples) = self.unconfirmed.map(|samples| samples + 1) else { return false };
-        let confirms = samples >= FIRST_SAMPLES || !self.writers.are_paced();
-        self.unconfirmed = (!confirms).then_some(samples);
-        confirms
+    /// Counts a sample towards a new order, and returns whether this sample confirms the order.
+    fn advance_confirmation(&mut self) -> bool {
+        let Some(samples) = &mut self.unconfirmed_samples else { return false };
+        *samples += 1;
+        if self.writers.are_paced() && *samples < FIRST_SAMPLES {
+            return false;
+        }
+        self.unconfirmed_samples = None;
+        true
     }
 
-    /// Whether the allowed sync has yet to fork, and no replica without room has asked for it.
-    fn may_sync(&self, syncs: &FullSyncs) -> bool {
-        let has_begun = syncs.is_forked && !syncs.waiting.is_empty();
-        let is_unfit = self.order.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip));
-        self.fork.is_some() && !has_begun && !is_unfit
+    /// Whether the permission for one sync has expired, is used up, or would serve an excluded replica.
+    fn must_forbid_sync(&self, syncs: &FullSyncs) -> bool {
+        let has_started = syncs.is_forked && !syncs.waiting.is_empty();
+        let is_excluded_replica_waiting =
+            self.order.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip));
+        self.fork.is_none() || has_started || is_excluded_replica_waiting
     }
 
     fn forbid_sync(&mut self) -> Option<Action> {
-        std::mem::take(&mut self.allows_sync).then_some(Action::AllowSync(false))
+        if !self.allows_sync {
+            return None;
+        }
+        self.allows_sync = false;
+        Some(Action::AllowSync(false))
     }
 
     /// Keeps the dead man's switch armed for as long as a fork could exceed the memory limit.
     fn renew_switch(&mut self, now: &ForkSample) -> Option<Action> {
         let is_large = now.allocated > self.order.limits.memory / HARMLESS_SHARE;
-        if self.fork.is_none() || !(is_large || self.writers.are_paced()) {
-            return self.armed_at_ms.take().map(|_| Action::Disarm);
+        let needs_switch = self.fork.is_some() && (is_large || self.writers.are_paced());
+        if !needs_switch {
+            return self.disarm_switch();
         }
-        let is_due = self.armed_at_ms.is_none_or(|at_ms| now.at_ms >= at_ms + RENEWAL_MS);
-        self.armed_at_ms = if is_due { Some(now.at_ms) } else { self.armed_at_ms };
-        is_due.then_some(Action::Arm)
+        if let Some(armed_at_ms) = self.armed_at_ms
+            && now.at_ms < armed_at_ms + RENEWAL_MS
+        {
+            return None;
+        }
+        self.armed_at_ms = Some(now.at_ms);
+        Some(Action::Arm)
     }
 
-    /// Ends the copy, and leaves only when its child is gone.
-    fn end_copy(&mut self, now: &Reading, since_ms: Option<u64>) -> Vec<Action> {
-        let at_ms = now.sample.at_ms;
-        let is_abandoned = self.failure.is_none() && now.is_exporting;
-        let runs = now.syncs.is_forked || is_abandoned;
-        match since_ms {
-            None if runs => {
-                self.phase = Phase::Ending(Some(at_ms));
-                // Whoever has allowed this sync, its replica must not get the next one at once.
-                self.allows_sync = false;
-                vec![Action::AllowSync(false), Action::EndCopy]
-            }
-            None if self.allows_sync => {
-                self.phase = Phase::Ending(None);
-                self.forbid_sync().into_iter().collect()
-            }
-            Some(since_ms) if runs && at_ms < since_ms + CHILD_EXIT_MS => vec![Action::Sleep(POLL_MS)],
-            _ => self.leave(),
+    fn disarm_switch(&mut self) -> Option<Action> {
+        let was_armed = self.armed_at_ms.take().is_some();
+        if was_armed { Some(Action::Disarm) } else { None }
+    }
+
+    /// Aborts the fork, or makes sure that it does not start.
+    fn abort_fork(&mut self, now: &Reading) -> Vec<Action> {
+        if self.has_work_to_abort(now) {
+            self.phase = Phase::AwaitingChildExit { since_ms: now.sample.at_ms };
+            // Forbid syncs even if someone else allowed this one, or the replica would start another.
+            self.allows_sync = false;
+            return vec![Action::AllowSync(false), Action::EndCopy];
         }
+        if let Some(forbid) = self.forbid_sync() {
+            // The sync was allowed until now and may still fork, so take one more reading.
+            self.phase = Phase::Aborting;
+            return vec![forbid];
+        }
+        self.leave()
+    }
+
+    fn await_child_exit(&mut self, now: &Reading, since_ms: u64) -> Vec<Action> {
+        if self.has_work_to_abort(now) && now.sample.at_ms < since_ms + CHILD_EXIT_MS {
+            return vec![Action::Sleep(POLL_MS)];
+        }
+        self.leave()
+    }
+
+    /// Whether a child is running, or [`Self::stop`] would leave a slot migration to fork unguarded.
+    fn has_work_to_abort(&self, now: &Reading) -> bool {
+        let was_stopped = self.failure.is_none();
+        now.syncs.is_forked || (was_stopped && now.is_exporting)
     }
 }
 

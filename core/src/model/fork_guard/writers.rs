@@ -1,5 +1,7 @@
-//! The pause of the writers of a guarded node: turns the pace into actions, and chooses how long
-//! the pause lasts if the guard is never heard of again.
+//! Turns a [`Pace`] into the actions that pause and admit writes.
+//!
+//! A healthy guard lifts or renews each pause long before it expires. The length of a pause only
+//! matters if the guard dies, and is chosen to protect the node in that case.
 
 use super::action::{Action, Owner, Reading};
 use crate::model::pacing::{
@@ -14,20 +16,27 @@ pub(super) const POLL_MS: u64 = 20;
 const IDLE_MS: u64 = 4;
 /// The pause while no fork can begin, in milliseconds.
 const SHORT_PAUSE_MS: u64 = 200;
-/// The pause for one moment of all shards, in milliseconds, besides the time of the fork.
-const MOMENT_MS: u64 = 1000;
+/// The write pause for a cluster-wide snapshot, in milliseconds, excluding the time to fork.
+const SNAPSHOT_PAUSE_MS: u64 = 1000;
+/// How long a pause is relied on, in milliseconds. An older one may have expired or been lifted.
+const PAUSE_TRUSTED_MS: u64 = 1000;
+/// The shortest time from which a fork's progress is extrapolated, in milliseconds.
+const SHORTEST_ELAPSED_MS: u64 = 1000;
+/// The length of a pause that was taken over from a previous guard.
+const UNKNOWN_LENGTH: u64 = u64::MAX;
 /// Bytes that a node forks in a millisecond: half of the slowest measured speed.
 const FORK_SPEED: u64 = 10 << 20;
-/// Time by which a pause outlasts what ends the fork, in milliseconds. The timers of a node are up
-/// to a second late.
+/// How long a pause outlasts the timeout that aborts the fork, in milliseconds. A node's timers fire
+/// up to a second late.
 const MARGIN_MS: u64 = 2000;
-/// How much longer than estimated a copy may take within the operator's pause.
+/// The operator's pause covers a fork that takes this many times longer than estimated.
 const SLOWDOWN: u64 = 3;
-/// What a copy is assumed to take at least until it reports its progress, in milliseconds.
+/// The minimum estimate for a fork that has not reported progress yet, in milliseconds.
 const UNKNOWN_COPY_MS: u64 = 20_000;
 /// Time after which a child has reported its progress, in milliseconds.
 const REPORTED_MS: u64 = 2500;
-/// Delay beyond what a backup has earned from which it is not tried again, in milliseconds.
+/// A backup is not retried if it delayed writes this much longer than its progress justifies, in
+/// milliseconds.
 const BEHIND_MS: u64 = 5000;
 
 /// The writers of one primary.
@@ -39,18 +48,20 @@ pub(super) struct Writers {
     /// The pause of this guard, if it holds the writers.
     pause: Option<Pause>,
     is_marked: bool,
-    /// Whether a longer pause of someone else is in force, which must stay.
+    /// Whether someone else has set a longer pause, which the guard must not lift.
     has_foreign_pause: bool,
     /// Whether the admission in `pace` waits for the size of the queues.
     asks_for_queues: bool,
-    /// [`ForkSample::changes`] at the last admission, and the delay since then in milliseconds.
-    admitted: (u64, u64),
+    /// [`ForkSample::changes`] at the last admission.
+    changes_at_admission: u64,
+    /// How long writes have waited since the last admission, in milliseconds.
+    waited_ms: u64,
     /// When the running child was first seen.
     forked_at_ms: Option<u64>,
     /// [`Reading::sent`] when the guard began.
     first_sent: Option<u64>,
     delayed_ms: u64,
-    /// The delay that the progress of the copy justifies, in milliseconds.
+    /// The delay that the fork's progress justifies, in milliseconds.
     earned_ms: u64,
 }
 
@@ -68,11 +79,12 @@ impl Writers {
             owner,
             pacer: if owner == Owner::Operator { Pacer::in_batches() } else { Pacer::default() },
             pace: Pace::Free,
-            pause: is_marked.then_some(Pause { at_ms: 0, ms: u64::MAX }),
+            pause: if is_marked { Some(Pause { at_ms: 0, ms: UNKNOWN_LENGTH }) } else { None },
             is_marked,
             has_foreign_pause: false,
             asks_for_queues: false,
-            admitted: (0, 0),
+            changes_at_admission: 0,
+            waited_ms: 0,
             forked_at_ms: None,
             first_sent: None,
             delayed_ms: 0,
@@ -103,33 +115,40 @@ impl Writers {
     /// Returns what is done to the writers until the next reading.
     ///
     /// # Errors
-    /// If the copy has to end.
+    /// If the fork must be aborted.
     pub(super) fn pace(&mut self, now: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
         let sample = &now.sample;
-        self.record(now, limits);
-        let is_confirmed = std::mem::take(&mut self.asks_for_queues);
+        self.record_progress(now, limits);
+        self.detect_foreign_pause(now, limits);
+        // An admission after a long wait takes two readings. The second checks what clients have queued.
+        let is_queue_check = std::mem::take(&mut self.asks_for_queues);
         self.pace =
-            if is_confirmed { self.pacer.confirm(now.queued) } else { self.pacer.pace(*sample, limits) };
-        let (wait_ms, admit_ms) = match self.pace {
+            if is_queue_check { self.pacer.confirm(now.queued) } else { self.pacer.pace(*sample, limits) };
+
+        let mut actions = Vec::new();
+        match self.pace {
             Pace::Abort(failure) => return Err(failure),
-            _ if self.owner == Owner::Backup && self.delayed_ms > DELAY_BUDGET_MS + self.earned_ms => {
-                return Err(GuardFailure::SlowStorage);
+            _ if self.is_over_delay_budget() => return Err(GuardFailure::SlowStorage),
+            _ if self.has_foreign_pause => {}
+            Pace::Free => actions.extend(self.lift()),
+            Pace::Held => {
+                actions.extend(self.renew_pause(sample, self.pause_ms(sample, limits)));
+                actions.push(self.delay_writes(POLL_MS));
             }
-            _ if self.has_foreign_pause => return Ok(Vec::new()),
-            Pace::Free => return Ok(self.lift_if_free().into_iter().collect()),
-            Pace::Held => (POLL_MS, None),
-            Pace::Slowed { admit_ms, .. } if is_confirmed => (0, Some(admit_ms)),
-            Pace::Slowed { wait_ms, admit_ms } => (wait_ms, Some(admit_ms)),
-        };
-        let pause_ms = self.pause_ms(sample, limits);
-        let mut actions = self.ensure_pause(sample, pause_ms, admit_ms.is_none());
-        actions.extend((wait_ms > 0).then_some(Action::Sleep(wait_ms)));
-        self.delayed_ms += wait_ms;
-        self.admitted.1 += wait_ms;
-        if let Some(admit_ms) = admit_ms {
-            self.asks_for_queues = !is_confirmed && !sample.only_replicates && self.may_have_queued();
-            if !self.asks_for_queues {
-                actions.extend(self.admit(sample, admit_ms, pause_ms));
+            Pace::Slowed { wait_ms, admit_ms } => {
+                let pause_ms = self.pause_ms(sample, limits);
+                if self.needs_mark(sample) || !self.has_reliable_pause(sample, pause_ms) {
+                    actions.extend(self.renew_pause(sample, pause_ms));
+                }
+                if !is_queue_check {
+                    if wait_ms > 0 {
+                        actions.push(self.delay_writes(wait_ms));
+                    }
+                    self.asks_for_queues = !sample.only_replicates && self.may_have_queued();
+                }
+                if !self.asks_for_queues {
+                    actions.extend(self.admit(sample, admit_ms, pause_ms));
+                }
             }
         }
         Ok(actions)
@@ -137,7 +156,8 @@ impl Writers {
 
     /// Returns the pause that holds the writers until the node has forked.
     pub(super) fn hold(&mut self, at_ms: u64, limits: &ForkLimits) -> Action {
-        let ms = if self.are_paced() { self.reader_pause_ms(limits) } else { MOMENT_MS + fork_ms(limits) };
+        let ms =
+            if self.are_paced() { self.backup_pause_ms(limits) } else { SNAPSHOT_PAUSE_MS + fork_ms(limits) };
         self.pause = Some(Pause { at_ms, ms });
         Action::Pause(ms)
     }
@@ -147,62 +167,114 @@ impl Writers {
     }
 
     /// Frees the writers, and then removes the mark.
-    pub(super) fn leave(&mut self) -> impl Iterator<Item = Action> + use<> {
+    pub(super) fn leave(&mut self) -> Vec<Action> {
         self.asks_for_queues = false;
-        let unmark = std::mem::take(&mut self.is_marked).then_some(Action::Mark(false));
-        self.lift().into_iter().chain(unmark)
+        let mut actions = Vec::new();
+        actions.extend(self.lift());
+        if self.is_marked {
+            self.is_marked = false;
+            actions.push(Action::Mark(false));
+        }
+        actions
     }
 
     fn lift(&mut self) -> Option<Action> {
-        self.pause.take().filter(|_| !self.has_foreign_pause).map(|_| Action::Lift)
+        let was_pausing = self.pause.take().is_some();
+        if was_pausing && !self.has_foreign_pause { Some(Action::Lift) } else { None }
     }
 
-    fn record(&mut self, now: &Reading, limits: &ForkLimits) {
+    fn record_progress(&mut self, now: &Reading, limits: &ForkLimits) {
         let child = now.sample.child;
-        self.forked_at_ms = child.map(|_| self.forked_at_ms.unwrap_or(now.sample.at_ms));
+        if child.is_none() {
+            self.forked_at_ms = None;
+        } else if self.forked_at_ms.is_none() {
+            self.forked_at_ms = Some(now.sample.at_ms);
+        }
         let copied = child.map_or(0, |child| limits.copy / 100 * child.percent_done.min(100));
         // A child reports only after 1024 keys, which may be gigabytes.
         let sent = now.sent.saturating_sub(*self.first_sent.get_or_insert(now.sent));
         self.earned_ms = self.earned_ms.max(copied.max(sent) / SLOWEST_STORAGE);
+    }
+
+    /// A pause is someone else's if it is longer than both this guard's own and a guard's usual one.
+    fn detect_foreign_pause(&mut self, now: &Reading, limits: &ForkLimits) {
+        let own_ms = self.pause.map_or(0, |pause| pause.ms);
         let usual_ms = match self.owner {
             Owner::Operator => LONGEST_PAUSE_MS,
-            Owner::Backup => self.reader_pause_ms(limits),
+            Owner::Backup => self.backup_pause_ms(limits),
         };
-        self.has_foreign_pause = now.paused_ms > self.pause.map_or(0, |pause| pause.ms).max(usual_ms);
-        self.pause = self.pause.filter(|_| !self.has_foreign_pause);
-    }
-
-    /// Pauses the writers, unless a pause is in force that lasts until their next admission.
-    fn ensure_pause(&mut self, now: &ForkSample, ms: u64, is_held: bool) -> Vec<Action> {
-        let marks = self.is_batched(now) && !std::mem::replace(&mut self.is_marked, true);
-        // After a longer silence of the guard, the pause may have run out or have been lifted.
-        let is_in_force =
-            |pause: Pause| now.at_ms < pause.at_ms + MOMENT_MS && (ms / 2..u64::MAX).contains(&pause.ms);
-        if !marks && !is_held && self.pause.is_some_and(is_in_force) {
-            return Vec::new();
+        self.has_foreign_pause = now.paused_ms > own_ms.max(usual_ms);
+        if self.has_foreign_pause {
+            self.pause = None;
         }
-        self.pause = Some(Pause { at_ms: now.at_ms, ms: self.pause.map_or(ms, |pause| pause.ms.max(ms)) });
-        marks.then_some(Action::Mark(true)).into_iter().chain([Action::Pause(ms)]).collect()
     }
 
-    /// Whether the writers have waited for so long that what they have queued is read first.
+    /// Whether a backup has delayed writes for longer than it may. The operator has no such budget.
+    fn is_over_delay_budget(&self) -> bool {
+        self.owner == Owner::Backup && self.delayed_ms > DELAY_BUDGET_MS + self.earned_ms
+    }
+
+    /// Whether the current pause is recent and long enough to last until the next admission.
+    fn has_reliable_pause(&self, now: &ForkSample, wanted_ms: u64) -> bool {
+        let Some(pause) = self.pause else { return false };
+        let is_recent = now.at_ms < pause.at_ms + PAUSE_TRUSTED_MS;
+        is_recent && pause.ms != UNKNOWN_LENGTH && pause.ms >= wanted_ms / 2
+    }
+
+    /// Whether the node must be marked first, so that the next operator recognises the long pause.
+    fn needs_mark(&self, now: &ForkSample) -> bool {
+        self.is_batched(now) && !self.is_marked
+    }
+
+    fn renew_pause(&mut self, now: &ForkSample, ms: u64) -> Vec<Action> {
+        let mut actions = Vec::new();
+        if self.needs_mark(now) {
+            self.is_marked = true;
+            actions.push(Action::Mark(true));
+        }
+        // Valkey keeps the longer of two pauses.
+        let previous_ms = self.pause.map_or(0, |pause| pause.ms);
+        self.pause = Some(Pause { at_ms: now.at_ms, ms: ms.max(previous_ms) });
+        actions.push(Action::Pause(ms));
+        actions
+    }
+
+    fn delay_writes(&mut self, ms: u64) -> Action {
+        self.delayed_ms += ms;
+        self.waited_ms += ms;
+        Action::Sleep(ms)
+    }
+
+    /// Whether clients have waited so long that their queued writes must be measured before an admission.
     fn may_have_queued(&self) -> bool {
-        // Batches follow each other too closely to list all clients before each.
-        self.admitted.1 >= if self.owner == Owner::Operator { POLL_MS } else { 5 }
+        let threshold_ms = match self.owner {
+            // Batches follow each other too closely to list all clients before each.
+            Owner::Operator => POLL_MS,
+            Owner::Backup => 5,
+        };
+        self.waited_ms >= threshold_ms
     }
 
+    /// Lets some writes through, and pauses again for `pause_ms`.
     fn admit(&mut self, now: &ForkSample, admit_ms: u64, pause_ms: u64) -> Vec<Action> {
-        let (changes, waited_ms) = std::mem::replace(&mut self.admitted, (now.changes, 0));
+        let is_idle = self.changes_at_admission == now.changes;
+        let has_waited = self.waited_ms > 0;
+        self.changes_at_admission = now.changes;
+        self.waited_ms = 0;
         self.pause = Some(Pause { at_ms: now.at_ms, ms: pause_ms });
         if !self.is_batched(now) {
             return vec![Action::Admit { admit_ms, pause_ms }];
         }
-        let rest_ms = if changes == now.changes { IDLE_MS } else { 1 };
-        let rest = (waited_ms == 0).then_some(Action::Sleep(rest_ms));
-        rest.into_iter().chain([Action::Release(pause_ms)]).collect()
+        if has_waited {
+            return vec![Action::Release(pause_ms)];
+        }
+        // A release does not block, so the guard would spin without this sleep.
+        let sleep_ms = if is_idle { IDLE_MS } else { 1 };
+        vec![Action::Sleep(sleep_ms), Action::Release(pause_ms)]
     }
 
-    /// Whether a fork would go on after the death of the guard, so that writers are never free.
+    /// Whether writes are released in batches instead of admitted for a time. An operator that is
+    /// killed during a timed admission would leave the fork running with writes unpaused.
     fn is_batched(&self, now: &ForkSample) -> bool {
         self.owner == Owner::Operator && !now.only_replicates
     }
@@ -213,21 +285,21 @@ impl Writers {
             return SHORT_PAUSE_MS;
         }
         if self.owner == Owner::Backup {
-            return self.reader_pause_ms(limits);
+            return self.backup_pause_ms(limits);
         }
-        // Nothing ends the fork of a killed operator, so this pause outlasts the copy, and also the
-        // time for which the node keeps the fork of a receiver that has stalled.
+        // The fork continues if the operator is killed. The pause must outlast it, including the
+        // replication timeout for which the node waits for a stalled receiver.
         let elapsed_ms = now.at_ms.saturating_sub(self.forked_at_ms.unwrap_or(now.at_ms));
         let remaining_ms = match now.child.map_or(0, |child| child.percent_done.min(100)) {
             0 if elapsed_ms < REPORTED_MS => (limits.copy / ASSUMED_SPEED).max(UNKNOWN_COPY_MS),
             0 => (limits.copy / ASSUMED_SPEED).max(elapsed_ms * 100),
-            done => elapsed_ms.max(MOMENT_MS) * (100 - done) / done,
+            done => elapsed_ms.max(SHORTEST_ELAPSED_MS) * (100 - done) / done,
         };
         SLOWDOWN * remaining_ms + u64::from(REPLICATION_TIMEOUT_S) * 1000 + MARGIN_MS
     }
 
-    /// Returns the pause of a guard whose fork ends with its process, or by the dead man's switch.
-    fn reader_pause_ms(&self, limits: &ForkLimits) -> u64 {
+    /// Returns the length of a backup's pause, which only has to outlast the dead man's switch.
+    fn backup_pause_ms(&self, limits: &ForkLimits) -> u64 {
         (self.owner.fuse_s() * 1000 + MARGIN_MS + fork_ms(limits)).min(LONGEST_PAUSE_MS)
     }
 }
