@@ -22,7 +22,9 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
                 let addr = SocketAddr::new(ip, ctx.ports.client);
                 Some(Renewal { addr, access: access.clone(), fence: *fence, permit: Arc::clone(&permit) })
             }
-            (Some(_), _) => None,
+            // Without a renewal, an armed fence closes.
+            (Some(FenceOrder::LetClose), _) | (Some(FenceOrder::Arm(_)), None) => None,
+            // Without an entry, it is disarmed.
             (None, _) => continue,
         };
         orders.insert(pod.uid.clone(), renewal);

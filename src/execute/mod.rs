@@ -19,7 +19,7 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use valkey::{ExecutorOptions, ValkeyExecutor};
 
-pub(crate) use kubernetes::short_grace_period;
+pub(crate) use kubernetes::pods::short_grace_period;
 
 /// Executes a plan. Returns the outcome of each step that was reached, and records it for the next
 /// pass.

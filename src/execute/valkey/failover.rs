@@ -1,9 +1,7 @@
-//! Executes the steps after the death of a node: a replica takes over, a lost primary is forgotten,
-//! orphaned slots are reassigned.
+//! Executes the steps after a primary has died: forces a failover, and reassigns orphaned slots.
 //!
-//! The checks are pure (`failover_guard`). Their facts are read right before the effect, and again
-//! at short intervals while they do not agree yet: clients of a dead primary wait every
-//! millisecond.
+//! The checks are in `failover_guard`. Their facts are read immediately before the failover. A failed
+//! check is retried here rather than in the next reconcile pass, because clients are waiting.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -15,14 +13,13 @@ use tokio::time::{sleep, timeout};
 
 use super::guard;
 use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
-use super::{PARALLEL, ValkeyExecutor, forget_at};
+use super::{PARALLEL, ValkeyExecutor};
 use crate::execute::valkey::failover_guard::{
-    AddressOwner, FailoverFacts, FailoverRequest, Witness, check_forced_failover, check_forget_lost_primary,
-    check_reassign_lost_slots,
+    AddressOwner, FailoverFacts, FailoverRequest, Witness, check_forced_failover, check_reassign_lost_slots,
 };
 use crate::model::backoff::doubled_delay;
 use crate::model::step::{DeathEvidence, FailoverBasis};
-use crate::model::{NodeId, Slots, Target};
+use crate::model::{Slots, Target};
 use crate::util::parallel;
 use crate::valkey::commands::{self, Failover};
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
@@ -33,7 +30,7 @@ use crate::valkey::protocol::error::ValkeyError;
 const ATTEMPTS: u32 = 8;
 
 /// Pause between two attempts.
-const BETWEEN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Attempts in a row that must agree before a replica takes over without votes because connections
 /// are refused. A node that waits for an unreachable address shows an open link in some of them; a
@@ -63,63 +60,67 @@ impl ValkeyExecutor {
         on: &Target,
         witnesses: &[Target],
         at: Option<IpAddr>,
-        claim: FailoverRequest<'_>,
+        request: FailoverRequest<'_>,
     ) -> Done {
-        let kind = if claim.by.needs_votes() { Failover::Force } else { Failover::Takeover };
-        let needed = match claim.by {
+        let kind = if request.by.needs_votes() { Failover::Force } else { Failover::Takeover };
+        let needed = match request.by {
             FailoverBasis::WithoutVotes(DeathEvidence::Refused)
             | FailoverBasis::WithoutData(DeathEvidence::Refused) => CONFIRMATIONS,
             _ => 1,
         };
-        let (mut agreed, mut last) = (0, String::new());
+        let mut confirmations = 0;
+        let mut last_objection = String::new();
         for attempt in 0..ATTEMPTS {
             if attempt > 0 {
-                sleep(BETWEEN).await;
+                sleep(RETRY_DELAY).await;
             }
-            let evidence = self.evidence(on, witnesses, at, claim, reply_limit(attempt)).await?;
-            match check_forced_failover(&evidence, claim) {
+            let evidence = self.read_evidence(on, witnesses, at, request, reply_limit(attempt)).await?;
+            match check_forced_failover(&evidence, request) {
                 Ok(None) => return Ok(()),
-                Ok(Some(())) => agreed += 1,
-                Err(why) => (agreed, last) = (0, why),
+                Ok(Some(())) => confirmations += 1,
+                Err(why) => {
+                    confirmations = 0;
+                    last_objection = why;
+                }
             }
-            if agreed >= needed {
+            if confirmations >= needed {
                 let node = self.node(on.ip).await.map_err(|e| refusal_error(on, &e))?;
                 commands::cluster_failover(node.as_ref(), kind).await.map_err(|e| refusal_error(on, &e))?;
                 // A replica takes libraries only from its primary, and this one never had any. It
                 // is a primary by now.
-                if matches!(claim.by, FailoverBasis::WithoutData(_)) {
+                if matches!(request.by, FailoverBasis::WithoutData(_)) {
                     self.load_all_functions(on, node.as_ref(), &evidence.candidate).await;
                 }
                 return Ok(());
             }
         }
-        Err(stale_error(on, &last))
+        Err(stale_error(on, &last_objection))
     }
 
     /// Reads in parallel everything that a forced failover depends on.
-    async fn evidence(
+    async fn read_evidence(
         &self,
         on: &Target,
         witnesses: &[Target],
         at: Option<IpAddr>,
-        claim: FailoverRequest<'_>,
+        request: FailoverRequest<'_>,
         reply_limit: Duration,
     ) -> Result<FailoverFacts, StepError> {
         let mut reads: Vec<BoxFuture<'_, Option<Witness>>> = Vec::with_capacity(witnesses.len());
         for target in witnesses {
-            reads.push(async { timeout(reply_limit, self.with_link(target)).await.ok()?.ok() }.boxed());
+            reads.push(async { timeout(reply_limit, self.read_witness(target)).await.ok()?.ok() }.boxed());
         }
         let (candidate, others, there) = tokio::join!(
-            self.with_link(on),
+            self.read_witness(on),
             parallel::join_limited(reads, PARALLEL),
-            self.probe_address(at, claim)
+            self.probe_address(at, request)
         );
         let (candidate, link) = candidate?;
-        let (asked, others) = (witnesses.len(), others.into_iter().flatten().collect());
-        Ok(FailoverFacts { candidate, link, asked, others, there })
+        let others = others.into_iter().flatten().collect();
+        Ok(FailoverFacts { candidate, link, asked: witnesses.len(), others, there })
     }
 
-    async fn with_link(&self, target: &Target) -> Result<Witness, StepError> {
+    async fn read_witness(&self, target: &Target) -> Result<Witness, StepError> {
         let node = self.node(target.ip).await.map_err(|e| unreachable_error(target, &e))?;
         // In parallel: clients of a dead primary wait for every round trip.
         let (facts, info) =
@@ -136,10 +137,10 @@ impl ValkeyExecutor {
 
     /// Opens a new connection to the address: an existing one does not show whether the address
     /// accepts connections now.
-    async fn probe_address(&self, at: Option<IpAddr>, claim: FailoverRequest<'_>) -> AddressOwner {
+    async fn probe_address(&self, at: Option<IpAddr>, request: FailoverRequest<'_>) -> AddressOwner {
         let Some(ip) = at else { return AddressOwner::Free };
         let addr = SocketAddr::new(ip, self.ports.client);
-        if matches!(claim.by, FailoverBasis::HostUnreachable | FailoverBasis::WithoutMajority(_)) {
+        if matches!(request.by, FailoverBasis::HostUnreachable | FailoverBasis::WithoutMajority(_)) {
             // The kernel of a busy process accepts the connection, and no greeting follows.
             let is_accepted = matches!(timeout(LOST_HOST_LIMIT, TcpStream::connect(addr)).await, Ok(Ok(_)));
             return if is_accepted { AddressOwner::Unclear } else { AddressOwner::Free };
@@ -151,34 +152,11 @@ impl ValkeyExecutor {
             Err(error) => Err(error),
         };
         match answer {
-            Ok(id) if id == *claim.dead => AddressOwner::Itself,
+            Ok(id) if id == *request.dead => AddressOwner::Itself,
             Ok(_) | Err(ValkeyError::Auth(_)) => AddressOwner::Another,
             Err(ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout) => AddressOwner::Free,
             Err(_) => AddressOwner::Unclear,
         }
-    }
-
-    pub(crate) async fn forget_lost_primary(&self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Done {
-        let (mut todo, mut errors) = (Vec::new(), Vec::new());
-        for (target, facts) in self.facts_of(on).await {
-            match facts {
-                Ok((node, facts)) => {
-                    let still =
-                        check_forget_lost_primary(&facts, id).map_err(|why| stale_error(target, &why))?;
-                    todo.extend(still.map(|()| (target, node)));
-                }
-                Err(StepError::Stale(why) | StepError::Failed(why)) => errors.push(why),
-            }
-        }
-        if let Some(ip) = at {
-            self.is_gone(id, ip).await?;
-        }
-        let mut requests: Vec<BoxFuture<'_, Result<(), String>>> = Vec::with_capacity(todo.len());
-        for (target, node) in todo {
-            requests.push(forget_at(target, node, id).boxed());
-        }
-        errors.extend(parallel::join_limited(requests, PARALLEL).await.into_iter().filter_map(Result::err));
-        if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }
     }
 
     /// Assigns the slots, then raises the epoch above all others, so that older claims to the slots

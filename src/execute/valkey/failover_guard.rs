@@ -47,62 +47,78 @@ pub struct FailoverFacts {
     pub there: AddressOwner,
 }
 
-/// Whether the replica may take over from its primary; `Ok(None)` if it has done so already.
-pub fn check_forced_failover(s: &FailoverFacts, claim: FailoverRequest<'_>) -> Result<Option<()>, String> {
-    let dead = claim.dead;
-    match &s.candidate.own.primary {
-        None if !s.candidate.own.slots.is_empty() => return Ok(None),
-        Some(of) if of == dead => {}
+impl FailoverFacts {
+    /// The nodes that replied, excluding the candidate.
+    fn witnesses(&self) -> impl Iterator<Item = &NodeFacts> {
+        self.others.iter().map(|(node, _)| node)
+    }
+
+    /// The nodes that replied, including the candidate.
+    fn all_nodes(&self) -> impl Iterator<Item = &NodeFacts> {
+        self.witnesses().chain([&self.candidate])
+    }
+}
+
+/// Checks that the replica may take over from its primary; `Ok(None)` if it has done so already.
+pub fn check_forced_failover(
+    facts: &FailoverFacts,
+    request: FailoverRequest<'_>,
+) -> Result<Option<()>, String> {
+    let dead = request.dead;
+    match &facts.candidate.own.primary {
+        None if !facts.candidate.own.slots.is_empty() => return Ok(None),
+        Some(primary) if primary == dead => {}
         Some(_) | None => return Err(format!("it does not copy from {dead} any more")),
     }
-    match s.there {
+    match facts.there {
         AddressOwner::Itself => return Err(format!("{dead} answers: it is alive")),
         AddressOwner::Unclear => return Err(format!("an unknown process responds at the address of {dead}")),
         AddressOwner::Free | AddressOwner::Another => {}
     }
-    let Some(link) = s.link else { return Err("it does not report its replication state".to_owned()) };
+    let Some(link) = facts.link else { return Err("it does not report its replication state".to_owned()) };
     if link.syncing {
         return Err("it is in the middle of a full sync".to_owned());
     }
-    if link.offset < claim.offset {
+    if link.offset < request.offset {
         return Err("its data was replaced since it was seen in sync".to_owned());
     }
-    let claimed = listed_node(&s.candidate, dead).map(|n| n.slots.clone()).unwrap_or_default();
-    if let Some((owner, _)) = s.others.iter().find(|(f, _)| f.own.slots.overlaps(&claimed)) {
+    let claimed = listed_node(&facts.candidate, dead).map(|line| line.slots.clone()).unwrap_or_default();
+    if let Some(owner) = facts.witnesses().find(|node| node.own.slots.overlaps(&claimed)) {
         return Err(format!("{} owns slots that it lists for {dead}", owner.own.id));
     }
-    match claim.by {
-        FailoverBasis::MajoritySuspects => check_suspected(s, dead),
-        FailoverBasis::HostUnreachable => check_unanswered(s, dead),
+    match request.by {
+        FailoverBasis::MajoritySuspects => check_suspected(facts, dead),
+        FailoverBasis::HostUnreachable => check_unanswered(facts, dead),
         FailoverBasis::ConnectionRefused
         | FailoverBasis::WithoutVotes(DeathEvidence::Refused)
-        | FailoverBasis::WithoutData(DeathEvidence::Refused) => lost_by_all(s, link, dead),
+        | FailoverBasis::WithoutData(DeathEvidence::Refused) => check_connections_lost(facts, link, dead),
         FailoverBasis::WithoutMajority(_)
         | FailoverBasis::WithoutVotes(DeathEvidence::DeclaredByUser)
-        | FailoverBasis::WithoutData(DeathEvidence::DeclaredByUser) => is_unreachable_for_all(s, dead),
+        | FailoverBasis::WithoutData(DeathEvidence::DeclaredByUser) => check_unreachable_for_all(facts, dead),
         FailoverBasis::WithoutVotes(_) | FailoverBasis::WithoutData(_) => Ok(()),
     }?;
-    if matches!(claim.by, FailoverBasis::WithoutData(_)) && s.candidate.keys > 0 {
-        return Err(format!("it holds {} keys by now", s.candidate.keys));
+    if matches!(request.by, FailoverBasis::WithoutData(_)) && facts.candidate.keys > 0 {
+        return Err(format!("it holds {} keys by now", facts.candidate.keys));
     }
     Ok(Some(()))
 }
 
 /// Checks that no replica is connected to the primary any more, and that at least one other node
 /// has lost it.
-pub(crate) fn lost_by_all(s: &FailoverFacts, link: ReplicationLink, dead: &NodeId) -> Result<(), String> {
-    let copies = s.others.iter().filter(|(f, _)| f.own.primary.as_ref() == Some(dead));
-    if link.up || copies.clone().any(|(_, link)| link.is_some_and(|l| l.up)) {
+fn check_connections_lost(facts: &FailoverFacts, link: ReplicationLink, dead: &NodeId) -> Result<(), String> {
+    let is_other_replica_connected =
+        facts.others.iter().any(|(node, link)| node.is_replica_of(dead) && link.is_some_and(|link| link.up));
+    if link.up || is_other_replica_connected {
         return Err(format!("a replica is still connected to {dead}"));
     }
-    if s.others.iter().any(|(f, _)| listed_node(f, dead).is_none_or(is_unreachable)) {
+    if facts.witnesses().any(|node| has_lost(node, dead)) {
         return Ok(());
     }
     // In a cluster of one primary and one replica, the replica is the only other node.
-    if s.asked == 0 && listed_node(&s.candidate, dead).is_none_or(is_unreachable) {
+    if facts.asked == 0 && has_lost(&facts.candidate, dead) {
         return Ok(());
     }
-    if s.others.is_empty() {
+    if facts.others.is_empty() {
         return Err("no other node responds in time".to_owned());
     }
     Err(format!("no other node has lost {dead}"))
@@ -110,57 +126,77 @@ pub(crate) fn lost_by_all(s: &FailoverFacts, link: ReplicationLink, dead: &NodeI
 
 /// Checks that no node gets answers from the primary. Neither the Lease nor the declaration of a user
 /// outweighs that.
-pub(crate) fn is_unreachable_for_all(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
-    let is_connected = |f: &&NodeFacts| listed_node(f, dead).is_some_and(|n| f.reaches(n));
-    match s.others.iter().map(|(f, _)| f).chain([&s.candidate]).find(is_connected) {
-        Some(f) => Err(format!("{} is still connected to {dead}", f.own.id)),
-        None => Ok(()),
+fn check_unreachable_for_all(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
+    for node in facts.all_nodes() {
+        if let Some(primary) = listed_node(node, dead)
+            && node.reaches(primary)
+        {
+            return Err(format!("{} is still connected to {dead}", node.own.id));
+        }
     }
+    Ok(())
 }
 
 /// Checks that the majority of the slot owners suspects the primary.
-fn check_suspected(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
-    check_majority(s, &format!("suspect {dead}"), |f| {
-        listed_node(f, dead).is_some_and(|n| n.has_flag(Flag::Suspected) || n.has_flag(Flag::Failed))
+fn check_suspected(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
+    check_majority(facts, &format!("suspect {dead}"), |node| {
+        listed_node(node, dead)
+            .is_some_and(|line| line.has_flag(Flag::Suspected) || line.has_flag(Flag::Failed))
     })
 }
 
 /// Checks that all replicas of the primary and the majority of the slot owners wait for its reply,
 /// and that it has opened no slots meanwhile: migrated keys may be on the primary alone.
-fn check_unanswered(s: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
-    let waits = |f: &NodeFacts| listed_node(f, dead).is_some_and(|n| !f.reaches(n));
-    let nodes = s.others.iter().map(|(f, _)| f).chain([&s.candidate]);
-    let is_replica = |f: &&NodeFacts| f.own.primary.as_ref() == Some(dead);
-    if nodes.clone().any(|f| f.own.open_slots.iter().any(|open| is_replica(&f) || open.other == *dead)) {
-        return Err(format!("slots of {dead} are migrating"));
+fn check_unanswered(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
+    for node in facts.all_nodes() {
+        if node.own.open_slots.iter().any(|open| node.is_replica_of(dead) || open.other == *dead) {
+            return Err(format!("slots of {dead} are migrating"));
+        }
     }
-    if let Some(replica) = nodes.filter(is_replica).find(|f| !waits(f)) {
-        return Err(format!("{dead} still answers its replica {}", replica.own.id));
+    for node in facts.all_nodes() {
+        if node.is_replica_of(dead) && !is_waiting_for(node, dead) {
+            return Err(format!("{dead} still answers its replica {}", node.own.id));
+        }
     }
-    check_majority(s, &format!("wait for {dead}"), waits)
+    check_majority(facts, &format!("wait for {dead}"), |node| is_waiting_for(node, dead))
+}
+
+/// Whether the node lists the primary, but gets no timely replies from it.
+fn is_waiting_for(node: &NodeFacts, dead: &NodeId) -> bool {
+    listed_node(node, dead).is_some_and(|primary| !node.reaches(primary))
 }
 
 /// Checks that a condition holds for the majority of the slot owners. `what` says what they do.
-fn check_majority(s: &FailoverFacts, what: &str, holds: impl Fn(&NodeFacts) -> bool) -> Result<(), String> {
-    let listed = s.candidate.others.iter().filter(|n| !n.has_flag(Flag::Handshake) && !n.slots.is_empty());
+fn check_majority(
+    facts: &FailoverFacts,
+    what: &str,
+    holds: impl Fn(&NodeFacts) -> bool,
+) -> Result<(), String> {
+    let listed = facts
+        .candidate
+        .others
+        .iter()
+        .filter(|line| !line.has_flag(Flag::Handshake) && !line.slots.is_empty());
     let quorum = listed.count() / 2 + 1;
-    let count = s.others.iter().filter(|(f, _)| !f.own.slots.is_empty() && holds(f)).count();
+    let count = facts.witnesses().filter(|node| !node.own.slots.is_empty() && holds(node)).count();
     if count >= quorum {
         return Ok(());
     }
     Err(format!("{count} slot owners {what}, {quorum} are required"))
 }
 
-pub(crate) fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {
-    facts.others.iter().find(|n| n.id == *id)
+fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {
+    facts.others.iter().find(|line| line.id == *id)
 }
 
-pub(crate) fn is_unreachable(n: &NodeLine) -> bool {
-    !n.connected
-        || n.has_flag(Flag::Suspected)
-        || n.has_flag(Flag::Failed)
-        || n.has_flag(Flag::NoAddress)
-        || n.ip.is_none()
+/// Whether the node has forgotten the primary, is disconnected from it, or suspects it.
+fn has_lost(node: &NodeFacts, dead: &NodeId) -> bool {
+    let Some(line) = listed_node(node, dead) else { return true };
+    !line.connected
+        || line.has_flag(Flag::Suspected)
+        || line.has_flag(Flag::Failed)
+        || line.has_flag(Flag::NoAddress)
+        || line.ip.is_none()
 }
 
 /// Checks that a node may forget a primary whose data is lost: it must not hold any of that data.
@@ -168,10 +204,10 @@ pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Optio
     if facts.own.id == *id {
         return Err("it is that node".to_owned());
     }
-    if facts.own.primary.as_ref() == Some(id) {
+    if facts.is_replica_of(id) {
         return Err("it copies from that node: its data may be a copy".to_owned());
     }
-    Ok(facts.others.iter().any(|n| n.id == *id).then_some(()))
+    if listed_node(facts, id).is_some() { Ok(Some(())) } else { Ok(None) }
 }
 
 /// Checks that orphaned slots may be assigned to this node. Any primary will do: the keys that it
@@ -181,8 +217,10 @@ pub fn check_reassign_lost_slots(facts: &NodeFacts, slots: &Slots) -> Result<Slo
         return Err(format!("it has become a replica of {primary}"));
     }
     let missing = slots.minus(&facts.own.slots);
-    let owner =
-        facts.others.iter().find(|n| !n.has_flag(Flag::Handshake) && !n.slots.and(&missing).is_empty());
+    let owner = facts
+        .others
+        .iter()
+        .find(|line| !line.has_flag(Flag::Handshake) && !line.slots.and(&missing).is_empty());
     match owner {
         Some(owner) => Err(format!("it lists slots {} for node {}", owner.slots.and(&missing), owner.id)),
         None => Ok(missing),

@@ -10,12 +10,17 @@
 //!   plan.
 
 mod migration;
+mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 pub use self::migration::{
     check_claim_imported_slots, check_clear_migration_state, check_migrate_by_key, check_migrate_slots,
+};
+pub use self::removal::{
+    check_empty, check_enough_copies, check_holds_data, check_isolated, check_obsolete, check_replica,
+    check_retired, check_unused,
 };
 use crate::model::{NodeId, Pod, PodName, PodUid, Slots, Target};
 use crate::valkey::connection::Connection;
@@ -52,7 +57,7 @@ impl NodeFacts {
     /// Takes the facts from a complete reply to `CLUSTER NODES`.
     pub fn new(view: Vec<NodeLine>, keys: u64) -> Result<Self, ValkeyError> {
         let (own, others): (Vec<NodeLine>, Vec<NodeLine>) =
-            view.into_iter().partition(|n| n.has_flag(Flag::Myself));
+            view.into_iter().partition(|node| node.has_flag(Flag::Myself));
         let own = own.into_iter().next();
         let own =
             own.ok_or_else(|| ValkeyError::Protocol("CLUSTER NODES has no line of its own".to_owned()))?;
@@ -61,11 +66,30 @@ impl NodeFacts {
 
     /// The other nodes that it lists by their own ids, so without handshakes.
     fn known(&self) -> impl Iterator<Item = &NodeLine> {
-        self.others.iter().filter(|n| !n.has_flag(Flag::Handshake))
+        self.others.iter().filter(|node| !node.has_flag(Flag::Handshake))
     }
 
     fn knows(&self, id: &NodeId) -> Option<&NodeLine> {
-        self.known().find(|n| n.id == *id)
+        self.known().find(|node| node.id == *id)
+    }
+
+    /// The nodes that it lists as its own replicas.
+    fn replicas(&self) -> impl Iterator<Item = &NodeLine> {
+        self.known().filter(|node| node.primary.as_ref() == Some(&self.own.id))
+    }
+
+    pub(super) fn is_replica_of(&self, primary: &NodeId) -> bool {
+        self.own.primary.as_ref() == Some(primary)
+    }
+
+    /// The slots that it is importing or migrating.
+    fn open_slots(&self) -> Slots {
+        self.own.open_slots.iter().map(|open| open.slot).collect()
+    }
+
+    /// The slots for which it lists an owner, including itself.
+    fn assigned_slots(&self) -> Slots {
+        self.own.slots.or(&self.slots_of_others(&[&self.own.id]))
     }
 
     /// Whether messages to this other node arrive without delay.
@@ -76,13 +100,13 @@ impl NodeFacts {
 
     /// The addresses of all listed nodes, handshakes included.
     fn addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.others.iter().filter_map(|n| n.ip)
+        self.others.iter().filter_map(|node| node.ip)
     }
 
-    /// The slots that it lists for nodes other than these two.
-    fn slots_of_others(&self, not: [&NodeId; 2]) -> Slots {
-        let others = self.known().filter(|n| !not.contains(&&n.id));
-        Slots::from_ranges(others.flat_map(|n| n.slots.ranges().iter().copied()))
+    /// The slots that it lists for nodes other than these.
+    fn slots_of_others(&self, except: &[&NodeId]) -> Slots {
+        let others = self.known().filter(|node| !except.contains(&&node.id));
+        Slots::from_ranges(others.flat_map(|node| node.slots.ranges().iter().copied()))
     }
 
     /// Whether it lists no other nodes, owns no slots and holds no keys.
@@ -112,7 +136,7 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slo
     if facts.keys > 0 {
         return Err(format!("it holds {} keys, so it is not new", facts.keys));
     }
-    match facts.known().find(|n| n.slots.overlaps(&missing)) {
+    match facts.known().find(|node| node.slots.overlaps(&missing)) {
         Some(owner) => Err(format!("it lists slots {} for node {}", owner.slots.and(&missing), owner.id)),
         None => Ok(Some(missing)),
     }
@@ -120,12 +144,18 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slo
 
 /// Checks that the node accepts a first epoch: it must not list any other node.
 pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Option<u64>, String> {
-    match (facts.own.epoch, facts.others.len()) {
-        (own, _) if own == epoch => Ok(None),
-        (0, 0) => Ok(Some(epoch)),
-        (0, known) => Err(format!("it knows {known} other nodes already")),
-        (own, _) => Err(format!("it has epoch {own} already")),
+    let own = facts.own.epoch;
+    if own == epoch {
+        return Ok(None);
     }
+    if own != 0 {
+        return Err(format!("it has epoch {own} already"));
+    }
+    let known = facts.others.len();
+    if known > 0 {
+        return Err(format!("it knows {known} other nodes already"));
+    }
+    Ok(Some(epoch))
 }
 
 /// Checks that a primary may raise its epoch: it owns slots, and would have heard of a successor
@@ -134,8 +164,12 @@ pub fn check_bump_epoch(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.slots.is_empty() {
         return Err("it owns no slots".to_owned());
     }
-    let lost = facts.known().find(|n| n.primary.as_ref() == Some(&facts.own.id) && !facts.reaches(n));
-    lost.map_or(Ok(()), |replica| Err(format!("it does not reach its replica {}", replica.id)))
+    for replica in facts.replicas() {
+        if !facts.reaches(replica) {
+            return Err(format!("it does not reach its replica {}", replica.id));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that two nodes may be introduced to each other. One of these must be true:
@@ -154,7 +188,7 @@ pub fn check_meet(a: &NodeFacts, b: &NodeFacts, ours: &BTreeSet<IpAddr>) -> Resu
     if a_knows && b_knows {
         return Ok(None);
     }
-    if a_knows || b_knows || a.known().any(|n| b.knows(&n.id).is_some()) {
+    if a_knows || b_knows || a.known().any(|node| b.knows(&node.id).is_some()) {
         return Ok(Some(()));
     }
     if !is_new_node(a, b, ours) && !is_new_node(b, a, ours) && !are_formation_parts(a, b) {
@@ -164,32 +198,38 @@ pub fn check_meet(a: &NodeFacts, b: &NodeFacts, ours: &BTreeSet<IpAddr>) -> Resu
         ));
     }
     let ids = [&a.own.id, &b.own.id];
-    let contested = a.own.slots.and(&b.slots_of_others(ids)).or(&b.own.slots.and(&a.slots_of_others(ids)));
-    let contested = contested.or(&a.own.slots.and(&b.own.slots));
+    let contested_for_a = a.own.slots.and(&b.slots_of_others(&ids));
+    let contested_for_b = b.own.slots.and(&a.slots_of_others(&ids));
+    let claimed_by_both = a.own.slots.and(&b.own.slots);
+    let contested = contested_for_a.or(&contested_for_b).or(&claimed_by_both);
     if contested.is_empty() { Ok(Some(())) } else { Err(format!("slots {contested} would have two owners")) }
 }
 
 /// Whether both hold no keys, and no slot has an owner on both sides.
 fn are_formation_parts(a: &NodeFacts, b: &NodeFacts) -> bool {
-    let known = |f: &NodeFacts| f.own.slots.or(&f.slots_of_others([&f.own.id; 2]));
-    a.keys == 0 && b.keys == 0 && !known(a).overlaps(&known(b))
+    a.keys == 0 && b.keys == 0 && !a.assigned_slots().overlaps(&b.assigned_slots())
 }
 
 /// Whether the node is new: it holds no keys, and has handshakes only with `ours` or with nodes
 /// that `other` lists. It may list nodes of this step already if neither they nor itself own slots.
-fn is_new_node(n: &NodeFacts, other: &NodeFacts, ours: &BTreeSet<IpAddr>) -> bool {
-    let fine = |ip: IpAddr| ours.contains(&ip) || other.addresses().any(|known| known == ip);
-    let empty = |k: &NodeLine| k.slots.is_empty() && k.ip.is_some_and(|ip| ours.contains(&ip));
-    let mut known = n.known();
-    n.keys == 0
-        && n.others.iter().all(|h| h.ip.is_some_and(fine))
-        && known.all(|k| empty(k) && n.own.slots.is_empty())
+fn is_new_node(node: &NodeFacts, other: &NodeFacts, ours: &BTreeSet<IpAddr>) -> bool {
+    if node.keys > 0 {
+        return false;
+    }
+    node.others.iter().all(|peer| {
+        let Some(ip) = peer.ip else { return false };
+        if peer.has_flag(Flag::Handshake) {
+            ours.contains(&ip) || other.addresses().any(|listed| listed == ip)
+        } else {
+            ours.contains(&ip) && peer.slots.is_empty() && node.own.slots.is_empty()
+        }
+    })
 }
 
 /// Checks that a node may replicate from this primary: neither the node nor its current primary may
 /// own slots. Otherwise it may be the last good copy of those slots, unless it holds no keys.
 pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>, String> {
-    if facts.own.primary.as_ref() == Some(primary) {
+    if facts.is_replica_of(primary) {
         return Ok(None);
     }
     if !facts.own.slots.is_empty() {
@@ -201,7 +241,7 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
     }
     match &facts.own.primary {
         None if facts.keys > 0 => Err(format!("it is a primary and holds {} keys", facts.keys)),
-        Some(old) if facts.keys > 0 && facts.knows(old).is_some_and(|n| !n.slots.is_empty()) => {
+        Some(old) if facts.keys > 0 && facts.knows(old).is_some_and(|node| !node.slots.is_empty()) => {
             Err(format!("its present primary {old} still owns slots"))
         }
         None | Some(_) => Ok(Some(())),
@@ -229,7 +269,7 @@ pub fn check_mark_stale(
     deposed: bool,
     waits: bool,
 ) -> Result<(), String> {
-    if facts.own.primary.as_ref() != Some(primary) {
+    if !facts.is_replica_of(primary) {
         return Err(format!("it does not copy from {primary} any more"));
     }
     if deposed || (waits && facts.keys > 0) { Ok(()) } else { Err("it needs no second full sync".to_owned()) }
@@ -241,9 +281,7 @@ pub fn check_shutdown(facts: &NodeFacts, id: &NodeId) -> Result<(), String> {
     if facts.own.id != *id {
         return Err(format!("another node answers at the address of {id}"));
     }
-    if !facts.own.slots.is_empty()
-        && facts.known().any(|n| n.primary.as_ref() == Some(id) && facts.reaches(n))
-    {
+    if !facts.own.slots.is_empty() && facts.replicas().any(|replica| facts.reaches(replica)) {
         return Err(format!("{id} owns slots, and a replica follows it"));
     }
     Ok(())
@@ -256,60 +294,16 @@ pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<O
     if facts.own.id == *id {
         return Err("it is that node".to_owned());
     }
-    if facts.own.primary.as_ref() == Some(id) {
+    if facts.is_replica_of(id) {
         return Err("it still copies from that node".to_owned());
     }
-    match facts.others.iter().find(|n| n.id == *id) {
+    match facts.others.iter().find(|node| node.id == *id) {
         None => Ok(None),
         Some(listed) if !listed.slots.is_empty() && !all_empty => {
             Err(format!("it lists that node with slots {}", listed.slots))
         }
         Some(_) => Ok(Some(())),
     }
-}
-
-/// Checks that a node is unused, so that nothing is lost without it.
-pub fn check_unused(facts: &NodeFacts) -> Result<(), String> {
-    if facts.is_unused() {
-        return Ok(());
-    }
-    Err(format!(
-        "its node is in use: it knows {} other nodes, owns {} slots and holds {} keys",
-        facts.others.len(),
-        facts.own.slots.len(),
-        facts.keys
-    ))
-}
-
-/// Checks that a node is isolated and empty: it lists no other nodes and holds no keys. The slots
-/// that it claims do not matter.
-pub fn check_isolated(facts: &NodeFacts) -> Result<(), String> {
-    if facts.others.is_empty() && facts.keys == 0 {
-        return Ok(());
-    }
-    Err(format!("its node knows {} other nodes and holds {} keys", facts.others.len(), facts.keys))
-}
-
-/// Checks that no slot and no key is lost without this member.
-pub fn check_empty(facts: &NodeFacts) -> Result<(), String> {
-    if facts.own.slots.is_empty() && facts.keys == 0 {
-        return Ok(());
-    }
-    Err(format!("its node owns {} slots and holds {} keys", facts.own.slots.len(), facts.keys))
-}
-
-/// Checks that the keys of a member belong to other nodes: neither the member nor its primary owns
-/// slots.
-pub fn check_obsolete(facts: &NodeFacts) -> Result<(), String> {
-    let of = facts.own.primary.as_ref();
-    let owner = facts.others.iter().find(|line| Some(&line.id) == of && !line.slots.is_empty());
-    if let Some(owner) = owner {
-        return Err(format!("its node copies {}, which owns {} slots", owner.id, owner.slots.len()));
-    }
-    if facts.own.slots.is_empty() {
-        return Ok(());
-    }
-    Err(format!("its node owns {} slots", facts.own.slots.len()))
 }
 
 /// Checks that every existing Pod is in the snapshot. Certificates and passwords are withdrawn only
@@ -319,26 +313,13 @@ pub fn check_all_pods_seen<'a>(
     seen: &BTreeMap<PodName, Pod>,
     live: impl IntoIterator<Item = (&'a PodName, &'a PodUid)>,
 ) -> Result<(), String> {
-    let unseen = live.into_iter().find(|(name, uid)| seen.get(name).is_none_or(|pod| pod.uid != **uid));
-    unseen.map_or(Ok(()), |(name, _)| Err(format!("{name} was not observed yet")))
-}
-
-/// Checks that a node is a retired replica and has not taken over. Returns id and address of its
-/// primary, to check that the data exists there.
-pub fn check_retired(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
-    if facts.own.primary.is_some() && !facts.own.has_flag(Flag::NoFailover) {
-        return Err("its node is not retired".to_owned());
+    for (name, uid) in live {
+        let is_seen = seen.get(name).is_some_and(|pod| pod.uid == *uid);
+        if !is_seen {
+            return Err(format!("{name} was not observed yet"));
+        }
     }
-    check_replica(facts)
-}
-
-/// Checks that a node is a replica and has not taken over. Returns id and address of its primary.
-pub fn check_replica(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
-    let Some(primary) = &facts.own.primary else { return Err("its node has become a primary".to_owned()) };
-    let listed =
-        facts.knows(primary).ok_or_else(|| format!("its node does not know its primary {primary}"))?;
-    let ip = listed.ip.ok_or_else(|| format!("its node has lost the address of its primary {primary}"))?;
-    Ok((primary.clone(), ip))
+    Ok(())
 }
 
 /// Checks that settings for an empty cluster (a low `cluster-node-timeout`) do not reach a node
@@ -353,8 +334,8 @@ pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String
 /// Checks that a node may refer clients to host names: it must know its own and those of all
 /// others. It would answer `?` for a node without one.
 pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
-    let listed = facts.known().filter(|n| !n.has_flag(Flag::Failed)).chain([&facts.own]);
-    match listed.into_iter().find(|n| n.hostname.is_none()) {
+    let listed = facts.known().filter(|node| !node.has_flag(Flag::Failed)).chain([&facts.own]);
+    match listed.into_iter().find(|node| node.hostname.is_none()) {
         Some(other) => Err(format!("it does not know the host name of {} yet", other.id)),
         None => Ok(()),
     }
@@ -364,7 +345,7 @@ pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
 /// the same open slots, and the cluster bus delivers without delay, both between them and from the replica to
 /// the voters.
 pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), String> {
-    if replica.own.primary.as_ref() != Some(&primary.own.id) {
+    if !replica.is_replica_of(&primary.own.id) {
         return Err(format!("it does not copy from {} any more", primary.own.id));
     }
     if primary.own.slots.is_empty() {
@@ -373,11 +354,12 @@ pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), S
     if replica.own.has_flag(Flag::NoFailover) {
         return Err("it is retired".to_owned());
     }
-    if replica.knows(&primary.own.id).is_none_or(|p| !replica.reaches(p)) {
+    let reaches_primary = replica.knows(&primary.own.id).is_some_and(|listed| replica.reaches(listed));
+    if !reaches_primary {
         return Err("it has lost its primary on the cluster bus".to_owned());
     }
     let (reached, lost): (Vec<_>, Vec<_>) =
-        replica.known().filter(|n| !n.slots.is_empty()).partition(|n| replica.reaches(n));
+        replica.known().filter(|node| !node.slots.is_empty()).partition(|node| replica.reaches(node));
     if reached.len() <= lost.len() {
         return Err("it does not reach the majority of the slot owners on the cluster bus".to_owned());
     }
@@ -386,8 +368,7 @@ pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), S
     if !primary.reaches(listed) {
         return Err("its primary does not reach it on the cluster bus: its vote would be lost".to_owned());
     }
-    let open = |facts: &NodeFacts| facts.own.open_slots.iter().map(|open| open.slot).collect::<Slots>();
-    if open(primary) == open(replica) {
+    if primary.open_slots() == replica.open_slots() {
         return Ok(());
     }
     Err("its primary has open slots that differ from its own".to_owned())
@@ -405,26 +386,6 @@ pub fn replication_lag(primary: &Replication, replica: &Replication) -> Result<u
         }
         _ => Err("the two have changed their roles".to_owned()),
     }
-}
-
-/// Checks that enough other replicas are online to keep the shard redundant without this one.
-pub fn check_enough_copies(online: usize, wanted: u16) -> Result<(), String> {
-    if online >= usize::from(wanted) {
-        return Ok(());
-    }
-    Err(format!("its primary has {online} other replicas online, and {wanted} have to stay"))
-}
-
-/// Checks that the primary replies and owns its slots, so that the replica to remove is not the
-/// last copy.
-pub fn check_holds_data(primary: &NodeFacts, id: &NodeId) -> Result<(), String> {
-    if primary.own.id != *id {
-        return Err(format!("another node answers at the address of its primary {id}"));
-    }
-    if primary.own.slots.is_empty() {
-        return Err(format!("its primary {id} owns no slots"));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! Executes hand-overs. The primary holds all writes until one ends, so it starts only if nothing
-//! can delay it.
+//! Executes planned failovers. The primary blocks all writes until the failover completes, so one is
+//! only started if nothing can delay it.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::outcome::{Done, refusal_error, stale_error, unreachable_error};
+use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
 use super::{ValkeyExecutor, guard};
 use crate::model::Target;
 use crate::model::memory_budget::USUAL_BACKLOG;
@@ -22,7 +22,7 @@ const CATCH_UP_LIMIT: Duration = Duration::from_millis(200);
 const HOLD_MS: u64 = 700;
 
 /// Pause between two reads of the replication offset.
-const BETWEEN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ValkeyExecutor {
     /// Starts the hand-over if both nodes report now that the replica can take over.
@@ -33,9 +33,11 @@ impl ValkeyExecutor {
         let info = commands::info(primary.as_ref(), &["replication"])
             .await
             .map_err(|e| unreachable_error(from, &e))?;
-        let guard = self.guards.suspend(&from.uid).await;
-        let holds = guard.is_some() || (1..USUAL_BACKLOG).contains(&info.count("repl_backlog_size"));
-        if holds {
+        // Keeps a running fork guard from lifting the pause until this function returns.
+        let suspended_fork_guard = self.guards.suspend(&from.uid).await;
+        let has_small_backlog = (1..USUAL_BACKLOG).contains(&info.count("repl_backlog_size"));
+        let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog;
+        if pauses_writes {
             pause::pause_writes(primary.as_ref(), HOLD_MS).await.map_err(|e| refusal_error(from, &e))?;
         }
         let mut started = wait_for_writes(replica.as_ref(), on, primary.as_ref(), from).await;
@@ -44,11 +46,11 @@ impl ValkeyExecutor {
                 .await
                 .map_err(|e| refusal_error(on, &e));
         }
-        if holds {
+        if pauses_writes {
             let links = info.replication().map_or(1, |before| before.online_replicas().len());
-            let has_changed = started.is_ok() && wait_for_links(replica.as_ref(), links).await;
-            // Otherwise the node may still be forked, and its guard goes on.
-            if has_changed || guard.is_none() {
+            let has_taken_over = started.is_ok() && wait_for_links(replica.as_ref(), links).await;
+            // A guarded node that is still the primary may be forked, so its pause is left to the guard.
+            if has_taken_over || suspended_fork_guard.is_none() {
                 pause::lift_pause(primary.as_ref()).await.map_err(|e| refusal_error(from, &e))?;
             }
         }
@@ -66,13 +68,15 @@ async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
     let until = Instant::now() + Duration::from_millis(HOLD_MS);
     loop {
         let state = commands::info(new_primary, &["replication"]).await.and_then(|info| info.replication());
-        let leads = state.ok().filter(|state| matches!(state, Replication::Primary { .. }));
-        if leads.as_ref().is_some_and(|state| state.online_replicas().len() >= links)
-            || Instant::now() >= until
-        {
-            return leads.is_some();
+        let has_timed_out = Instant::now() >= until;
+        if let Ok(primary @ Replication::Primary { .. }) = state {
+            if primary.online_replicas().len() >= links || has_timed_out {
+                return true;
+            }
+        } else if has_timed_out {
+            return false;
         }
-        sleep(BETWEEN / 2).await;
+        sleep(POLL_INTERVAL / 2).await;
     }
 }
 
@@ -98,15 +102,12 @@ async fn wait_for_writes(
                     &format!("{bytes} bytes of its primary have not arrived after {late} ms"),
                 ));
             }
-            _ => sleep(BETWEEN).await,
+            _ => sleep(POLL_INTERVAL).await,
         }
     }
 }
 
-async fn read_replication(
-    node: &dyn Connection,
-    at: &Target,
-) -> Result<Replication, super::outcome::StepError> {
+async fn read_replication(node: &dyn Connection, at: &Target) -> Result<Replication, StepError> {
     let info = commands::info(node, &["replication"]).await.map_err(|e| unreachable_error(at, &e))?;
     info.replication().map_err(|e| unreachable_error(at, &e))
 }

@@ -5,21 +5,23 @@
 //! command reaches another node that gets the address in between.
 
 mod clients;
-mod copies;
 mod epochs;
 pub mod failover;
 pub mod failover_guard;
 mod functions;
 pub mod guard;
 mod hand_over;
+mod membership;
 mod migrate_keys;
 mod migrate_slots;
 pub(crate) mod outcome;
+mod removal;
+mod replication;
 mod settings;
 mod tls_mode;
 mod users;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,10 +31,7 @@ use futures::future::BoxFuture;
 
 use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
 use crate::model::addresses::PodAddresses;
-use crate::model::step::DeletionPrecondition;
-use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
 use crate::model::{NodeId, NodeStep, Outcome, Slots, Target};
-use crate::resources::system_users::{IMPORT_RIGHT, IMPORT_RIGHTS, REPLICATION_USER};
 use crate::util::mutex::lock;
 use crate::util::parallel;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
@@ -184,49 +183,6 @@ impl ValkeyExecutor {
         done.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
-    /// Checks that the Pod at this address may be deleted, with what its node reports now.
-    pub async fn check_removable(&self, ip: IpAddr, only_if: DeletionPrecondition) -> Result<(), String> {
-        let read = async |ip| {
-            let node = self.node(ip).await?;
-            self.read_facts(node.as_ref()).await
-        };
-        match (only_if, read(ip).await) {
-            (
-                DeletionPrecondition::NotRunning
-                | DeletionPrecondition::Unreachable
-                | DeletionPrecondition::Unresponsive,
-                Err(e),
-            ) if !is_alive(&e) => Ok(()),
-            (
-                DeletionPrecondition::NotRunning
-                | DeletionPrecondition::Unreachable
-                | DeletionPrecondition::Unresponsive,
-                _,
-            ) => Err("its node still responds".to_owned()),
-            (_, Err(e)) => Err(format!("its node could not be queried: {e}")),
-            (DeletionPrecondition::Unused, Ok(facts)) => guard::check_unused(&facts),
-            (DeletionPrecondition::Isolated, Ok(facts)) => guard::check_isolated(&facts),
-            (DeletionPrecondition::Empty, Ok(facts)) => guard::check_empty(&facts),
-            (DeletionPrecondition::Obsolete, Ok(facts)) => guard::check_obsolete(&facts),
-            (
-                DeletionPrecondition::Retired { others } | DeletionPrecondition::Replaced { others },
-                Ok(facts),
-            ) => {
-                let (primary, at) = if matches!(only_if, DeletionPrecondition::Retired { .. }) {
-                    guard::check_retired(&facts)?
-                } else {
-                    guard::check_replica(&facts)?
-                };
-                let silent = |e: ValkeyError| format!("its primary {primary} could not be queried: {e}");
-                let node = self.node(at).await.map_err(silent)?;
-                guard::check_holds_data(&self.read_facts(node.as_ref()).await.map_err(silent)?, &primary)?;
-                let info = commands::info(node.as_ref(), &["replication"]).await.map_err(silent)?;
-                let online = info.replication().map_err(silent)?.online_replicas();
-                guard::check_enough_copies(online.into_iter().filter(|r| *r != ip).count(), others)
-            }
-        }
-    }
-
     /// Drops the keys of these primaries. Checks the identity of all of them before it changes the
     /// first.
     pub async fn drop_keys(&self, on: &[Target]) -> Outcome {
@@ -234,47 +190,25 @@ impl ValkeyExecutor {
             parallel::join_limited(on.iter().map(|t| self.facts(t).boxed()).collect(), PARALLEL).await;
         let mut nodes = Vec::with_capacity(on.len());
         for (target, asked) in on.iter().zip(asked) {
-            match asked.and_then(|(node, facts)| {
-                guard::check_purge_keys(&facts).map(|()| node).map_err(|why| stale_error(target, &why))
-            }) {
-                Ok(node) => nodes.push((target, node)),
+            let (node, facts) = match asked {
+                Ok(reply) => reply,
                 Err(error) => return error.into(),
+            };
+            if let Err(why) = guard::check_purge_keys(&facts) {
+                return stale_error(target, &why).into();
             }
+            nodes.push((target, node));
         }
         let user = self.access.user();
-        let flush = |(target, node): (&Target, Arc<dyn Connection>)| {
-            let target = target.clone();
-            async move { commands::flush_all(node.as_ref(), user).await.map_err(|e| refusal_error(&target, &e)) }
-                .boxed()
-        };
-        let done = parallel::join_limited(nodes.into_iter().map(flush).collect(), PARALLEL).await;
+        let mut flushes = Vec::with_capacity(nodes.len());
+        for (target, node) in nodes {
+            let flush = async move {
+                commands::flush_all(node.as_ref(), user).await.map_err(|e| refusal_error(target, &e))
+            };
+            flushes.push(flush.boxed());
+        }
+        let done = parallel::join_limited(flushes, PARALLEL).await;
         done.into_iter().find_map(Result::err).map_or(Outcome::Done, Outcome::from)
-    }
-
-    async fn enable_replication(&self, on: &Target) -> Done {
-        let node = self.identified(on).await?;
-        let version = commands::info(node.as_ref(), &["server"]).await.and_then(|i| i.version());
-        let imports = version.map_err(|e| refusal_error(on, &e))? >= SLOT_MIGRATION_SINCE;
-        let is_on = async || {
-            let user = commands::acl_getuser(node.as_ref(), REPLICATION_USER)
-                .await
-                .map_err(|e| refusal_error(on, &e))?;
-            let missing =
-                || format!("{} has no user {REPLICATION_USER}: it runs with another configuration", on.pod);
-            let user = user.ok_or_else(|| StepError::Failed(missing()))?;
-            Ok(user.is_on() && (!imports || user.commands.contains(IMPORT_RIGHT)))
-        };
-        if is_on().await? {
-            return Ok(());
-        }
-        let rules: Vec<&str> = IMPORT_RIGHTS.into_iter().filter(|_| imports).chain(["on"]).collect();
-        commands::acl_setuser(node.as_ref(), REPLICATION_USER, &rules)
-            .await
-            .map_err(|e| refusal_error(on, &e))?;
-        if is_on().await? {
-            return Ok(());
-        }
-        Err(StepError::Failed(format!("{}: the user {REPLICATION_USER} is still disabled", on.pod)))
     }
 
     async fn assign(&self, on: &Target, slots: &Slots) -> Done {
@@ -298,105 +232,6 @@ impl ValkeyExecutor {
                 commands::set_config_epoch(node.as_ref(), epoch).await.map_err(|e| refusal_error(on, &e))
             }
         }
-    }
-
-    /// Introduces the nodes for which the guard allows it; the others follow in another pass. Fails
-    /// only if none could be introduced.
-    async fn meet(&self, on: &Target, with: &[Target]) -> Done {
-        let (node, own) = self.facts(on).await?;
-        let read: Vec<(&Target, Result<NodeFacts, StepError>)> = self
-            .facts_of(with)
-            .await
-            .into_iter()
-            .map(|(peer, facts)| (peer, facts.map(|(_, f)| f)))
-            .collect();
-        // Only addresses whose nodes were identified just now count as ours.
-        let known = read.iter().filter(|(_, facts)| facts.is_ok()).map(|(peer, _)| peer.ip);
-        let ours: BTreeSet<IpAddr> = known.chain([on.ip]).collect();
-        let (mut calls, mut error) = (Vec::new(), None);
-        let (port, bus) = (self.ports.client.to_string(), self.ports.bus.to_string());
-        for (peer, facts) in read {
-            match facts.and_then(|f| guard::check_meet(&own, &f, &ours).map_err(|why| stale_error(on, &why)))
-            {
-                Ok(Some(())) => calls.push(peer.ip.to_string()),
-                Ok(None) => {}
-                Err(why) => error = error.or(Some(why)),
-            }
-        }
-        let burst: Vec<Vec<&str>> = calls.iter().map(|ip| vec!["CLUSTER", "MEET", ip, &port, &bus]).collect();
-        for answer in node.call_many(&burst).await {
-            answer.and_then(|a| a.ok()).map_err(|e| refusal_error(on, &e))?;
-        }
-        match error {
-            Some(why) if burst.is_empty() => Err(why),
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    async fn replicate(&self, on: &Target, primary: &NodeId) -> Done {
-        let (node, facts) = self.facts(on).await?;
-        if guard::check_replicate(&facts, primary).map_err(|why| stale_error(on, &why))?.is_none() {
-            return Ok(());
-        }
-        if facts.keys == 0 {
-            // Until its first sync it would say that existing keys do not exist.
-            let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), "no".to_owned())]);
-            commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))?;
-        }
-        commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(on, &e))
-    }
-
-    async fn retire(&self, on: &Target) -> Done {
-        let (node, facts) = self.facts(on).await?;
-        guard::check_retire(&facts).map_err(|why| stale_error(on, &why))?;
-        let settings = BTreeMap::from([(RETIRED.to_owned(), "yes".to_owned())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
-    }
-
-    /// Writes the value for which the `preStop` hook waits.
-    async fn allow_termination(&self, on: &Target, only_if: Option<DeletionPrecondition>) -> Done {
-        let node = self.identified(on).await?;
-        if let Some(only_if) = only_if {
-            self.check_removable(on.ip, only_if).await.map_err(|why| stale_error(on, &why))?;
-        }
-        commands::config_set(node.as_ref(), &commands::release_setting(&on.uid))
-            .await
-            .map_err(|e| refusal_error(on, &e))
-    }
-
-    async fn cancel_retirement(&self, on: &Target) -> Done {
-        let node = self.identified(on).await?;
-        let settings = BTreeMap::from([(RETIRED.to_owned(), "no".to_owned())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
-    }
-
-    /// Forgets an id on these nodes. Reads the facts of all first: those of one node may forbid it
-    /// for all.
-    async fn forget(&self, id: &NodeId, on: &[Target]) -> Done {
-        let read = self.facts_of(on).await;
-        let all_empty = read.iter().all(|(_, f)| f.as_ref().is_ok_and(|(_, facts)| facts.keys == 0));
-        let (mut todo, mut errors) = (Vec::new(), Vec::new());
-        for (target, facts) in read {
-            match facts {
-                Ok((node, facts)) => {
-                    let still = guard::check_forget(&facts, id, all_empty)
-                        .map_err(|why| stale_error(target, &why))?;
-                    let listed = facts.others.into_iter().find(|n| n.id == *id);
-                    todo.extend(still.map(|()| (target, node, listed.and_then(|n| n.ip))));
-                }
-                Err(StepError::Stale(why) | StepError::Failed(why)) => errors.push(why),
-            }
-        }
-        let addresses: BTreeSet<IpAddr> = todo.iter().filter_map(|(_, _, ip)| *ip).collect();
-        for ip in addresses {
-            self.is_gone(id, ip).await?;
-        }
-        let mut requests: Vec<BoxFuture<'_, Result<(), String>>> = Vec::with_capacity(todo.len());
-        for (target, node, _) in todo {
-            requests.push(forget_at(target, node, id).boxed());
-        }
-        errors.extend(parallel::join_limited(requests, PARALLEL).await.into_iter().filter_map(Result::err));
-        if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }
     }
 
     /// Reads the facts of several nodes in parallel.
@@ -466,25 +301,12 @@ impl ValkeyExecutor {
     }
 }
 
-/// Whether a process runs at the address in spite of this error.
-fn is_alive(e: &ValkeyError) -> bool {
-    !matches!(e, ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout | ValkeyError::Reset)
-}
-
 /// Checks that the node with this id is the target of the step.
 fn is_itself(on: &Target, id: &NodeId) -> Done {
     if *id == on.node {
         return Ok(());
     }
     Err(StepError::Stale(format!("another node answers at the address of {}: {id}, not {}", on.pod, on.node)))
-}
-
-/// Forgets an id on one node; succeeds if the node does not list it.
-pub(super) async fn forget_at(target: &Target, node: Arc<dyn Connection>, id: &NodeId) -> Result<(), String> {
-    match commands::cluster_forget(node.as_ref(), id).await {
-        Err(e) if e.is_unknown_node() => Ok(()),
-        other => other.map_err(|e| format!("{}: {e}", target.pod)),
-    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::NodeFacts;
 use crate::model::{NodeId, Slots};
-use crate::valkey::protocol::{Direction, Flag, OpenSlot};
+use crate::valkey::protocol::{Direction, Flag};
 
 /// Checks that slots may move: the source must own them and list the target as a running primary.
 /// The target must list an owner of them. Otherwise it replies `CLUSTERDOWN` to the source and to
@@ -46,8 +46,10 @@ pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result
     if let Some(other) = &primary.own.primary {
         return Err(format!("it has become a replica of {other}"));
     }
-    let open = primary.own.open_slots.iter().find(|o| slots.contains(o.slot));
-    open.map_or(Ok(()), |o| Err(format!("its own slot {} is still open", o.slot)))
+    match primary.own.open_slots.iter().find(|open| slots.contains(open.slot)) {
+        Some(open) => Err(format!("its own slot {} is still open", open.slot)),
+        None => Ok(()),
+    }
 }
 
 /// Checks that slots of a dead source belong to this node, because it was importing them. Returns
@@ -56,16 +58,20 @@ pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slot
     if let Some(other) = &facts.own.primary {
         return Err(format!("it has become a replica of {other}"));
     }
-    let comes = |slot: u16| {
-        let here = |o: &OpenSlot| o.slot == slot && o.direction == Direction::Importing && o.other == *from;
-        facts.own.open_slots.iter().any(here)
-    };
     let missing = slots.minus(&facts.own.slots);
-    let other = missing.iter().find(|slot| !comes(*slot));
-    match other {
-        Some(slot) => Err(format!("it does not import slot {slot} from {from}")),
-        None => Ok(missing),
+    for slot in missing.iter() {
+        if !is_importing(facts, slot, from) {
+            return Err(format!("it does not import slot {slot} from {from}"));
+        }
     }
+    Ok(missing)
+}
+
+fn is_importing(facts: &NodeFacts, slot: u16, from: &NodeId) -> bool {
+    let open_slots = &facts.own.open_slots;
+    open_slots
+        .iter()
+        .any(|open| open.slot == slot && open.direction == Direction::Importing && open.other == *from)
 }
 
 /// Checks that whole slots may migrate: Valkey refuses a slot migration while either node has open

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use testkit::valkey::{PORT, Server, Subnet, real_programs};
 
 use super::*;
-use crate::model::step::FailoverBasis;
+use crate::model::step::{DeletionPrecondition, FailoverBasis};
 use crate::model::{NodeReport, Observed, PodName, PodUid, Role, Shard, Version};
 use crate::observe::valkey::{Probe, ProbeLimits, observe_nodes};
 use crate::resources::Credentials;

@@ -1,5 +1,5 @@
-//! Executes the steps about copies of the data: guards a fork, marks and accepts stale copies, and
-//! shuts down podless nodes.
+//! Executes the replication steps: attaches replicas, guards forks, marks and accepts stale copies,
+//! and shuts down podless nodes.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -9,10 +9,11 @@ use std::time::Duration;
 use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
 use super::{RETIRED, ValkeyExecutor, guard, is_itself};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
-use crate::model::{NodeId, Target};
-use crate::resources::system_users::REPLICATION_USER;
+use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
+use crate::model::{NodeId, Target, Version};
+use crate::resources::system_users::{IMPORT_RIGHT, IMPORT_RIGHTS, REPLICATION_USER};
 use crate::valkey::commands;
-use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection};
 use crate::valkey::fork_guard::{Order, Primary, Refusal};
 use crate::valkey::protocol::error::ValkeyError;
 
@@ -21,6 +22,40 @@ use crate::valkey::protocol::error::ValkeyError;
 const GUARD_REPLY: Duration = Duration::from_secs(10);
 
 impl ValkeyExecutor {
+    pub(super) async fn enable_replication(&self, on: &Target) -> Done {
+        let node = self.identified(on).await?;
+        let version = commands::info(node.as_ref(), &["server"]).await.and_then(|i| i.version());
+        let version = version.map_err(|e| refusal_error(on, &e))?;
+        if is_replication_enabled(node.as_ref(), on, version).await? {
+            return Ok(());
+        }
+        let mut rules = Vec::new();
+        if version >= SLOT_MIGRATION_SINCE {
+            rules.extend(IMPORT_RIGHTS);
+        }
+        rules.push("on");
+        commands::acl_setuser(node.as_ref(), REPLICATION_USER, &rules)
+            .await
+            .map_err(|e| refusal_error(on, &e))?;
+        if is_replication_enabled(node.as_ref(), on, version).await? {
+            return Ok(());
+        }
+        Err(StepError::Failed(format!("{}: the user {REPLICATION_USER} is still disabled", on.pod)))
+    }
+
+    pub(super) async fn replicate(&self, on: &Target, primary: &NodeId) -> Done {
+        let (node, facts) = self.facts(on).await?;
+        if guard::check_replicate(&facts, primary).map_err(|why| stale_error(on, &why))?.is_none() {
+            return Ok(());
+        }
+        if facts.keys == 0 {
+            // Until its first sync it would say that existing keys do not exist.
+            let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), "no".to_owned())]);
+            commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))?;
+        }
+        commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(on, &e))
+    }
+
     /// Gives the order to the guard of this primary, and starts one if none runs.
     pub(super) async fn guard_fork(&self, on: &Target, order: Order) -> Done {
         let mut taken = self.guards.renew(&on.uid, order.clone()).await;
@@ -42,8 +77,8 @@ impl ValkeyExecutor {
 
     /// Marks a replica as stale, and closes the connection on which it waits for a fork.
     pub(super) async fn mark_stale(&self, on: &Target, primary: &Target, deposed: bool) -> Done {
-        // In this order: keys that it had before its primary shows it waiting are of an earlier
-        // sync.
+        // Read the replica first: if it had keys before the primary lists it as waiting, they come
+        // from an earlier sync.
         let (replica, facts) = self.facts(on).await?;
         let source = self.identified(primary).await?;
         let info = commands::info(source.as_ref(), &["persistence", "replication"]).await;
@@ -87,4 +122,18 @@ impl ValkeyExecutor {
 /// Returns the settings that say whether a replica is stale.
 fn stale_settings(user: &str, retired: &str) -> BTreeMap<String, String> {
     [(PRIMARY_USER, user), (RETIRED, retired)].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+}
+
+/// Whether the replication user is enabled, and may import slots if this version supports that.
+async fn is_replication_enabled(
+    node: &dyn Connection,
+    on: &Target,
+    version: Version,
+) -> Result<bool, StepError> {
+    let user = commands::acl_getuser(node, REPLICATION_USER).await.map_err(|e| refusal_error(on, &e))?;
+    let Some(user) = user else {
+        let why = format!("{} has no user {REPLICATION_USER}: it runs with another configuration", on.pod);
+        return Err(StepError::Failed(why));
+    };
+    Ok(user.is_on() && (version < SLOT_MIGRATION_SINCE || user.commands.contains(IMPORT_RIGHT)))
 }

@@ -1,0 +1,146 @@
+//! Patches the labels, annotations and readiness gate of existing Pods. Each patch carries the UID, so
+//! that it never applies to a new Pod with the same name.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::Patch;
+use serde_json::{Value, json};
+
+use super::patch_params;
+use crate::execute::Executor;
+use crate::model::{Outcome, PodName, PodUid};
+use crate::observe::pod_identity::altered_labels;
+use crate::resources::{labels, metadata};
+
+impl Executor<'_> {
+    /// Sets the readiness gate. Conditions are merged by type, so that those of the kubelet stay.
+    pub(super) async fn set_gate(&self, name: &PodName, uid: &PodUid, ready: bool) -> kube::Result<Outcome> {
+        let now = k8s_openapi::jiff::Timestamp::from_millisecond(self.snapshot.now.0).unwrap_or_default();
+        let status = if ready { "True" } else { "False" };
+        let at = self.snapshot.kubernetes.pods.get(name).and_then(|pod| pod.ip).map(labels::gate_message);
+        let body = json!({
+            "metadata": { "uid": uid },
+            "status": { "conditions": [{
+                "type": labels::READINESS_GATE, "status": status, "message": at,
+                "lastTransitionTime": k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now),
+            }] }
+        });
+        match self.api::<Pod>().patch_status(name.as_str(), &patch_params(), &Patch::Strategic(&body)).await {
+            Ok(_) => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() || s.is_invalid() => {
+                Ok(Outcome::Stale(format!("{name} is another Pod by now")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sets or removes a label. Bound to the UID, so that a new Pod of the same name keeps its
+    /// labels.
+    pub(super) async fn set_label(
+        &self,
+        name: &PodName,
+        uid: &PodUid,
+        key: &str,
+        value: Option<&str>,
+    ) -> kube::Result<Outcome> {
+        self.merge_pod_metadata(name, json!({ "uid": uid, "labels": { key: value } })).await
+    }
+
+    /// Sets an annotation, bound to the UID.
+    pub(super) async fn set_annotation(
+        &self,
+        name: &PodName,
+        uid: &PodUid,
+        key: &str,
+        value: &str,
+    ) -> kube::Result<Outcome> {
+        self.merge_pod_metadata(name, json!({ "uid": uid, "annotations": { key: value } })).await
+    }
+
+    pub(super) async fn merge_pod_metadata(&self, name: &PodName, metadata: Value) -> kube::Result<Outcome> {
+        let body = json!({ "metadata": metadata });
+        match self.api::<Pod>().patch_metadata(name.as_str(), &patch_params(), &Patch::Merge(&body)).await {
+            Ok(_) => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() || s.is_invalid() => {
+                Ok(Outcome::Stale(format!("{name} is another Pod by now")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Applies the labels and annotations of the spec, and restores the operator's own labels if
+    /// they were altered. Reads the Pod again: an annotation lists what was applied before.
+    pub(super) async fn apply_spec_metadata(&self, name: &PodName, uid: &PodUid) -> kube::Result<Outcome> {
+        let api = self.api::<Pod>();
+        let Some(live) =
+            api.get_opt(name.as_str()).await?.filter(|live| live.uid().as_deref() == Some(uid.as_str()))
+        else {
+            return Ok(Outcome::Stale(format!("{name} is another Pod by now")));
+        };
+        let before = live
+            .annotations()
+            .get(labels::ADDED_METADATA)
+            .map(|note| metadata::decode_added(note))
+            .unwrap_or_default();
+        let mut body = metadata::metadata_patch(
+            &before,
+            &self.snapshot.desired.template.metadata,
+            &altered_labels(&live),
+        );
+        if let Some(meta) = body.as_object_mut() {
+            meta.insert("uid".to_owned(), json!(uid));
+            meta.insert("resourceVersion".to_owned(), json!(live.resource_version()));
+        }
+        match api
+            .patch_metadata(name.as_str(), &patch_params(), &Patch::Merge(&json!({ "metadata": body })))
+            .await
+        {
+            Ok(_) => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() => {
+                Ok(Outcome::Stale(format!("{name} has just changed")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Saves the original values of settings on the Pod, or removes them. Reads the Pod again: the
+    /// first saved value is the correct one, even if a lagging watch does not show it.
+    pub(super) async fn save_original_settings(
+        &self,
+        name: &PodName,
+        uid: &PodUid,
+        before: &BTreeMap<String, Option<String>>,
+    ) -> kube::Result<Outcome> {
+        let api = self.api::<Pod>();
+        let Some(live) = api
+            .get_metadata_opt(name.as_str())
+            .await?
+            .filter(|live| live.uid().as_deref() == Some(uid.as_str()))
+        else {
+            return Ok(Outcome::Stale(format!("{name} is another Pod by now")));
+        };
+        let mut changes = BTreeMap::new();
+        for (key, value) in before {
+            let annotation = labels::former_value_annotation(key);
+            let is_saved = live.annotations().contains_key(&annotation);
+            let should_be_saved = value.is_some();
+            if is_saved != should_be_saved {
+                changes.insert(annotation, value);
+            }
+        }
+        if changes.is_empty() {
+            return Ok(Outcome::Done);
+        }
+        let body = json!({ "metadata": { "uid": uid, "resourceVersion": live.resource_version(),
+            "annotations": changes } });
+        match api.patch_metadata(name.as_str(), &patch_params(), &Patch::Merge(&body)).await {
+            Ok(_) => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() => {
+                Ok(Outcome::Stale(format!("{name} has just changed")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Creates and deletes member Pods. Each deletion is conditional on the UID and `resourceVersion` that
+//! its guard has just read.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::{DeleteParams, PostParams, Preconditions};
+use serde_json::json;
+
+use crate::execute::Executor;
+use crate::kubernetes::watch::triggers::owning_cluster;
+use crate::model::step::DeletionPrecondition;
+use crate::model::{Outcome, Phase, PodName, PodUid};
+use crate::observe::kubernetes as read;
+use crate::observe::pod_identity::altered_labels;
+use crate::resources::pod::sidecars;
+use crate::resources::{self, PodPlan};
+use crate::util::mutex::lock;
+
+impl Executor<'_> {
+    pub(super) async fn create_pod(&self, plan: PodPlan) -> kube::Result<Outcome> {
+        let mut desired = self.snapshot.desired.clone();
+        if sidecars::wants_own_exporter(&desired)
+            && let Some(image) = self.ctx.own_image().await?
+        {
+            desired = sidecars::with_own_exporter(desired, image);
+        }
+        let pod = resources::build_pod(&desired, &self.snapshot.revision, &plan);
+        match self.api::<Pod>().create(&PostParams::default(), &pod).await {
+            Ok(_) => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_already_exists() => self.handle_existing_pod(&plan.name).await,
+            Err(kube::Error::Api(s)) if is_namespace_terminating(&s) => {
+                lock(&self.memory).is_namespace_deleted = true;
+                Ok(Outcome::Stale("the namespace is being deleted".to_owned()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Handles a Pod name that exists already.
+    ///
+    /// - Pod of this cluster: the watch has not shown it yet. Under another name it would be
+    ///   created twice. Labels that the watch selects by are restored if they are missing, so that
+    ///   it shows the Pod again.
+    /// - Any other Pod: the name is not used again.
+    async fn handle_existing_pod(&self, name: &PodName) -> kube::Result<Outcome> {
+        let live = self.api::<Pod>().get_opt(name.as_str()).await?;
+        if let Some(live) = &live
+            && owning_cluster(live).is_some_and(|owner| owner.uid == self.snapshot.desired.key.uid)
+        {
+            let altered = altered_labels(live);
+            if !altered.is_empty() {
+                self.merge_pod_metadata(name, json!({ "uid": live.uid(), "labels": altered })).await?;
+            }
+            return Ok(Outcome::Stale(format!("{name} exists already")));
+        }
+        lock(&self.memory).taken_names.insert(name.clone());
+        Ok(Outcome::Stale(format!("the name {name} is taken")))
+    }
+
+    /// Reads the Pod and its node again, and deletes exactly what was read.
+    pub(super) async fn delete_pod(
+        &self,
+        name: &PodName,
+        uid: &PodUid,
+        only_if: DeletionPrecondition,
+    ) -> kube::Result<Outcome> {
+        let api = self.api::<Pod>();
+        let Some(live) = api.get_opt(name.as_str()).await? else { return Ok(Outcome::Done) };
+        if live.uid().as_deref() != Some(uid.as_str()) {
+            return Ok(Outcome::Stale(format!("{name} is another Pod by now")));
+        }
+        if let Err(why) = self.check_removable(&live, only_if).await {
+            return Ok(Outcome::Stale(format!("{name} stays: {why}")));
+        }
+        let exactly = Preconditions { uid: live.uid(), resource_version: live.resource_version() };
+        let mut how = DeleteParams::default().preconditions(exactly);
+        how.grace_period_seconds =
+            grace_period(only_if, live.spec.and_then(|s| s.termination_grace_period_seconds));
+        match api.delete(name.as_str(), &how).await {
+            Ok(_) => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_not_found() => Ok(Outcome::Done),
+            Err(kube::Error::Api(s)) if s.is_conflict() => {
+                Ok(Outcome::Stale(format!("{name} has just changed")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn check_removable(&self, live: &Pod, only_if: DeletionPrecondition) -> Result<(), String> {
+        let pod = read::observed_pod(live).ok_or("it lacks the labels of a member")?;
+        if only_if == DeletionPrecondition::NotRunning {
+            if pod.phase == Phase::Running {
+                return Err("its server has started".to_owned());
+            }
+            return Ok(());
+        }
+        let (Some(ip), Some(nodes)) = (pod.ip, &self.nodes) else {
+            return Err("its node could not be queried".to_owned());
+        };
+        if only_if == DeletionPrecondition::Unreachable {
+            let worker = pod.worker.as_ref().and_then(|name| self.ctx.worker(name));
+            let template = &self.snapshot.desired.template;
+            let is_given_up =
+                worker.is_some_and(|worker| read::worker_from_node(&worker, template).is_given_up());
+            if !is_given_up {
+                return Err("its worker is reachable again".to_owned());
+            }
+        }
+        nodes.check_removable(ip, only_if).await
+    }
+}
+
+/// Longest grace period in seconds of a Pod whose node does not reply. A node that hangs does not
+/// react to SIGTERM either (seen with Valkey 9.1.2 in an endless loop in `clusterProcessPacket`),
+/// and its id stays listed until the Pod is gone. The `preStop` hook needs 6 s to detect it.
+const UNRESPONSIVE_GRACE: i64 = 15;
+
+/// Returns the grace period of a deletion in seconds; `None` is that of the Pod.
+fn grace_period(only_if: DeletionPrecondition, own: Option<i64>) -> Option<u32> {
+    match only_if {
+        // No kubelet is left to confirm an orderly end.
+        DeletionPrecondition::Unreachable => Some(0),
+        DeletionPrecondition::Unresponsive => short_grace_period(own),
+        _ => None,
+    }
+}
+
+/// Returns the grace period in seconds of a Pod whose node may hang, given the Pod's own.
+pub(crate) fn short_grace_period(own: Option<i64>) -> Option<u32> {
+    u32::try_from(own.unwrap_or(UNRESPONSIVE_GRACE).min(UNRESPONSIVE_GRACE)).ok()
+}
+
+/// Whether the API server refused because the namespace is being deleted (cause
+/// `NamespaceTerminating`).
+fn is_namespace_terminating(status: &kube::core::Status) -> bool {
+    let causes = status.details.iter().flat_map(|d| &d.causes);
+    causes.into_iter().any(|c| c.reason == "NamespaceTerminating")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unresponsive_nodes_get_a_shorter_grace_period() {
+        assert_eq!(grace_period(DeletionPrecondition::Unreachable, Some(300)), Some(0));
+        assert_eq!(grace_period(DeletionPrecondition::Unresponsive, Some(300)), Some(15));
+        assert_eq!(grace_period(DeletionPrecondition::Unresponsive, Some(5)), Some(5));
+        assert_eq!(grace_period(DeletionPrecondition::Retired { others: 1 }, Some(300)), None);
+    }
+}

@@ -1,0 +1,120 @@
+//! Changes which nodes know each other, with `CLUSTER MEET` and `CLUSTER FORGET`.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::failover_guard::check_forget_lost_primary;
+use super::outcome::{Done, StepError, refusal_error, stale_error};
+use super::{PARALLEL, ValkeyExecutor, guard};
+use crate::model::{NodeId, Target};
+use crate::util::parallel;
+use crate::valkey::commands;
+use crate::valkey::connection::Connection;
+
+impl ValkeyExecutor {
+    /// Introduces the nodes for which the guard allows it; the others follow in another pass. Fails
+    /// only if none could be introduced.
+    pub(super) async fn meet(&self, on: &Target, with: &[Target]) -> Done {
+        let (node, own) = self.facts(on).await?;
+        let replies = self.facts_of(with).await;
+        // Only addresses whose nodes were identified just now count as ours.
+        let identified = replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(peer, _)| peer.ip);
+        let ours: BTreeSet<IpAddr> = identified.chain([on.ip]).collect();
+        let mut addresses = Vec::new();
+        let mut errors = Vec::new();
+        for (peer, reply) in replies {
+            match reply {
+                Ok((_, facts)) => match guard::check_meet(&own, &facts, &ours) {
+                    Ok(Some(())) => addresses.push(peer.ip.to_string()),
+                    Ok(None) => {}
+                    Err(why) => errors.push(stale_error(on, &why)),
+                },
+                Err(error) => errors.push(error),
+            }
+        }
+        let (port, bus) = (self.ports.client.to_string(), self.ports.bus.to_string());
+        let burst: Vec<Vec<&str>> =
+            addresses.iter().map(|ip| vec!["CLUSTER", "MEET", ip, &port, &bus]).collect();
+        for answer in node.call_many(&burst).await {
+            answer.and_then(|reply| reply.ok()).map_err(|e| refusal_error(on, &e))?;
+        }
+        if addresses.is_empty()
+            && let Some(first) = errors.into_iter().next()
+        {
+            return Err(first);
+        }
+        Ok(())
+    }
+
+    /// Makes these nodes forget a node ID. Checks all of them first, because any one can veto the step.
+    pub(super) async fn forget(&self, id: &NodeId, on: &[Target]) -> Done {
+        let replies = self.facts_of(on).await;
+        let all_empty =
+            replies.iter().all(|(_, reply)| reply.as_ref().is_ok_and(|(_, facts)| facts.keys == 0));
+        let mut nodes = Vec::new();
+        let mut listed_addresses = BTreeSet::new();
+        let mut errors = Vec::new();
+        for (target, reply) in replies {
+            match reply {
+                Ok((node, facts)) => {
+                    let pending = guard::check_forget(&facts, id, all_empty)
+                        .map_err(|why| stale_error(target, &why))?;
+                    if pending.is_some() {
+                        let listed = facts.others.iter().find(|line| line.id == *id);
+                        listed_addresses.extend(listed.and_then(|line| line.ip));
+                        nodes.push((target, node));
+                    }
+                }
+                Err(StepError::Stale(why) | StepError::Failed(why)) => errors.push(why),
+            }
+        }
+        for ip in listed_addresses {
+            self.is_gone(id, ip).await?;
+        }
+        errors.extend(forget_at_all(nodes, id).await);
+        if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }
+    }
+
+    /// Makes these nodes forget a primary whose data is lost, even if they still list slots for it.
+    pub(super) async fn forget_lost_primary(&self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Done {
+        let mut nodes = Vec::new();
+        let mut errors = Vec::new();
+        for (target, reply) in self.facts_of(on).await {
+            match reply {
+                Ok((node, facts)) => {
+                    let pending =
+                        check_forget_lost_primary(&facts, id).map_err(|why| stale_error(target, &why))?;
+                    if pending.is_some() {
+                        nodes.push((target, node));
+                    }
+                }
+                Err(StepError::Stale(why) | StepError::Failed(why)) => errors.push(why),
+            }
+        }
+        if let Some(ip) = at {
+            self.is_gone(id, ip).await?;
+        }
+        errors.extend(forget_at_all(nodes, id).await);
+        if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }
+    }
+}
+
+/// Forgets a node ID on several nodes in parallel, and returns the errors.
+async fn forget_at_all(nodes: Vec<(&Target, Arc<dyn Connection>)>, id: &NodeId) -> Vec<String> {
+    let mut requests = Vec::with_capacity(nodes.len());
+    for (target, node) in nodes {
+        requests.push(forget_at(target, node, id).boxed());
+    }
+    parallel::join_limited(requests, PARALLEL).await.into_iter().filter_map(Result::err).collect()
+}
+
+/// Forgets an id on one node; succeeds if the node does not list it.
+async fn forget_at(target: &Target, node: Arc<dyn Connection>, id: &NodeId) -> Result<(), String> {
+    match commands::cluster_forget(node.as_ref(), id).await {
+        Err(e) if e.is_unknown_node() => Ok(()),
+        other => other.map_err(|e| format!("{}: {e}", target.pod)),
+    }
+}

@@ -1,0 +1,92 @@
+//! Prepares the removal of a member: retires its node, and checks that its Pod is safe to delete.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use super::guard::{self, NodeFacts};
+use super::outcome::{Done, refusal_error, stale_error};
+use super::{RETIRED, ValkeyExecutor};
+use crate::model::step::DeletionPrecondition;
+use crate::model::{NodeId, Target};
+use crate::valkey::commands;
+use crate::valkey::protocol::error::ValkeyError;
+
+impl ValkeyExecutor {
+    pub(super) async fn retire(&self, on: &Target) -> Done {
+        let (node, facts) = self.facts(on).await?;
+        guard::check_retire(&facts).map_err(|why| stale_error(on, &why))?;
+        let settings = BTreeMap::from([(RETIRED.to_owned(), "yes".to_owned())]);
+        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
+    }
+
+    pub(super) async fn cancel_retirement(&self, on: &Target) -> Done {
+        let node = self.identified(on).await?;
+        let settings = BTreeMap::from([(RETIRED.to_owned(), "no".to_owned())]);
+        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
+    }
+
+    /// Writes the value for which the `preStop` hook waits.
+    pub(super) async fn allow_termination(&self, on: &Target, only_if: Option<DeletionPrecondition>) -> Done {
+        let node = self.identified(on).await?;
+        if let Some(only_if) = only_if {
+            self.check_removable(on.ip, only_if).await.map_err(|why| stale_error(on, &why))?;
+        }
+        commands::config_set(node.as_ref(), &commands::release_setting(&on.uid))
+            .await
+            .map_err(|e| refusal_error(on, &e))
+    }
+
+    /// Checks that the Pod at this address may be deleted, based on what its node reports now.
+    pub async fn check_removable(&self, ip: IpAddr, only_if: DeletionPrecondition) -> Result<(), String> {
+        let reply = self.read_facts_at(ip).await;
+        let facts = reply.as_ref().map_err(|e| format!("its node could not be queried: {e}"));
+        match only_if {
+            DeletionPrecondition::NotRunning
+            | DeletionPrecondition::Unreachable
+            | DeletionPrecondition::Unresponsive => match &reply {
+                Err(error) if !is_alive(error) => Ok(()),
+                _ => Err("its node still responds".to_owned()),
+            },
+            DeletionPrecondition::Unused => guard::check_unused(facts?),
+            DeletionPrecondition::Isolated => guard::check_isolated(facts?),
+            DeletionPrecondition::Empty => guard::check_empty(facts?),
+            DeletionPrecondition::Obsolete => guard::check_obsolete(facts?),
+            DeletionPrecondition::Retired { others } => {
+                let (primary, primary_ip) = guard::check_retired(facts?)?;
+                self.check_remaining_copies(&primary, primary_ip, ip, others).await
+            }
+            DeletionPrecondition::Replaced { others } => {
+                let (primary, primary_ip) = guard::check_replica(facts?)?;
+                self.check_remaining_copies(&primary, primary_ip, ip, others).await
+            }
+        }
+    }
+
+    /// Checks that the primary holds the data, and has enough online replicas besides the leaving one.
+    async fn check_remaining_copies(
+        &self,
+        primary: &NodeId,
+        primary_ip: IpAddr,
+        leaving_ip: IpAddr,
+        required_replicas: u16,
+    ) -> Result<(), String> {
+        let query_failed = |e: ValkeyError| format!("its primary {primary} could not be queried: {e}");
+        let node = self.node(primary_ip).await.map_err(query_failed)?;
+        let facts = self.read_facts(node.as_ref()).await.map_err(query_failed)?;
+        guard::check_holds_data(&facts, primary)?;
+        let info = commands::info(node.as_ref(), &["replication"]).await.map_err(query_failed)?;
+        let online = info.replication().map_err(query_failed)?.online_replicas();
+        let remaining = online.into_iter().filter(|ip| *ip != leaving_ip).count();
+        guard::check_enough_copies(remaining, required_replicas)
+    }
+
+    async fn read_facts_at(&self, ip: IpAddr) -> Result<NodeFacts, ValkeyError> {
+        let node = self.node(ip).await?;
+        self.read_facts(node.as_ref()).await
+    }
+}
+
+/// Whether a process runs at the address in spite of this error.
+fn is_alive(e: &ValkeyError) -> bool {
+    !matches!(e, ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout | ValkeyError::Reset)
+}
