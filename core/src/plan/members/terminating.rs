@@ -95,7 +95,7 @@ fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mu
     };
     match candidate {
         Some(to) if leads => {
-            plan.steps.extend(hand_over_step(m, to, Reason::Repair, "the primary is terminating"))
+            plan.steps.extend(hand_over_step(m, to, Reason::Repair, "the primary is terminating"));
         }
         _ => plan.waiting.push(keeps_serving(m, Stage::Syncing, "until a replica can take over")),
     }
