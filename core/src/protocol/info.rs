@@ -1,21 +1,14 @@
 //! Parses `INFO`: `name:value` lines in sections.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::str::FromStr;
 
 use super::error::ValkeyError;
 use crate::model::balance::CommandTime;
-use crate::model::lost_writes::{StreamPosition, WriteHistory};
-use crate::model::pacing::{Child, ForkSample};
-use crate::model::{FullSyncs, Memory, ReplicationLink, Version, WriteState};
+use crate::model::{Memory, Version, WriteState};
 
 /// Far more lines than `INFO` and `CLUSTER INFO` have (Valkey 9.1.2: about 250 with `everything`).
 const MAX_LINES: usize = 20_000;
-
-/// Bytes by which the replication buffer may exceed the backlog while all replicas keep up: it is
-/// freed in whole blocks, each as large as the largest write in it.
-const BUFFER_BLOCKS: u64 = 2 << 20;
 
 /// Prefix of the names under which [`Info`] has the lines about modules.
 pub(super) const MODULE: &str = "module:";
@@ -23,52 +16,6 @@ pub(super) const MODULE: &str = "module:";
 /// The values of a reply by name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Info(BTreeMap<String, String>);
-
-/// The replication state of a primary or replica.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Replication {
-    /// `role:master`.
-    Primary {
-        /// The connections of replicas (`slave0:…`).
-        replicas: Vec<ReplicaLine>,
-        /// Bytes of the replication stream that it has written.
-        offset: u64,
-    },
-    /// `role:slave`.
-    Replica {
-        /// The address of its primary.
-        host: String,
-        /// Its link to the primary.
-        link: ReplicationLink,
-        /// Seconds since the link went down; absent while it is up, −1 if it never was.
-        down_seconds: Option<i64>,
-    },
-}
-
-impl Replication {
-    /// Returns the addresses of the replicas that receive the writes of a primary.
-    pub fn online_replicas(&self) -> Vec<IpAddr> {
-        match self {
-            Self::Primary { replicas, .. } => replicas.iter().filter(|r| r.online).map(|r| r.ip).collect(),
-            Self::Replica { .. } => Vec::new(),
-        }
-    }
-}
-
-/// A replica as its primary sees it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ReplicaLine {
-    /// Its address.
-    pub ip: IpAddr,
-    /// Its port for clients.
-    pub port: u16,
-    /// `state=online`: the full sync was sent, and the replica receives writes.
-    pub online: bool,
-    /// Bytes of the stream that it has acknowledged.
-    pub offset: u64,
-    /// Seconds since its last acknowledgement.
-    pub lag: i64,
-}
 
 impl Info {
     /// Parses the reply to `INFO`, with any sections, or to `CLUSTER INFO`.
@@ -219,79 +166,9 @@ impl Info {
         }
     }
 
-    /// Returns the replication state (section `replication`).
-    pub fn replication(&self) -> Result<Replication, ValkeyError> {
-        match self.text("role")? {
-            "master" => Ok(Replication::Primary {
-                replicas: self.replicas(),
-                offset: self.number("master_repl_offset")?,
-            }),
-            "slave" => Ok(Replication::Replica {
-                host: self.text("master_host")?.to_owned(),
-                link: ReplicationLink {
-                    up: self.text("master_link_status")? == "up",
-                    syncing: self.flag("master_sync_in_progress"),
-                    // Before the first sync the node reports -1, 0 or 1: no data in each case.
-                    offset: self.number::<i64>("slave_repl_offset")?.max(0).unsigned_abs(),
-                    idle_seconds: self.number("master_last_io_seconds_ago").unwrap_or(-1),
-                },
-                down_seconds: self.get("master_link_down_since_seconds").and_then(|v| v.parse().ok()),
-            }),
-            other => Err(ValkeyError::Protocol(format!("role is {other:?}"))),
-        }
-    }
-
-    /// Returns the listed replicas, without entries that are no nodes. A client that dumps the data
-    /// through the Unix socket (`valkey-cli -s … --rdb`) is listed with the path of the socket as
-    /// its address, and an import into another cluster with the port 0. Skipping an entry is safe:
-    /// an uncounted replica is never relied on.
-    fn replicas(&self) -> Vec<ReplicaLine> {
-        let lines = self.replica_lines().filter_map(|(name, line)| parse_replica_line(name, line).ok());
-        lines.filter(|replica| replica.port != 0).collect()
-    }
-
-    /// Counts the replicas that have a port, also those that announce a host name (section `replication`).
-    pub fn count_replicas(&self) -> u16 {
-        let with_port =
-            self.replica_lines().filter(|(name, line)| parse_field(name, line, "port").unwrap_or(0_u16) != 0);
-        u16::try_from(with_port.count()).unwrap_or(u16::MAX)
-    }
-
-    fn replica_lines(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.fields().filter(|(name, _)| {
-            name.strip_prefix("slave").is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
-        })
-    }
-
     /// Returns a counter or a size; 0 if the node does not report it.
     pub fn count(&self, name: &str) -> u64 {
         self.number(name).unwrap_or(0)
-    }
-
-    /// Whether a child process runs (section `persistence`). That of a slot migration shows only in
-    /// the number of keys that it has to send (Valkey 9.1.2).
-    fn is_forked(&self) -> bool {
-        let kinds = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "module_fork_in_progress"];
-        kinds.into_iter().any(|kind| self.flag(kind)) || self.count("current_save_keys_total") > 0
-    }
-
-    /// Returns the full syncs that the node serves (sections `replication`, `persistence` and
-    /// `stats`).
-    pub fn full_syncs(&self) -> FullSyncs {
-        let waits = |(name, line): &(&str, &str)| {
-            parse_field::<String>(name, line, "state").is_ok_and(|s| s == "wait_bgsave")
-        };
-        FullSyncs {
-            waiting: self
-                .replica_lines()
-                .filter(waits)
-                .map(|(name, line)| parse_field(name, line, "ip").ok())
-                .collect(),
-            is_forked: self.is_forked(),
-            forks: self.count("total_forks"),
-            requested: self.count("sync_full"),
-            overflows: self.count("client_output_buffer_limit_disconnections"),
-        }
     }
 
     /// Returns what decides whether the node accepts writes (sections `clients`, `persistence` and
@@ -305,59 +182,6 @@ impl Info {
             has_failed_snapshot: self.get("rdb_last_bgsave_status") == Some("err"),
         }
     }
-
-    /// Returns the writes that the node has applied (sections `replication` and `persistence`).
-    pub fn write_history(&self) -> WriteHistory {
-        let id = |name| self.get(name).unwrap_or_default().to_owned();
-        // It is the first byte that the streams do not share, and -1 without a branch.
-        let branch = self.count("second_repl_offset").checked_sub(1);
-        WriteHistory {
-            end: StreamPosition { id: id("master_replid"), offset: self.count("master_repl_offset") },
-            branch: branch.map(|offset| StreamPosition { id: id("master_replid2"), offset }),
-            changes: self.count("rdb_changes_since_last_save"),
-        }
-    }
-
-    /// Returns what the pace of the writers depends on (sections `cpu`, `memory`, `persistence`,
-    /// `replication` and `stats`). `at_ms` is the time of the reply.
-    pub fn fork_sample(&self, at_ms: u64) -> ForkSample {
-        let changes =
-            ["rdb_changes_since_last_save", "evicted_keys", "expired_keys"].map(|name| self.count(name));
-        let sent = self.count("current_save_keys_processed").saturating_mul(100);
-        // Seconds with six decimals.
-        let cpu_us = |name| self.get(name)?.replace('.', "").parse::<u64>().ok();
-        let beyond_backlog = self.count("mem_clients_slaves");
-        let backlog = if beyond_backlog > BUFFER_BLOCKS { self.count("repl_backlog_size") } else { 0 };
-        ForkSample {
-            at_ms,
-            resident: self.count("used_memory_rss"),
-            allocated: self.count("used_memory"),
-            unread: beyond_backlog.saturating_add(backlog),
-            written: self.count("master_repl_offset"),
-            changes: changes.into_iter().fold(0, u64::saturating_add),
-            cpu_us: cpu_us("used_cpu_sys")
-                .zip(cpu_us("used_cpu_user"))
-                .map(|(sys, user)| sys.saturating_add(user)),
-            only_replicates: false,
-            child: self.is_forked().then(|| Child {
-                number: self.count("total_forks"),
-                copied: self.count("current_cow_size"),
-                // The age is in whole seconds.
-                copied_age_ms: self.count("current_cow_size_age").saturating_add(1).saturating_mul(1000),
-                percent_done: sent.checked_div(self.count("current_save_keys_total")).unwrap_or(0),
-            }),
-        }
-    }
-}
-
-fn parse_replica_line(name: &str, line: &str) -> Result<ReplicaLine, ValkeyError> {
-    Ok(ReplicaLine {
-        ip: parse_field(name, line, "ip")?,
-        port: parse_field(name, line, "port")?,
-        online: parse_field::<String>(name, line, "state")? == "online",
-        offset: parse_field::<i64>(name, line, "offset")?.max(0).unsigned_abs(),
-        lag: parse_field(name, line, "lag")?,
-    })
 }
 
 /// Returns one value of `key=value,key=value`.
@@ -402,45 +226,6 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_lists_its_replicas() {
-        for version in LINES {
-            let info = read(version, "info-primary");
-            let Replication::Primary { replicas, offset } = info.replication().unwrap() else { panic!() };
-            assert_eq!(replicas.len(), 1);
-            assert!(replicas[0].online && replicas[0].offset <= offset && replicas[0].port == 7000);
-            assert!(replicas[0].ip.to_string().ends_with(".0.4"));
-            assert_eq!(info.keys().unwrap(), 32);
-            assert!(!info.is_loading() && info.uptime_ms().unwrap() > 0);
-            assert!(info.number::<u64>("used_memory").unwrap() > 0);
-        }
-    }
-
-    /// The first line is that of `valkey-cli -s SOCKET --rdb` in Valkey 9.1.2.
-    #[test]
-    fn clients_that_dump_the_data_hide_no_replica() {
-        let text = "role:master\r\nmaster_repl_offset:9\r\n\
-                    slave0:ip=/dev/shm/valkey.sock,port=0,state=wait_bgsave,offset=0,lag=0,type=replica\r\n\
-                    slave1:ip=replica.example.com,port=7000,state=online,offset=9,lag=0,type=replica\r\n\
-                    slave2:new=form\r\n\
-                    slave3:ip=10.0.0.4,port=7000,state=online,offset=9,lag=0,type=replica\r\n";
-        let replication = Info::parse(text).unwrap().replication().unwrap();
-        assert_eq!(replication.online_replicas(), [IpAddr::from([10, 0, 0, 4])]);
-    }
-
-    #[test]
-    fn a_replica_says_where_it_copies_from_and_how_far_it_is() {
-        for version in LINES {
-            let info = read(version, "info-replica");
-            let Replication::Replica { host, link, down_seconds } = info.replication().unwrap() else {
-                panic!()
-            };
-            assert!(host.ends_with(".0.1") && link.in_sync() && link.offset > 0 && down_seconds.is_none());
-            assert!((0..=2).contains(&link.idle_seconds) && !link.is_stalled(), "{version}: {link:?}");
-            assert_eq!(info.keys().unwrap(), 32);
-        }
-    }
-
-    #[test]
     fn memory_says_whether_there_is_room_for_a_write() {
         let with = |policy: &str, databases: &str| {
             let text = format!(
@@ -457,26 +242,6 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_link_has_an_age() {
-        for version in ["8.1", "9.1"] {
-            let info = read(version, "info-replica-link-down");
-            let Replication::Replica { link, down_seconds, .. } = info.replication().unwrap() else {
-                panic!()
-            };
-            assert_eq!((link.up, link.idle_seconds, down_seconds), (false, -1, Some(0)), "{version}");
-        }
-    }
-
-    /// Shows why a new process starts with its replication user off. This replica (Valkey 8.0.1)
-    /// had 32 keys, and a new process at the address of its primary had none.
-    #[test]
-    fn a_link_can_be_up_with_nothing_behind_it() {
-        let info = read("8.0", "info-replica-link-down");
-        let Replication::Replica { link, .. } = info.replication().unwrap() else { panic!() };
-        assert_eq!((link.up, link.offset, info.keys().unwrap()), (true, 0, 0));
-    }
-
-    #[test]
     fn no_beginning_of_an_answer_panics() {
         let text = recorded("9.1", "info-primary");
         for cut in 0..text.len() {
@@ -487,21 +252,6 @@ mod tests {
         assert!(Info::parse("db0:keys=many").unwrap().keys().is_err());
         let two = Info::parse("db10:keys=1\r\ndb2:keys=2\r\ndb:keys=4\r\ndbx:keys=8").unwrap();
         assert_eq!((two.keys().unwrap(), two.used_databases()), (3, [2, 10].into()));
-    }
-
-    #[test]
-    fn a_fork_is_sampled_with_its_receivers() {
-        let text = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n\
-                    slave1:ip=/dev/shm/valkey.sock,port=0,state=wait_bgsave,offset=0,lag=0\r\n\
-                    slave2:ip=10.0.0.3,port=6379,state=online,offset=9,lag=0\r\n\
-                    current_save_keys_total:400\r\ncurrent_save_keys_processed:100\r\ntotal_forks:3\r\n\
-                    current_cow_size:7\r\ncurrent_cow_size_age:1\r\nrdb_changes_since_last_save:5\r\n\
-                    evicted_keys:2\r\nused_cpu_sys:1.000020\r\nused_cpu_user:0.500000\r\n";
-        let info = Info::parse(text).unwrap();
-        assert_eq!(info.full_syncs().waiting, [None, "10.0.0.2".parse().ok()].into());
-        let child = Some(Child { number: 3, copied: 7, copied_age_ms: 2000, percent_done: 25 });
-        let expected = ForkSample { changes: 7, cpu_us: Some(1_500_020), child, ..ForkSample::default() };
-        assert_eq!(info.fork_sample(0), expected);
     }
 
     #[test]

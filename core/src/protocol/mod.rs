@@ -9,6 +9,7 @@ pub mod error;
 pub mod fence_commands;
 pub mod guard_commands;
 mod info;
+mod info_replication;
 mod modules;
 pub mod node_metrics;
 pub mod rdb;
@@ -22,7 +23,8 @@ pub mod writes;
 pub use acl::{AclUser, parse_acl_list};
 pub use cluster_info::ClusterInfo;
 pub use cluster_nodes::{Direction, Flag, NodeLine, OpenSlot, parse_cluster_nodes};
-pub use info::{Info, ReplicaLine, Replication};
+pub use info::Info;
+pub use info_replication::{ReplicaLine, Replication};
 pub use slot_migrations::parse_slot_migrations;
 pub use slot_stats::{SLOT_STATS, parse_owned_slots, parse_slot_stats};
 

@@ -3,6 +3,7 @@
 //! `SHARDS=<n>` sets the number of shards. The default is 60, because tests are compiled without
 //! optimisation.
 
+mod effects;
 mod world;
 
 use testkit::large_cluster;

@@ -1,0 +1,273 @@
+//! Parses HTTP requests, applies faults to them, and answers them.
+
+use std::convert::Infallible;
+
+use bytes::Bytes;
+use futures::stream;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::Frame;
+use kube::client::Body;
+use kube::core::{Selector, SelectorExt};
+use serde_json::{Value, json};
+
+use super::objects::{Change, Key, Manner, Part, Refusal};
+use super::selectors::{parse_field_selector, parse_label_selector};
+use super::{ApiServer, Call, Fault};
+
+type Reply = Response<UnsyncBoxBody<Bytes, Infallible>>;
+
+impl ApiServer {
+    pub(super) async fn serve(&self, request: Request<Body>) -> Result<Reply, std::io::Error> {
+        let (parts, body) = request.into_parts();
+        let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
+        let metadata_only = parts
+            .headers
+            .get("accept")
+            .is_some_and(|v| v.to_str().unwrap_or_default().contains("PartialObject"));
+        let query = parts.uri.query().unwrap_or_default();
+        let mut target = Target::of(&parts.method, parts.uri.path(), query);
+        target.call.metadata_only = metadata_only;
+        self.door.calls.lock().unwrap().push(target.call.clone());
+        // Lets concurrent clients act between a read and a write of this one.
+        tokio::task::yield_now().await;
+        let fault = self.door.fault.lock().unwrap().as_mut().and_then(|fault| fault(&target.call));
+        let broken = || {
+            std::io::Error::new(
+                std::io::ErrorKind::ConnectionReset,
+                "the connection broke (a fault of the test)",
+            )
+        };
+        match fault {
+            Some(Fault::Refuse(code, reason)) => {
+                return Ok(refusal(&Refusal(
+                    code,
+                    reason,
+                    format!("refused by a fault of the test: {reason}"),
+                )));
+            }
+            Some(Fault::Silence) => std::future::pending().await,
+            Some(Fault::Break) => return Err(broken()),
+            Some(Fault::Delay(time)) => tokio::time::sleep(time).await,
+            Some(Fault::BreakAfter) | None => {}
+        }
+        if target.call.verb == "watch" {
+            return Ok(self.watch(target));
+        }
+        let content_type =
+            parts.headers.get("content-type").and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
+        let answer = self.answer(&target, &content_type, &body);
+        if matches!(fault, Some(Fault::BreakAfter)) {
+            return Err(broken());
+        }
+        Ok(match answer {
+            Ok(object) => reply(
+                if target.call.verb == "create" { 201 } else { 200 },
+                &only_metadata(object, target.call.metadata_only),
+            ),
+            Err(why) => refusal(&why),
+        })
+    }
+
+    fn answer(&self, target: &Target, content_type: &str, body: &[u8]) -> Result<Value, Refusal> {
+        let parse = || -> Result<Value, Refusal> {
+            if body.is_empty() {
+                Ok(json!({}))
+            } else {
+                serde_json::from_slice(body).map_err(|e| Refusal(400, "BadRequest", e.to_string()))
+            }
+        };
+        match target.call.verb {
+            "get" => self.objects().get(&target.key),
+            "list" => Ok(self.list(target)),
+            "create" if target.call.resource == "pods/eviction" => {
+                let options = parse()?["deleteOptions"].clone();
+                self.change(|objects| objects.delete(&target.key, &options))
+            }
+            "create" => self.change(|objects| objects.create(target.key.clone(), parse()?)),
+            "update" => self.change(|objects| objects.replace(&target.key, target.part, parse()?)),
+            "patch" => {
+                let manner = match content_type {
+                    "application/merge-patch+json" => Manner::Merge,
+                    // Both merge the same lists by key.
+                    "application/apply-patch+yaml" | "application/strategic-merge-patch+json" => {
+                        Manner::Apply
+                    }
+                    other => return Err(Refusal(415, "UnsupportedMediaType", other.to_owned())),
+                };
+                self.change(|objects| objects.patch(&target.key, target.part, manner, &parse()?))
+            }
+            "delete" => self.change(|objects| objects.delete(&target.key, &parse()?)),
+            _ => Err(Refusal(405, "MethodNotAllowed", target.call.verb.to_owned())),
+        }
+    }
+
+    fn list(&self, target: &Target) -> Value {
+        let objects = self.objects();
+        let items: Vec<&Value> = objects
+            .all
+            .iter()
+            .filter(|(key, object)| target.covers(key, object))
+            .map(|(_, object)| object)
+            .collect();
+        json!({
+            "kind": "List", "apiVersion": target.key.group_version,
+            "metadata": { "resourceVersion": objects.version.to_string() }, "items": items,
+        })
+    }
+
+    fn watch(&self, target: Target) -> Reply {
+        if target.from < *self.world.compacted.lock().unwrap() {
+            // The real server, too, sends this error within a successful stream.
+            let status = status(&Refusal(410, "Expired", "too old resource version".to_owned()));
+            return reply(200, &json!({ "type": "ERROR", "object": status }));
+        }
+        // Subscribe before the first read, so that no event is missed.
+        let state =
+            (self.clone(), target.from, target, self.world.version.subscribe(), self.world.era.subscribe());
+        let lines = stream::unfold(state, |(server, mut from, target, mut version, mut era)| async move {
+            loop {
+                version.mark_unchanged();
+                if let Some(line) = server.next_event(&target, &mut from) {
+                    let frame = Ok::<_, Infallible>(Frame::data(Bytes::from(line)));
+                    return Some((frame, (server, from, target, version, era)));
+                }
+                tokio::select! {
+                    _ = era.changed() => return None,
+                    _ = version.changed() => {}
+                }
+            }
+        });
+        Response::new(BodyExt::boxed_unsync(StreamBody::new(lines)))
+    }
+
+    /// Returns the first event for `target` after version `from`, and advances that version.
+    fn next_event(&self, target: &Target, from: &mut u64) -> Option<String> {
+        let objects = self.objects();
+        let start = objects.history.partition_point(|change| change.version <= *from);
+        objects.history[start..].iter().find_map(|change| {
+            *from = change.version;
+            target.event(change)
+        })
+    }
+}
+
+/// A parsed request.
+struct Target {
+    call: Call,
+    key: Key,
+    part: Part,
+    labels: Selector,
+    /// Paths within an object (`/metadata/name`) and the required values.
+    fields: Vec<(String, String)>,
+    from: u64,
+}
+
+impl Target {
+    fn of(method: &Method, path: &str, query: &str) -> Self {
+        let mut parts = path.trim_matches('/').split('/');
+        let group_version = match parts.next() {
+            Some("api") => parts.next().unwrap_or_default().to_owned(),
+            _ => format!("{}/{}", parts.next().unwrap_or_default(), parts.next().unwrap_or_default()),
+        };
+        let rest: Vec<&str> = parts.collect();
+        let (namespace, rest) = match rest.as_slice() {
+            ["namespaces", namespace, plural, rest @ ..] if !["status", "finalize"].contains(plural) => {
+                (*namespace, [&[*plural], rest].concat())
+            }
+            rest => ("", rest.to_vec()),
+        };
+        let (plural, name) =
+            (rest.first().copied().unwrap_or_default(), rest.get(1).copied().unwrap_or_default());
+        let sub = rest.get(2).copied();
+        let asked = |wanted: &str| {
+            let pairs = form_urlencoded::parse(query.as_bytes());
+            pairs.into_iter().find(|(key, _)| key == wanted).map(|(_, value)| value.into_owned())
+        };
+        let verb = match (method.as_str(), name) {
+            ("GET", "") if asked("watch").as_deref() == Some("true") => "watch",
+            ("GET", "") => "list",
+            ("GET", _) => "get",
+            ("POST", _) => "create",
+            ("PUT", _) => "update",
+            ("PATCH", _) => "patch",
+            ("DELETE", _) => "delete",
+            _ => "other",
+        };
+        let resource = sub.map_or_else(|| plural.to_owned(), |sub| format!("{plural}/{sub}"));
+        let part = if sub == Some("status") { Part::Status } else { Part::Main };
+        Self {
+            call: Call {
+                verb,
+                resource,
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+                metadata_only: false,
+            },
+            key: Key {
+                group_version,
+                plural: plural.to_owned(),
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+            },
+            part,
+            labels: asked("labelSelector").map_or_else(Selector::default, |text| parse_label_selector(&text)),
+            fields: parse_field_selector(&asked("fieldSelector").unwrap_or_default()),
+            from: asked("resourceVersion").and_then(|v| v.parse().ok()).unwrap_or(0),
+        }
+    }
+
+    fn covers(&self, key: &Key, object: &Value) -> bool {
+        let labels = || serde_json::from_value(object["metadata"]["labels"].clone()).unwrap_or_default();
+        key.group_version == self.key.group_version
+            && key.plural == self.key.plural
+            && (self.key.namespace.is_empty() || key.namespace == self.key.namespace)
+            && self.fields.iter().all(|(path, wanted)| object.pointer(path).is_some_and(|v| v == wanted))
+            && self.labels.matches(&labels())
+    }
+
+    /// Returns the change as a watch with this selection receives it.
+    fn event(&self, change: &Change) -> Option<String> {
+        let covered = |object: &Option<Value>| object.as_ref().is_some_and(|o| self.covers(&change.key, o));
+        let kind = match (covered(&change.before), covered(&change.after)) {
+            (false, false) => return None,
+            (false, true) => "ADDED",
+            (true, true) => "MODIFIED",
+            (true, false) => "DELETED",
+        };
+        Some(format!(
+            "{}\n",
+            json!({ "type": kind, "object": only_metadata(change.last.clone(), self.call.metadata_only) })
+        ))
+    }
+}
+
+fn only_metadata(object: Value, wanted: bool) -> Value {
+    let strip = |object: &Value| json!({ "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"] });
+    match (wanted, object["items"].as_array()) {
+        (false, _) => object,
+        (true, None) => strip(&object),
+        (true, Some(items)) => json!({
+            "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
+            "metadata": object["metadata"], "items": items.iter().map(strip).collect::<Vec<_>>(),
+        }),
+    }
+}
+
+fn reply(code: u16, body: &Value) -> Reply {
+    let mut response = Response::new(BodyExt::boxed_unsync(Full::new(Bytes::from(body.to_string()))));
+    *response.status_mut() = StatusCode::from_u16(code).unwrap();
+    response
+}
+
+fn refusal(why: &Refusal) -> Reply {
+    reply(why.0, &status(why))
+}
+
+fn status(Refusal(code, reason, message): &Refusal) -> Value {
+    json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
+        "reason": reason, "code": code, "message": message,
+    })
+}
