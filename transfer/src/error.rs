@@ -19,6 +19,9 @@ pub enum Error {
     /// Another attempt of this Pod would fail in the same way.
     #[error("{0}")]
     Refused(String),
+    /// A journal segment is encrypted with a key that this Pod does not have.
+    #[error("{0}")]
+    UnknownKey(String),
     /// The storage has not answered, or only with failures, for as long as a request may take.
     #[error("{0}")]
     Unreachable(String),
@@ -53,6 +56,7 @@ impl Error {
             Self::Interrupted(why) => Self::Interrupted(reword(why)),
             Self::Refused(why) => Self::Refused(reword(why)),
             Self::Unreachable(why) => Self::Unreachable(reword(why)),
+            Self::UnknownKey(why) => Self::UnknownKey(reword(why)),
             Self::Damaged(why) => Self::Damaged(reword(why)),
             Self::NeedsLayout(_) => self,
         }

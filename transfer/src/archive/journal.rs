@@ -39,9 +39,6 @@ const PASSED_OVER: u64 = 8;
 /// The memory of the Pod for each segment that is read at a time, in bytes.
 const MEMORY_OF_READ: u64 = 128 << 20;
 
-/// The words of the error for a segment whose key is gone.
-const UNKNOWN_KEY: &str = "a key that is not given";
-
 /// Consecutive segments of one run.
 pub(crate) type Stretch = (String, RangeInclusive<u64>);
 
@@ -116,7 +113,7 @@ impl Journal<'_> {
         let readable = match self.last_header(runs) {
             Ok((last, false)) => return Ok(last),
             Ok((earlier, true)) => earlier,
-            Err(Error::Refused(why)) if why.contains(UNKNOWN_KEY) => None,
+            Err(Error::UnknownKey(_)) => None,
             Err(error) => return Err(error),
         };
         let mut header = Header { tracks: Vec::new(), ..readable.unwrap_or_default() };
@@ -202,8 +199,8 @@ impl Journal<'_> {
             Some(key_id) => {
                 let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
                 let cipher = keys.and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt)).ok_or_else(|| {
-                    Error::Refused(format!(
-                        "{path} is encrypted with {UNKNOWN_KEY}; put it into the Secret of storage.encryption.secretName"
+                    Error::UnknownKey(format!(
+                        "{path} is encrypted with a key that is not given; put it into the Secret of storage.encryption.secretName"
                     ))
                 })?;
                 cipher.open(0, &name_of(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?

@@ -105,7 +105,7 @@ impl Run<'_> {
         let journal = self.archive.journal_of(&self.task.cluster);
         let last = match journal.last_header(&journal.runs()?) {
             // A journal that cannot be read must not prevent snapshots as well.
-            Err(Error::Refused(why)) => {
+            Err(Error::Refused(why) | Error::UnknownKey(why)) => {
                 tracing::warn!(why, "making a backup without a journal");
                 None
             }

@@ -11,7 +11,7 @@ use valkey_cluster_core::model::slots::slot_of;
 use super::sources::{Source, Sources};
 use crate::error::{Error, Result};
 use crate::load::{Targets, Writer};
-use crate::node::{Connection, Value};
+use crate::node::{Connection, Value, error_replies};
 
 /// How many keys are drawn from all sources together.
 const DRAWS: usize = 1000;
@@ -70,7 +70,7 @@ impl<'a> Sampler<'a> {
                 self.compare_all(&mut server, in_time.map(|(_, key)| key), &mut sample)
             });
             match compared {
-                Err(Error::Refused(why)) if why.starts_with(&format!("{}: NOPERM", source.address)) => {
+                Err(Error::Refused(why)) if error_replies::is_denied_by(&source.address, &why) => {
                     sample.is_forbidden = true;
                 }
                 other => other?,

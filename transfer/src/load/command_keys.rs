@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::protocol::writes::Words;
 
 use crate::error::{Error, Result};
-use crate::node::{Access, KeptConnection, SILENCE, Value};
+use crate::node::{Access, KeptConnection, SILENCE, Value, error_replies};
 
 /// Where a command has its keys, as `COMMAND INFO` says.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ impl<'a> CommandKeys<'a> {
             }
             Layout::BySubcommand | Layout::ByArguments => match self.ask_for_keys(words) {
                 Ok(keys) => Ok(Some(keys)),
-                Err(Error::Refused(why)) if why.contains("no key arguments") => Ok(Some(Vec::new())),
+                Err(Error::Refused(why)) if error_replies::is_keyless_command(&why) => Ok(Some(Vec::new())),
                 Err(error) => Err(error.within(name.escape_ascii())),
             },
         }

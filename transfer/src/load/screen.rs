@@ -13,6 +13,7 @@ use valkey_cluster_core::protocol::rdb::{Key, Reader, first_release_with, is_emp
 use super::modules::SourceModules;
 use super::targets::Targets;
 use crate::error::{Error, Result};
+use crate::node::error_replies;
 use crate::parallel::locked;
 
 /// The bytes that the lists of keys take together, so that the error fits into the result of a Pod.
@@ -98,19 +99,15 @@ impl<'a> Screen<'a> {
     /// Adds the way around a value or a command that a node has refused.
     pub(crate) fn with_remedy(error: Error) -> Error {
         match error {
-            Error::Refused(why) if why.ends_with("Bad data format") => Error::Refused(format!(
+            Error::Refused(why) if error_replies::is_bad_payload(&why) => Error::Refused(format!(
                 "{why}; Valkey finds the value damaged, or its module has another format, so write it again at the \
                  source, or list the key in spec.restore.excludeKeys"
             )),
-            Error::Refused(why)
-                if why.ends_with("ERR syntax error") || why.to_lowercase().contains(" in cluster mode") =>
-            {
-                Error::Refused(format!(
-                    "{}; a cluster of spec.image does not take this form of the command, so change the application, or \
+            Error::Refused(why) if error_replies::is_unsupported_form(&why) => Error::Refused(format!(
+                "{}; a cluster of spec.image does not take this form of the command, so change the application, or \
                      list its keys in spec.restore.excludeKeys",
-                    why.trim_end_matches('.')
-                ))
-            }
+                why.trim_end_matches('.')
+            )),
             other => other,
         }
     }

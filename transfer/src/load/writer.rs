@@ -6,7 +6,7 @@ use valkey_cluster_core::protocol::rdb::quoted_key;
 
 use super::targets::{Target, Targets, missing_database, wait_for_replicas};
 use crate::error::{Error, Result};
-use crate::node::{Connection, Value, read_command, write_command};
+use crate::node::{Connection, Value, error_replies, read_command, write_command};
 
 /// The bytes of the batches for all primaries together.
 const ALL_BATCHES: usize = 4 << 20;
@@ -252,16 +252,16 @@ impl Pipe {
     /// Adds the command and a remedy to an error.
     fn explain(&self, error: Error, words: &[impl AsRef<[u8]>]) -> Error {
         match (error.within(describe_command(words)), &self.large) {
-            (Error::Refused(why), _) if why.contains(": OOM ") => {
+            (Error::Refused(why), _) if error_replies::is_out_of_memory(&why) => {
                 // More shards may not help: the slots that are larger than estimated may stay together.
                 Error::Refused(format!(
                     "{why}; raise spec.resources.limits.memory, and maxmemory if spec.config sets it"
                 ))
             }
-            (Error::Refused(why), _) if why.ends_with("DB index is out of range") => Error::Refused(format!(
+            (Error::Refused(why), _) if error_replies::is_unknown_database(&why) => Error::Refused(format!(
                 "{why}; use Valkey 9.0 or newer, and raise cluster-databases in spec.config"
             )),
-            (Error::Refused(why), _) if why.contains(": BUSYKEY ") => Error::Refused(format!(
+            (Error::Refused(why), _) if error_replies::is_existing_key(&why) => Error::Refused(format!(
                 "the key {} is in more than one file or database; load only one of them, or list the key in \
                  spec.restore.excludeKeys",
                 quoted_key(words.get(1).map_or(&[], AsRef::as_ref))

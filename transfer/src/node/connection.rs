@@ -11,6 +11,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use valkey_cluster_core::protocol::Info;
 
+use super::error_replies;
 use super::resp::{self, Value};
 use crate::error::{Error, Result};
 
@@ -201,7 +202,8 @@ impl Connection {
 
     /// Returns the error for an error reply.
     pub(crate) fn refusal(&self, words: &str) -> Error {
-        let sentence = format!("{}: {}", self.address, words.chars().take(SHOWN).collect::<String>());
+        let sentence =
+            error_replies::with_address(&self.address, &words.chars().take(SHOWN).collect::<String>());
         let is_passing = PASSING.contains(&words.split(' ').next().unwrap_or_default());
         if is_passing { Error::Interrupted(sentence) } else { Error::Refused(sentence) }
     }

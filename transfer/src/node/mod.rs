@@ -2,6 +2,7 @@
 //! gives away.
 
 mod connection;
+pub(crate) mod error_replies;
 mod kept;
 mod resp;
 mod snapshot;

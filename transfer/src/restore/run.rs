@@ -232,7 +232,7 @@ impl Run<'_> {
         let differs = |(name, value): &(&String, &String)| self.task.module_limits.get(*name) != Some(value);
         let settings = self.manifest.module_settings.iter().filter(differs);
         let settings: Vec<String> = settings.map(|(name, value)| format!("{name}: {value}")).collect();
-        if settings.is_empty() || !matches!(error, Error::Refused(_)) {
+        if settings.is_empty() || !matches!(error, Error::Refused(_) | Error::UnknownKey(_)) {
             return error;
         }
         let advice = format!(
