@@ -10,25 +10,11 @@ use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::acl::{Passwords, User};
 use valkey_cluster_core::model::certificates::CertificateLogin;
 use valkey_cluster_core::model::external::ExternalMode;
+pub use valkey_cluster_core::resources::needs::Advice;
 
 use crate::network_policies::contains;
 
 const ADMIT_WORKERS: &str = "add an ipBlock with the addresses of the workers to spec.networking.allowedClients, or to another NetworkPolicy";
-
-/// A mistake, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Advice {
-    /// What is wrong.
-    pub problem: String,
-    /// The next step.
-    pub next: String,
-}
-
-impl Advice {
-    fn new(problem: impl Into<String>, next: &str) -> Self {
-        Self { problem: problem.into(), next: next.to_owned() }
-    }
-}
 
 /// Returns the advice for a spec. `clients` are the peers that may connect; `None` means all.
 pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Vec<Advice> {

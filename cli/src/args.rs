@@ -1,4 +1,4 @@
-//! The command line.
+//! The commands and their arguments.
 
 #![allow(clippy::doc_markdown, reason = "these docstrings are what --help prints")]
 
@@ -6,30 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
-use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum};
-use jiff::SignedDuration;
-use valkey_cluster_core::api::{Severity, StatusReason};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::arg_values::{parse_cluster_name, parse_condition, parse_duration, parse_node_id};
 use crate::forecast::change::{Assignment, Assignments};
+use crate::kube_selection::KubeSelection;
 use crate::permissions::COMMANDS;
-
-/// The states of a cluster, and the types of its conditions besides the notices.
-const CONDITIONS: [&str; 14] = [
-    "Ready",
-    "Initializing",
-    "Reconciling",
-    "Degraded",
-    "Failed",
-    "Progressing",
-    "ClusterFormed",
-    "SlotsAssigned",
-    "UsersReady",
-    "BackupReady",
-    "ContinuousBackupReady",
-    "Paused",
-    "ReconciliationPaused",
-    "Stalled",
-];
 
 /// The end of `--help`.
 const EXIT_CODES: &str = "\
@@ -49,72 +31,6 @@ pub struct Arguments {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
-}
-
-/// Selects the Kubernetes cluster and the namespace, as in kubectl.
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Options as in kubectl")]
-pub struct KubeSelection {
-    /// The namespace. The default is that of the context.
-    #[arg(short, long, global = true)]
-    pub namespace: Option<String>,
-    /// The context of the kubeconfig to use.
-    #[arg(long, global = true)]
-    pub context: Option<String>,
-    /// The path of the kubeconfig. The default is the list in `KUBECONFIG`, or else `~/.kube/config`.
-    #[arg(long, global = true, value_name = "PATH")]
-    pub kubeconfig: Option<PathBuf>,
-    /// The cluster of the kubeconfig to use, instead of that of the context.
-    #[arg(long, global = true)]
-    pub cluster: Option<String>,
-    /// The user of the kubeconfig to use, instead of that of the context. In `cli` and `probe`,
-    /// this option names a user of Valkey.
-    #[arg(long, global = true)]
-    pub user: Option<String>,
-    /// The address of the API server.
-    #[arg(short, long, global = true, value_name = "URL")]
-    pub server: Option<String>,
-    /// The file with the certificate authority of the API server.
-    #[arg(long, global = true, value_name = "PATH")]
-    pub certificate_authority: Option<String>,
-    /// Accept any certificate of the API server. Others can then read and change the requests.
-    #[arg(long, global = true, conflicts_with = "certificate_authority")]
-    #[arg(action = ArgAction::Set, num_args = 0..=1, require_equals = true, value_name = "BOOL")]
-    #[arg(default_value_t = false, default_missing_value = "true")]
-    pub insecure_skip_tls_verify: bool,
-    /// The bearer token for the API server.
-    #[arg(long, global = true)]
-    pub token: Option<String>,
-    /// The user to impersonate.
-    #[arg(long = "as", global = true, value_name = "USER")]
-    pub as_user: Option<String>,
-    /// A group to impersonate. You can repeat this option.
-    #[arg(long, global = true, value_name = "GROUP", requires = "as_user")]
-    pub as_group: Vec<String>,
-    /// The UID to impersonate.
-    #[arg(long, global = true, value_name = "UID", requires = "as_user")]
-    pub as_uid: Option<String>,
-    /// The longest time to wait until the API server begins a reply, such as `500ms` or `5s`. With
-    /// 0, there is no limit.
-    #[arg(long, global = true, value_name = "DURATION", value_parser = parse_duration, default_value = "0")]
-    pub request_timeout: Duration,
-}
-
-impl KubeSelection {
-    /// Returns the namespace of the command line.
-    pub fn named_namespace(&self) -> Option<&str> {
-        non_empty(self.namespace.as_ref())
-    }
-
-    /// Returns the time limit of a request, if there is one.
-    pub fn request_limit(&self) -> Option<Duration> {
-        Some(self.request_timeout).filter(|limit| !limit.is_zero())
-    }
-}
-
-/// Returns a value unless it is empty. For kubectl, an empty value is no value.
-pub(crate) fn non_empty(value: Option<&String>) -> Option<&str> {
-    value.map(String::as_str).filter(|value| !value.is_empty())
 }
 
 /// The commands.
@@ -469,37 +385,4 @@ pub struct ProbeArguments {
     /// Run this command while writing. It takes the rest of the line.
     #[arg(long = "while", value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     pub command: Vec<String>,
-}
-
-/// Parses the name of a cluster, which may follow its kind as in kubectl: `vkc/demo`.
-fn parse_cluster_name(text: &str) -> Result<String, String> {
-    let Some((kind, name)) = text.split_once('/') else { return Ok(text.to_owned()) };
-    let kind = kind.to_ascii_lowercase();
-    let is_ours = ["vkc", "valkeycluster", "valkeyclusters"].contains(&kind.trim_end_matches(".valkey.io"));
-    is_ours
-        .then(|| name.to_owned())
-        .ok_or_else(|| "write NAME or vkc/NAME, and the namespace with -n".to_owned())
-}
-
-/// Parses a state or the type of a condition.
-fn parse_condition(text: &str) -> Result<String, String> {
-    let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
-    let known: Vec<&str> = CONDITIONS.into_iter().chain(notices.map(StatusReason::as_str)).collect();
-    let found = known.iter().find(|name| name.eq_ignore_ascii_case(text));
-    found.map(|name| (*name).to_owned()).ok_or_else(|| format!("write one of {}", known.join(", ")))
-}
-
-/// Parses the id of a node, in lowercase as nodes write it.
-fn parse_node_id(text: &str) -> Result<String, String> {
-    let is_id = text.len() == 40 && text.chars().all(|c| c.is_ascii_hexdigit());
-    is_id
-        .then(|| text.to_ascii_lowercase())
-        .ok_or_else(|| "write its 40 hexadecimal digits, as the status names them".to_owned())
-}
-
-/// Parses a duration as kubectl does, such as `500ms`, `1m30s` or `90`.
-fn parse_duration(text: &str) -> Result<Duration, String> {
-    let with_units = || Duration::try_from(text.parse::<SignedDuration>().ok()?).ok();
-    let duration = text.parse().map(Duration::from_secs).ok().or_else(with_units);
-    duration.filter(|_| !text.contains(' ')).ok_or_else(|| "write it as 60s, 5m or 1h".to_owned())
 }

@@ -4,7 +4,7 @@
 //! which is not complete yet, and reads one proposal a line: the word, a tab, and its description.
 //! The last line is a directive of cobra. That program is a link to this one.
 
-// On Windows, a symbolic link needs the rights of an administrator.
+// On Windows, a symbolic link needs the permissions of an administrator.
 #[cfg(not(unix))]
 use std::fs::hard_link as make_link;
 #[cfg(unix)]
@@ -15,8 +15,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use crate::args::{Arguments, KubeSelection};
+use crate::args::Arguments;
 use crate::connection::Connection;
+use crate::kube_selection::KubeSelection;
 use crate::terminal::print_line;
 
 /// Name under which kubectl asks for proposals.

@@ -19,8 +19,8 @@ use valkey_cluster_core::resources::labels;
 
 use crate::access::layers::{with_retries, with_time_limit};
 use crate::access::open_client;
-use crate::args::KubeSelection;
 use crate::failure::Failure;
+use crate::kube_selection::KubeSelection;
 
 /// Pause between two reads if the cluster cannot be watched.
 const POLL: Duration = Duration::from_millis(500);
@@ -112,7 +112,7 @@ impl Connection {
     ///
     /// # Errors
     /// If there is none of this name, with similar names; if it belongs to another operator; or if
-    /// a right is missing.
+    /// a permission is missing.
     pub async fn cluster(&self, name: &str) -> Result<ValkeyCluster> {
         check_name("ValkeyCluster", name)?;
         match self.api().get(name).await {
@@ -161,9 +161,9 @@ impl Connection {
     pub async fn clusters(&self, everywhere: bool) -> Result<Vec<ValkeyCluster>> {
         let kind = ApiResource::erase::<ValkeyCluster>(&());
         let api = if everywhere { Api::all_with(self.client.clone(), &kind) } else { self.api() };
-        let right =
+        let permission =
             if everywhere { "list all valkeyclusters.valkey.io" } else { "list valkeyclusters.valkey.io" };
-        let list = api.list(&ListParams::default()).await.map_err(|e| self.explain_error(&e, right))?;
+        let list = api.list(&ListParams::default()).await.map_err(|e| self.explain_error(&e, permission))?;
         list.items.into_iter().map(parse_cluster).collect()
     }
 
@@ -197,17 +197,17 @@ impl Connection {
         }
     }
 
-    /// Explains an error of the API server. `right` is the right that the request needs.
-    pub fn explain_error(&self, error: &kube::Error, right: &str) -> anyhow::Error {
+    /// Explains an error of the API server. `permission` is the permission that the request needs.
+    pub fn explain_error(&self, error: &kube::Error, permission: &str) -> anyhow::Error {
         match error {
-            kube::Error::Api(status) if lacks_right(status) => anyhow!(
-                "not allowed in namespace {}: needs {right} (kubectl valkey rights prints the Role)",
+            kube::Error::Api(status) if lacks_permission(status) => anyhow!(
+                "not allowed in namespace {}: needs {permission} (kubectl valkey rights prints the Role)",
                 self.namespace
             ),
             kube::Error::Api(status) if status.code == 404 && !status.is_not_found() => {
                 anyhow!("there is no kind ValkeyCluster here: install the operator first")
             }
-            _ => anyhow!(describe_error(error, right)),
+            _ => anyhow!(describe_error(error, permission)),
         }
     }
 
@@ -244,18 +244,18 @@ pub fn check_name(kind: &str, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether a right is missing: `User "app" cannot patch resource "valkeyclusters" …`. Policies and
+/// Whether a permission is missing: `User "app" cannot patch resource "valkeyclusters" …`. Policies and
 /// webhooks refuse with the same code.
-pub fn lacks_right(status: &Status) -> bool {
+pub fn lacks_permission(status: &Status) -> bool {
     let action = status.message.split_once(" cannot ").and_then(|(_, action)| action.split_once(' '));
     status.is_forbidden() && action.is_some_and(|(_, object)| object.starts_with("resource "))
 }
 
-/// Returns an error of the API server as a short sentence: the right that is missing, or its
+/// Returns an error of the API server as a short sentence: the permission that is missing, or its
 /// message.
-pub fn describe_error(error: &kube::Error, right: &str) -> String {
+pub fn describe_error(error: &kube::Error, permission: &str) -> String {
     match error {
-        kube::Error::Api(status) if lacks_right(status) => format!("needs {right}"),
+        kube::Error::Api(status) if lacks_permission(status) => format!("needs {permission}"),
         kube::Error::Api(status) => status.message.trim().to_owned(),
         other => {
             let causes = std::iter::successors(Some(other as &dyn std::error::Error), |error| error.source());
@@ -271,9 +271,9 @@ pub type Known<T> = Result<T, String>;
 /// Returns the result of a request.
 ///
 /// # Errors
-/// The right that the request needs, or why else it has failed.
-pub fn known<T>(result: kube::Result<T>, right: &str) -> Known<T> {
-    result.map_err(|error| describe_error(&error, right))
+/// The permission that the request needs, or why else it has failed.
+pub fn known<T>(result: kube::Result<T>, permission: &str) -> Known<T> {
+    result.map_err(|error| describe_error(&error, permission))
 }
 
 /// Returns the names that are most similar to this one.

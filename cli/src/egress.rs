@@ -4,7 +4,7 @@
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyPort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
-use valkey_cluster_core::resources::needs::NeededPod;
+use valkey_cluster_core::resources::needs::{Advice, NeededPod};
 use valkey_cluster_core::resources::network_policy::{is_dns_port, is_own_peer};
 
 use crate::destination::Destination;
@@ -12,7 +12,7 @@ use crate::network_policies::{contains, covers_port, restricting};
 
 /// Returns the problem and the next step if policies restrict the egress of this Pod, and none of their
 /// rules can be meant for its destination. Host names are not resolved, so any `ipBlock` may contain one.
-pub fn egress_obstacle(policies: &[NetworkPolicy], needed: &NeededPod) -> Option<String> {
+pub fn egress_obstacle(policies: &[NetworkPolicy], needed: &NeededPod) -> Option<Advice> {
     let destination = Destination::of(needed.work.as_ref()?)?;
     let mut names = Vec::new();
     for policy in policies {
@@ -26,11 +26,11 @@ pub fn egress_obstacle(policies: &[NetworkPolicy], needed: &NeededPod) -> Option
         return None;
     }
     let Destination { host, port } = destination;
-    Some(format!(
-        "the NetworkPolicy {} has no egress rule for port {port} of {}; allow that in \
-         spec.networking.egress.transfers, or in a NetworkPolicy for the Pods with the label valkey.io/transfer-of",
-        names.join(", "),
-        host.as_deref().unwrap_or("the storage")
+    let host = host.as_deref().unwrap_or("the storage");
+    Some(Advice::new(
+        format!("the NetworkPolicy {} has no egress rule for port {port} of {host}", names.join(", ")),
+        "allow that in spec.networking.egress.transfers, or in a NetworkPolicy for the Pods with the label \
+         valkey.io/transfer-of",
     ))
 }
 

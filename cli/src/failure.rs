@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-/// Exit code if the cluster could not be read: no connection, no right, or no such cluster.
+/// Exit code if the cluster could not be read: no connection, no permission, or no such cluster.
 const UNREADABLE: i32 = 3;
 
 /// An error with an exit code of its own.

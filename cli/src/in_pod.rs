@@ -108,7 +108,7 @@ pub struct Printed {
 /// Why a node has not replied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoReply {
-    /// The user lacks this right.
+    /// The user lacks this permission.
     Denied(String),
     /// This time limit has passed.
     TimedOut(Duration),
@@ -129,19 +129,19 @@ impl std::error::Error for NoReply {}
 
 impl From<kube::Error> for NoReply {
     fn from(error: kube::Error) -> Self {
-        let right = "create, get pods/exec";
+        let permission = "create, get pods/exec";
         match error {
             kube::Error::UpgradeConnection(UpgradeConnectionError::ProtocolSwitch(code)) => {
                 match code.as_u16() {
-                    403 => Self::Denied(format!("needs {right}")),
+                    403 => Self::Denied(format!("needs {permission}")),
                     404 => Self::Failed("its Pod does not exist".to_owned()),
                     _ => Self::Failed(format!("no command can be run in its Pod ({code})")),
                 }
             }
             kube::Error::Api(ref status) if status.is_forbidden() => {
-                Self::Denied(describe_error(&error, right))
+                Self::Denied(describe_error(&error, permission))
             }
-            other => Self::Failed(describe_error(&other, right)),
+            other => Self::Failed(describe_error(&other, permission)),
         }
     }
 }
@@ -188,7 +188,7 @@ impl Nodes {
     /// Runs a command on the node of a Pod, and returns its reply, which may be an error.
     ///
     /// # Errors
-    /// If the right is missing, or the node does not reply in time.
+    /// If the permission is missing, or the node does not reply in time.
     pub async fn reply(&self, pod: &str, words: &[&str]) -> Result<String, NoReply> {
         Ok(self.run(pod, &self.login, &[&["-s", SOCKET], words].concat()).await?.replies)
     }

@@ -1,5 +1,5 @@
 //! Reads the load of a cluster from the operator, by a port-forward to each of its Pods. Only the
-//! leader knows it. Asking all of them needs no right to read the Lease.
+//! leader knows it. Asking all of them needs no permission to read the Lease.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::operator;
 const ANSWER: Duration = Duration::from_secs(10);
 /// The most bytes that are read of a reply. A page has less than 2 MB.
 const LONGEST: usize = 16 << 20;
-/// The right that a port-forward needs.
+/// The permission that a port-forward needs.
 const FORWARD: &str = "create, get pods/portforward in the namespace of the operator";
 /// How an operator begins its answer for a page that it does not have.
 const NO_SUCH_PAGE: &[u8] = b"not found";

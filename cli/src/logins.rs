@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 
 use anyhow::{Result, bail};
-use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
 use ledger::resp::tag_for;
 use valkey_cluster_core::api::users::UserSpec;
 use valkey_cluster_core::api::{ValkeyCluster, desired, valkey_io};
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::acl::{Passwords, User};
 
-use crate::connection::{Connection, Known, known};
+use crate::connection::{Connection, Known, describe_error};
+use crate::namespace_cache::NamespaceCache;
 
 /// How `valkey-cli` logs in. The default is no login.
 #[derive(Clone, Default)]
@@ -47,7 +46,7 @@ impl AppUser {
 }
 
 /// Returns the users that can log in without a certificate. Those that are best for a trial come first.
-pub async fn app_users(connection: &Connection, desired: &Desired) -> Vec<AppUser> {
+pub async fn app_users(cache: &NamespaceCache, desired: &Desired) -> Vec<AppUser> {
     let mut all = Vec::new();
     if !desired.users.contains_key("default") {
         all.push(AppUser {
@@ -62,7 +61,7 @@ pub async fn app_users(connection: &Connection, desired: &Desired) -> Vec<AppUse
             // Without any password, `valkey-cli` would not log in.
             Passwords::Any => Ok("any".to_owned()),
             Passwords::In { secret, keys } => {
-                read_password(connection, secret, keys.first().unwrap_or(name), "get secrets").await
+                read_password(cache, secret, keys.first().unwrap_or(name), "get secrets").await
             }
         };
         let login = password.map(|password| Login::new(name, password));
@@ -121,16 +120,16 @@ pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, use
     };
     let Some(secret) = found.secret(name) else { return Ok(String::new()) };
     let key = found.password_secret.keys.first().map_or(user, String::as_str);
-    match read_password(connection, &secret, key, "get secrets (kubectl valkey rights prints the Role)").await
-    {
+    let cache = NamespaceCache::new(connection);
+    match read_password(&cache, &secret, key, "get secrets (kubectl valkey rights prints the Role)").await {
         Ok(password) => Ok(password),
         Err(why) => bail!("the password of {user} cannot be read: {why}; you can also set VALKEYCLI_AUTH"),
     }
 }
 
-async fn read_password(connection: &Connection, secret: &str, key: &str, right: &str) -> Known<String> {
-    let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let data = known(secrets.get(secret).await, right)?.data.unwrap_or_default();
+async fn read_password(cache: &NamespaceCache, secret: &str, key: &str, permission: &str) -> Known<String> {
+    let found = cache.secret(secret).await.map_err(|error| describe_error(&error, permission))?;
+    let data = found.data.unwrap_or_default();
     let bytes = data.get(key).ok_or_else(|| format!("the Secret {secret} has no key {key}"))?;
     let password = String::from_utf8_lossy(&bytes.0).trim_end_matches(['\r', '\n']).to_owned();
     if password.len() == "#".len() + 64 && password.starts_with('#') {

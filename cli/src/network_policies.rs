@@ -21,6 +21,7 @@ use valkey_cluster_core::resources::network_policy::is_own_peer;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use crate::connection::{Connection, Known, known};
+use crate::namespace_cache::NamespaceCache;
 
 /// What the network policies say about the members.
 #[derive(Default)]
@@ -44,20 +45,11 @@ pub fn clients_of_spec(desired: &Desired) -> Option<&[NetworkPolicyPeer]> {
     Some(desired.allowed_clients.as_slice()).filter(|clients| !clients.is_empty())
 }
 
-/// Returns the policies of the namespace.
-///
-/// # Errors
-/// Why they cannot be read.
-pub async fn read_policies(connection: &Connection) -> Known<Vec<NetworkPolicy>> {
-    let api: Api<NetworkPolicy> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    Ok(known(api.list(&ListParams::default()).await, "list networkpolicies")?.items)
-}
-
 /// Evaluates the policies of the namespace. They add up, and only they show a default of the operator.
 /// If they are not known, the spec stands in.
-pub async fn read_policy_facts(connection: &Connection, desired: &Desired, needs: &Needs) -> PolicyFacts {
+pub async fn read_policy_facts(cache: &NamespaceCache, desired: &Desired, needs: &Needs) -> PolicyFacts {
     let member = needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
-    let (peers, egress_policies) = match (&read_policies(connection).await, member) {
+    let (peers, egress_policies) = match (cache.network_policies().await, member) {
         (Ok(policies), Some(member)) => {
             let labels = member.pod.labels();
             (admitted_peers(policies, labels), foreign_egress_policies(policies, labels))
@@ -65,7 +57,7 @@ pub async fn read_policy_facts(connection: &Connection, desired: &Desired, needs
         _ => (clients_of_spec(desired).map(<[_]>::to_vec), Vec::new()),
     };
     let clients = match peers {
-        Some(peers) => Some(match_peers(connection, &peers).await),
+        Some(peers) => Some(match_peers(&cache.connection, &peers).await),
         None => None,
     };
     PolicyFacts { clients, egress_policies }

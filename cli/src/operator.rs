@@ -49,13 +49,13 @@ impl Presence {
         operator_namespace(self.deployments.as_deref().unwrap_or_default(), &self.namespace)
     }
 
-    /// Returns the image of the operator, if the rights show it.
+    /// Returns the image of the operator, if the permissions show it.
     pub fn image(&self) -> Option<String> {
         let deployment = *managing_deployments(self.deployments.as_ref().ok()?, &self.namespace).first()?;
         deployment.spec.as_ref()?.template.spec.as_ref()?.containers.first()?.image.clone()
     }
 
-    /// Returns why no operator is active; `None` if one is, or the rights do not show it.
+    /// Returns why no operator is active; `None` if one is, or the permissions do not show it.
     pub fn inactivity(&self, now: Timestamp) -> Option<String> {
         let absent = self
             .deployments
@@ -150,7 +150,7 @@ pub fn operator_namespace(deployments: &[Deployment], namespace: &str) -> String
 /// # Errors
 /// If they cannot be listed, or there are none.
 pub async fn list_pods(connection: &Connection) -> Result<(Api<Pod>, Vec<String>)> {
-    // This needs a right for all namespaces, which few users have.
+    // This needs a permission for all namespaces, which few users have.
     let deployments = list_deployments(connection.client.clone()).await.unwrap_or_default();
     let home = operator_namespace(&deployments, &connection.namespace);
     let pods: Api<Pod> = Api::namespaced(connection.client.clone(), &home);

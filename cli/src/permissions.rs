@@ -1,52 +1,52 @@
-//! The rights that each command needs, and those that it can use. Pure.
+//! The permissions that each command needs, and those that it can use. Pure.
 
 use std::fmt::Write as _;
 
 /// API group, resources and verbs.
-type Right = (&'static str, &'static str, &'static [&'static str]);
+type Permission = (&'static str, &'static str, &'static [&'static str]);
 
 const CLUSTERS: &str = "valkeyclusters";
 const OURS: &str = "valkey.io";
-const READ: Right = (OURS, CLUSTERS, &["get", "watch"]);
-const CHANGE: Right = (OURS, CLUSTERS, &["get", "patch", "watch"]);
-const PODS: Right = ("", "pods", &["list"]);
-const NEW_POD: Right = ("", "pods", &["create"]);
-const EXEC: Right = ("", "pods/exec", &["create", "get"]);
-const LOGS: Right = ("", "pods/log", &["get"]);
-const FORWARD: Right = ("", "pods/portforward", &["create", "get"]);
-const EVENTS: Right = ("", "events", &["list"]);
-const SECRETS: Right = ("", "secrets", &["get"]);
-const CLAIMS: Right = ("", "persistentvolumeclaims", &["get"]);
-const REFERRED: Right = ("", "configmaps, serviceaccounts, services", &["get"]);
-const SERVICES: Right = ("", "services", &["list"]);
-const NEW_SERVICE: Right = ("", "services", &["create"]);
-const ENDPOINTS: Right = ("discovery.k8s.io", "endpointslices", &["list"]);
+const READ: Permission = (OURS, CLUSTERS, &["get", "watch"]);
+const CHANGE: Permission = (OURS, CLUSTERS, &["get", "patch", "watch"]);
+const PODS: Permission = ("", "pods", &["list"]);
+const NEW_POD: Permission = ("", "pods", &["create"]);
+const EXEC: Permission = ("", "pods/exec", &["create", "get"]);
+const LOGS: Permission = ("", "pods/log", &["get"]);
+const FORWARD: Permission = ("", "pods/portforward", &["create", "get"]);
+const EVENTS: Permission = ("", "events", &["list"]);
+const SECRETS: Permission = ("", "secrets", &["get"]);
+const CLAIMS: Permission = ("", "persistentvolumeclaims", &["get"]);
+const REFERRED: Permission = ("", "configmaps, serviceaccounts, services", &["get"]);
+const SERVICES: Permission = ("", "services", &["list"]);
+const NEW_SERVICE: Permission = ("", "services", &["create"]);
+const ENDPOINTS: Permission = ("discovery.k8s.io", "endpointslices", &["list"]);
 const POLICIES: &str = "networking.k8s.io";
-const LIST: Right = (OURS, CLUSTERS, &["list"]);
+const LIST: Permission = (OURS, CLUSTERS, &["list"]);
 
-/// The rights of a command.
-pub struct CommandRights {
+/// The permissions of a command.
+pub struct CommandPermissions {
     /// Name of the command.
     pub command: &'static str,
-    required: &'static [Right],
-    /// Further rights in the namespace, and what they are for.
-    optional: &'static [(Right, &'static str)],
-    /// Further rights outside of the namespace, as a sentence.
+    required: &'static [Permission],
+    /// Further permissions in the namespace, and what they are for.
+    optional: &'static [(Permission, &'static str)],
+    /// Further permissions outside of the namespace, as a sentence.
     outside: &'static str,
 }
 
-const fn required_rights(command: &'static str, required: &'static [Right]) -> CommandRights {
-    CommandRights { command, required, optional: &[], outside: "" }
+const fn required_permissions(command: &'static str, required: &'static [Permission]) -> CommandPermissions {
+    CommandPermissions { command, required, optional: &[], outside: "" }
 }
 
-/// The rights of all commands.
-pub const COMMANDS: &[CommandRights] = &[
-    CommandRights {
+/// The permissions of all commands.
+pub const COMMANDS: &[CommandPermissions] = &[
+    CommandPermissions {
         optional: &[(LIST, "without a name")],
         outside: "to see whether an operator is active: list deployments, get leases in the namespace of the operator",
-        ..required_rights("status", &[READ])
+        ..required_permissions("status", &[READ])
     },
-    CommandRights {
+    CommandPermissions {
         optional: &[
             ((OURS, CLUSTERS, &["create", "patch"]), "the API server checks the change (dry run)"),
             (NEW_POD, "one more Pod (dry run)"),
@@ -64,9 +64,9 @@ pub const COMMANDS: &[CommandRights] = &[
             (PODS, "Pods"),
         ],
         outside: "list nodes, and with spec.balance those of top --slots",
-        ..required_rights("plan", &[READ])
+        ..required_permissions("plan", &[READ])
     },
-    CommandRights {
+    CommandPermissions {
         optional: &[
             (LIST, "without a name"),
             (PODS, "Pods"),
@@ -85,43 +85,46 @@ pub const COMMANDS: &[CommandRights] = &[
                   get leases and list pods in the namespace of the operator, and with \
                   spec.deletionProtection list validatingadmissionpolicybindings; for a namespaceSelector in \
                   allowedClients, list namespaces and pods",
-        ..required_rights("check", &[READ])
+        ..required_permissions("check", &[READ])
     },
-    required_rights("pause", &[CHANGE]),
-    required_rights("resume", &[CHANGE]),
-    required_rights("restart", &[CHANGE]),
-    required_rights("rotate-passwords", &[CHANGE, EVENTS]),
-    required_rights("failover", &[CHANGE]),
-    required_rights("gone", &[CHANGE]),
-    required_rights("backup", &[CHANGE]),
-    required_rights("import", &[CHANGE]),
-    CommandRights { optional: &[(SECRETS, "password of --user")], ..required_rights("cli", &[READ, EXEC]) },
-    CommandRights {
+    required_permissions("pause", &[CHANGE]),
+    required_permissions("resume", &[CHANGE]),
+    required_permissions("restart", &[CHANGE]),
+    required_permissions("rotate-passwords", &[CHANGE, EVENTS]),
+    required_permissions("failover", &[CHANGE]),
+    required_permissions("gone", &[CHANGE]),
+    required_permissions("backup", &[CHANGE]),
+    required_permissions("import", &[CHANGE]),
+    CommandPermissions {
+        optional: &[(SECRETS, "password of --user")],
+        ..required_permissions("cli", &[READ, EXEC])
+    },
+    CommandPermissions {
         outside: "with --operator: list deployments, list pods and get pods/log in the namespace of the \
                   operator",
-        ..required_rights("logs", &[READ, PODS, LOGS])
+        ..required_permissions("logs", &[READ, PODS, LOGS])
     },
-    CommandRights {
+    CommandPermissions {
         optional: &[(SECRETS, "if the user default is restricted")],
         outside: "with --slots, for the figures of the operator's whole window: list deployments, and in the namespace of the operator list pods and \
                   create, get pods/portforward",
-        ..required_rights("top", &[READ, PODS, EXEC])
+        ..required_permissions("top", &[READ, PODS, EXEC])
     },
-    CommandRights {
+    CommandPermissions {
         optional: &[(PODS, "Pods"), (LOGS, "logs"), (EVENTS, "events"), (EXEC, "INFO and CLUSTER NODES")],
         outside: "those of check and logs",
-        ..required_rights("bundle", &[READ])
+        ..required_permissions("bundle", &[READ])
     },
-    CommandRights {
+    CommandPermissions {
         optional: &[(SECRETS, "password of --user")],
-        ..required_rights("probe", &[READ, PODS, FORWARD, SERVICES])
+        ..required_permissions("probe", &[READ, PODS, FORWARD, SERVICES])
     },
 ];
 
 /// Returns the manifest of the Role that a command needs, or of one for all commands. What else the
 /// command can use follows as comments.
 pub fn role_manifest(command: Option<&str>, namespace: &str) -> String {
-    let selected: Vec<&CommandRights> =
+    let selected: Vec<&CommandPermissions> =
         COMMANDS.iter().filter(|c| command.is_none_or(|name| name == c.command)).collect();
     let name = command.map_or_else(|| "kubectl-valkey".to_owned(), |name| format!("kubectl-valkey-{name}"));
     let mut text = format!(
@@ -134,21 +137,21 @@ pub fn role_manifest(command: Option<&str>, namespace: &str) -> String {
             rules.push(rule);
         }
     };
-    selected.iter().flat_map(|c| c.required).for_each(|right| add(&mut rules, rule_line(right)));
-    for (right, purpose) in selected.iter().flat_map(|c| c.optional) {
-        if !rules.contains(&rule_line(right)) {
-            add(&mut rules, format!("# optional, {purpose}:\n# {}", rule_line(right)));
+    selected.iter().flat_map(|c| c.required).for_each(|permission| add(&mut rules, rule_line(permission)));
+    for (permission, purpose) in selected.iter().flat_map(|c| c.optional) {
+        if !rules.contains(&rule_line(permission)) {
+            add(&mut rules, format!("# optional, {purpose}:\n# {}", rule_line(permission)));
         }
     }
     for rule in &rules {
         text.extend([rule, "\n"]);
     }
-    for CommandRights { command, outside, .. } in selected.iter().filter(|c| !c.outside.is_empty()) {
+    for CommandPermissions { command, outside, .. } in selected.iter().filter(|c| !c.outside.is_empty()) {
         let _ = writeln!(text, "# optional for {command}, with a ClusterRole: {outside}");
     }
     text
 }
 
-fn rule_line((group, resource, verbs): &Right) -> String {
+fn rule_line((group, resource, verbs): &Permission) -> String {
     format!("- {{apiGroups: [\"{group}\"], resources: [{resource}], verbs: [{}]}}", verbs.join(", "))
 }

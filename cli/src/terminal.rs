@@ -81,7 +81,7 @@ pub fn print_sentence(sentence: &str) {
     print_line(&wrap_sentence(&Screen::default().style(), sentence).join("\n"));
 }
 
-/// Writes an error, or a line about the progress or a missing right, to standard error.
+/// Writes an error, or a line about the progress or a missing permission, to standard error.
 pub fn print_note(note: impl std::fmt::Display) {
     let style =
         Screen { terminal: std::io::stderr().is_terminal().then(Term::stderr), ..Screen::default() }.style();

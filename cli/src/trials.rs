@@ -11,31 +11,31 @@ use valkey_cluster_core::protocol::Info;
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::valkey_conf::SOCKET;
 
-use crate::connection::{Connection, describe_error, lacks_right};
+use crate::connection::{Connection, describe_error, lacks_permission};
 use crate::in_pod::{NoReply, Nodes};
 use crate::logins::AppUser;
 
 /// Remaining time above which a pause is not one of the operator, in milliseconds.
 const FOREIGN_PAUSE_MS: u64 = valkey_cluster_core::model::pacing::LONGEST_PAUSE_MS;
 
-/// The result of a dry run.
+/// The result of a dry run. `Why` is the API server's message, or a problem with its fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trial {
+pub enum Trial<Why = String> {
     /// The API server would do it.
     Allowed,
     /// It would not, as it says.
-    Refused(String),
+    Refused(Why),
     /// It may work in spite of this.
-    Doubtful(String),
+    Doubtful(Why),
     /// It was not asked, for this reason.
     NotTried(String),
 }
 
 impl Trial {
-    pub(crate) fn of<T>(result: kube::Result<T>, right: &str) -> Self {
+    pub(crate) fn of<T>(result: kube::Result<T>, permission: &str) -> Self {
         match result {
             Ok(_) => Self::Allowed,
-            Err(kube::Error::Api(status)) if !lacks_right(&status) => {
+            Err(kube::Error::Api(status)) if !lacks_permission(&status) => {
                 let causes = status
                     .details
                     .iter()
@@ -44,7 +44,7 @@ impl Trial {
                 let more = causes.filter(|cause| !status.message.contains(cause));
                 Self::Refused([status.message.trim()].into_iter().chain(more).collect::<Vec<_>>().join(" "))
             }
-            Err(error) => Self::NotTried(describe_error(&error, right)),
+            Err(error) => Self::NotTried(describe_error(&error, permission)),
         }
     }
 }
@@ -162,7 +162,7 @@ fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {
             WriteTrial::NotTried("slots have moved since the status was written".to_owned())
         }
         Ok(words) => WriteTrial::Refused(words.to_owned()),
-        Err(NoReply::Denied(right)) => WriteTrial::NotTried(right.clone()),
+        Err(NoReply::Denied(permission)) => WriteTrial::NotTried(permission.clone()),
         Err(why) => WriteTrial::Silent(why.to_string()),
     }
 }

@@ -24,9 +24,9 @@ const INTERVAL_MS: i64 = 1_000;
 /// change one primary after another.
 const SETTLED_MS: i64 = 5_000;
 
-/// Right that the operator needs to read libraries, as in the rules of its user. Nodes that an
+/// Permission that the operator needs to read libraries, as in the rules of its user. Nodes that an
 /// earlier operator has set up get it first.
-const REQUIRED_RIGHT: &str = "+function|list";
+const REQUIRED_PERMISSION: &str = "+function|list";
 
 /// Access to the slot owners.
 pub struct OwnerAccess<'a> {
@@ -56,7 +56,7 @@ pub async fn observe_libraries(
     let all = Slots::from_ranges(owners.iter().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
     let may_look = |n: &NodeReport| {
         let line = n.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
-        line.is_some_and(|line| line.split(' ').any(|word| word == REQUIRED_RIGHT))
+        line.is_some_and(|line| line.split(' ').any(|word| word == REQUIRED_PERMISSION))
     };
     let early = watched.read_at.is_some_and(|at| now.since(at) < INTERVAL_MS);
     if early || !all.is_all() || !owners.iter().all(|(_, n)| may_look(n)) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube::ResourceExt;
 
-use super::kubernetes;
+use super::{kubernetes, node_services, transfers};
 use crate::error::{Error, Result};
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::{ClusterKey, Desired, KubernetesState, Pod, PodName};
@@ -37,17 +37,20 @@ pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> Result<CachedPods> {
     Ok(CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods })
 }
 
-/// Returns the Pods together with the workers that can run members.
+/// Returns the Pods together with the transfers, the Services and the workers that can run members.
 pub(super) fn kubernetes_state(
     ctx: &Ctx,
     desired: &Desired,
     cached: CachedPods,
-    memory: &ClusterMemory,
+    memory: &mut ClusterMemory,
 ) -> KubernetesState {
-    KubernetesState {
+    let mut state = KubernetesState {
+        transfers: transfers::observe_transfers(ctx, &desired.key, memory),
         pods: cached.pods,
         unavailable_pod_names: &cached.other_names | &memory.taken_names,
         workers: ctx.converted_workers.for_template(&ctx.workers(), &desired.template),
         ..KubernetesState::default()
-    }
+    };
+    state.services = node_services::cached_services(ctx, desired, state.is_deserted());
+    state
 }

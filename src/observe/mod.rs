@@ -22,15 +22,18 @@ pub mod secrets;
 mod transfers;
 pub mod valkey;
 
+use std::collections::BTreeMap;
+
 pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
 use crate::error::Result;
-use crate::model::{Desired, KubernetesState, ObservationHistory, SecretState, Snapshot, ValkeyState};
+use crate::model::{
+    Desired, NodeReport, ObservationHistory, Observed, PodUid, SecretState, Snapshot, ValkeyState,
+};
 use crate::resources;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::util::mutex::lock;
-use members::CachedPods;
 
 /// Returns the facts of one pass over one cluster, and records them for the next one.
 ///
@@ -43,7 +46,8 @@ pub async fn observe(
     spec: Desired,
     memory: &mut ClusterMemory,
 ) -> Result<Snapshot> {
-    let (mut snapshot, is_urgent) = Box::pin(observe_members(ctx, cluster, spec, memory)).await?;
+    let ObservedMembers { mut snapshot, is_urgent } =
+        Box::pin(observe_members(ctx, cluster, spec, memory)).await?;
     // What is read from here on depends on the reports of the members.
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {
@@ -71,50 +75,53 @@ pub async fn observe(
     Ok(snapshot)
 }
 
-/// Observes the Pods of the cluster and their nodes. Also returns whether a failover is urgent: it
-/// does not wait for the API server, and the next pass reads what only the API server knows.
+/// The first part of an observation.
+struct ObservedMembers {
+    snapshot: Snapshot,
+    /// Whether a failover is urgent. It does not wait for the API server, so the next pass reads what
+    /// only the API server knows.
+    is_urgent: bool,
+}
+
+/// Observes the cluster's Pods and their nodes.
 async fn observe_members(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
     spec: Desired,
     memory: &mut ClusterMemory,
-) -> Result<(Snapshot, bool)> {
+) -> Result<ObservedMembers> {
     let now = ctx.clock.now();
-    secrets::ensure_credentials(ctx, &spec, memory).await?;
-    let CachedPods { mut pods, other_names } = members::cached_pods(ctx, &spec.key)?;
-    certificates::ensure_transport(ctx, &spec, &pods, now, memory).await?;
 
+    // Gather what is needed to connect to the nodes.
+    secrets::ensure_credentials(ctx, &spec, memory).await?;
+    let mut cached = members::cached_pods(ctx, &spec.key)?;
+    certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await?;
+
+    // Probe the nodes.
     memory.take_over_pod_names(cluster.status.as_ref(), now);
     let history = history_with_monitors(ctx, &spec, memory);
     let mut recorded = records::last_recorded_state(cluster, &memory.published);
-    let nodes = nodes::probe_members(ctx, &spec, &pods, &recorded, now, memory).await;
+    let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
     // Read after the nodes: if one of them owns slots, the mark was written before.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);
 
     let is_urgent = nodes::is_failover_urgent(&spec, &nodes, &history, now);
     if !is_urgent {
-        pod_events::explain_slow_starts(ctx, &spec.key.namespace, now, &mut pods, memory).await;
-        certificates::refresh_certificates(ctx, &spec, &pods, now, memory).await;
+        pod_events::explain_slow_starts(ctx, &spec.key.namespace, now, &mut cached.pods, memory).await;
+        certificates::refresh_certificates(ctx, &spec, &cached.pods, now, memory).await;
     }
 
-    let certificates = certificates::known_certificates(&spec, &pods, memory);
-    let applied = lock(&memory.applied).clone();
-    let valkey = ValkeyState {
-        nodes,
-        applied,
-        functions: records::agreed_functions(cluster, &memory.published),
-        ..ValkeyState::default()
-    };
-    let desired = effective_spec::effective_spec(ctx, spec, &pods, &valkey, memory);
-    let mut kubernetes = KubernetesState {
-        transfers: transfers::observe_transfers(ctx, &desired.key, memory),
-        ..members::kubernetes_state(ctx, &desired, CachedPods { pods, other_names }, memory)
-    };
-    kubernetes.services = node_services::cached_services(ctx, &desired, kubernetes.is_deserted());
-    let files = memory.credentials.system_secret.as_ref();
+    let certificates = certificates::known_certificates(&spec, &cached.pods, memory);
+    let valkey = valkey_state(cluster, nodes, memory);
+
+    // Complete the spec with what depends on the running cluster.
+    let desired = effective_spec::effective_spec(ctx, spec, &cached.pods, &valkey, memory);
+    let kubernetes = members::kubernetes_state(ctx, &desired, cached, memory);
+    let system_secret = memory.credentials.system_secret.as_ref();
     let desired =
-        resources::external::with_present_protection(desired, &kubernetes, &valkey, &recorded, files);
+        resources::external::with_present_protection(desired, &kubernetes, &valkey, &recorded, system_secret);
     let desired = resources::addresses::with_present_addresses(desired, &kubernetes, &recorded);
+
     let passwords = secrets::observe_passwords(ctx, &desired, memory, is_urgent).await;
     let snapshot = Snapshot {
         now,
@@ -129,7 +136,18 @@ async fn observe_members(
         desired,
         ..Snapshot::default()
     };
-    Ok((snapshot, is_urgent))
+    Ok(ObservedMembers { snapshot, is_urgent })
+}
+
+/// Combines the nodes' reports with what the operator has applied to them.
+fn valkey_state(
+    cluster: &ValkeyCluster,
+    nodes: BTreeMap<PodUid, Observed<NodeReport>>,
+    memory: &ClusterMemory,
+) -> ValkeyState {
+    let applied = lock(&memory.applied).clone();
+    let functions = records::agreed_functions(cluster, &memory.published);
+    ValkeyState { nodes, applied, functions, ..ValkeyState::default() }
 }
 
 /// Returns the observations of earlier passes, with what the monitors and the guards of forks have

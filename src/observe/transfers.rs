@@ -14,6 +14,7 @@ use crate::model::transfer::{
     Transfers, Turn,
 };
 use crate::model::{ClusterKey, Moment, PodUid, WorkerName};
+use crate::report::explain_unscheduled_transfer;
 use crate::resources::labels;
 use crate::resources::pod::transfer::{JOURNAL_PATH, STATUS_PATH, TRANSFER, import_status_path};
 use crate::state::ClusterMemory;
@@ -120,28 +121,11 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
         .filter(|waiting| !STARTING.contains(&waiting.reason.as_deref().unwrap_or_default()));
     let unscheduled =
         status.conditions.iter().flatten().find(|c| c.type_ == "PodScheduled" && c.status == "False");
-    let unscheduled = unscheduled.map(|c| explain_scheduler(&words(&c.reason, &c.message)));
+    let unscheduled = unscheduled.map(|c| explain_unscheduled_transfer(&words(&c.reason, &c.message)));
     let problem = waiting.map(|w| words(&w.reason, &w.message)).or(unscheduled);
     let late = || format!("it is still being created after a minute; kubectl describe pod {name} shows why");
     let problem = problem.or_else(|| (age_ms > SLOW_START_MS).then(late));
     TransferState::Pending(problem.map(|problem| format!("Pod {name} cannot start: {problem}")))
-}
-
-/// Adds the next step to the first sentence of the scheduler. Its other sentences are about preemption.
-fn explain_scheduler(message: &str) -> String {
-    let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
-    let says = |words: &str| verdict.to_lowercase().contains(words);
-    let next = if says("persistentvolumeclaim") {
-        "kubectl describe pvc shows why the claim has no volume"
-    } else if says("persistentvolume's node affinity") || says("volume node affinity") {
-        "the volume is only on workers that this Pod cannot use, so allow one of them in spec.scheduling, which \
-         also applies to this Pod, or name another claim"
-    } else if says("insufficient") {
-        "lower resources.requests in spec.backup or spec.restore, or add a worker"
-    } else {
-        "add a worker, or relax spec.scheduling, which also applies to this Pod"
-    };
-    format!("{verdict}; {next}")
 }
 
 fn result_of(name: &str, end: &ContainerStateTerminated) -> TransferResult {

@@ -280,8 +280,8 @@ fn assemble_report(
     })
 }
 
-/// Whether the replication user has the rights for slot migrations, which it needs from 9.0 on. An
-/// older version does not know these rights.
+/// Whether the replication user has the permissions for slot migrations, which it needs from 9.0 on. An
+/// older version does not know these permissions.
 fn may_import(user: &AclUser, info: &Info) -> bool {
     info.version().is_ok_and(|v| v < SLOT_MIGRATION_SINCE) || user.commands.contains(IMPORT_RIGHT)
 }

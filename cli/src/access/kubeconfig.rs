@@ -15,7 +15,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use valkey_cluster_core::proxy::proxy_for;
 
-use crate::args::{KubeSelection, non_empty};
+use crate::kube_selection::{KubeSelection, non_empty};
 
 /// Returns the configuration of a client for the selected cluster. That is the cluster of this Pod
 /// only if neither a context nor a server is selected.

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use kube::Client;
 
 use self::credential_plugin::CredentialPlugin;
-use crate::args::KubeSelection;
+use crate::kube_selection::KubeSelection;
 
 /// Limit for a connection to the API server.
 const CONNECT: Duration = Duration::from_secs(10);

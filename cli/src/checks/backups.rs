@@ -72,7 +72,7 @@ fn check_next_backup(found: &ClusterFacts, reported: Option<&str>) -> Vec<Findin
     let mut all = Vec::new();
     for trial in &found.backup_needs {
         match trial {
-            Trial::Refused(why) if reported.is_some_and(|reported| reported.contains(why)) => {}
+            Trial::Refused(why) if reported.is_some_and(|reported| reported.contains(&why.to_string())) => {}
             Trial::Refused(_) => all.extend(check_reference(&name, "the next backup will fail", trial)),
             _ => all.extend(check_reference(&name, "needed for backups", trial)),
         }

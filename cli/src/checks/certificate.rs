@@ -18,7 +18,7 @@ pub(super) fn check_certificate(
 ) -> Vec<Finding> {
     let name = &desired.key.name;
     match read {
-        Err(CertificateError::MissingRight(why)) => {
+        Err(CertificateError::MissingPermission(why)) => {
             vec![Finding::new(name, Level::Unchecked, format!("certificate: {why}"))]
         }
         Err(CertificateError::Unusable(why)) => vec![

@@ -1,4 +1,4 @@
-//! Reads what the checks judge. Each part that cannot be read names the right that it needs.
+//! Reads what the checks judge. Each part that cannot be read names the permission that it needs.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,16 @@ use valkey_cluster_core::api::{ShardTopology, State, ValkeyCluster, ValkeyCluste
 use valkey_cluster_core::installation::rbac;
 use valkey_cluster_core::model::{Desired, Memory, Moment, Slots};
 use valkey_cluster_core::resources::labels;
+use valkey_cluster_core::resources::needs::Advice;
 use valkey_cluster_core::resources::tls::certificates;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use crate::client_path::{ClientPath, follow_client_path};
 pub use crate::connection::Known;
-use crate::connection::{Connection, describe_error, known, lacks_right};
+use crate::connection::{Connection, describe_error, known, lacks_permission};
 use crate::in_pod::Nodes;
 use crate::logins::{AppUser, app_users};
+use crate::namespace_cache::NamespaceCache;
 use crate::needs;
 use crate::network_policies::{PolicyFacts, read_policy_facts};
 use crate::operator::{self, Presence};
@@ -40,8 +42,8 @@ pub struct Installation {
     pub definition: Known<Option<CustomResourceDefinition>>,
     /// The Pods of the operator.
     pub pods: Known<Vec<Pod>>,
-    /// Rights that the operator needs and does not have.
-    pub missing_rights: Known<Vec<String>>,
+    /// Permissions that the operator needs and does not have.
+    pub missing_permissions: Known<Vec<String>>,
     /// The workers.
     pub workers: Known<Vec<Node>>,
 }
@@ -67,13 +69,13 @@ pub struct ClusterFacts {
     /// Whether the API server enforces `spec.deletionProtection`; `None` unless that is true.
     pub is_protected: Option<Known<bool>>,
     /// A result for each thing that the next backup needs.
-    pub backup_needs: Vec<Trial>,
+    pub backup_needs: Vec<Trial<Advice>>,
     /// When each Secret of a backup was last written, as far as that can be read.
     pub backup_secrets: BTreeMap<String, Timestamp>,
     /// A result for each object that the members refer to.
-    pub member_needs: Vec<Trial>,
+    pub member_needs: Vec<Trial<Advice>>,
     /// A result for each thing that `spec.restore` needs, until its data is loaded.
-    pub restore_needs: Vec<Trial>,
+    pub restore_needs: Vec<Trial<Advice>>,
     /// Its Services.
     pub services: Known<Vec<Service>>,
     /// A Service that it needs and lacks, and whether that could be created.
@@ -95,8 +97,8 @@ pub struct Certificate {
 /// Why a certificate is not known.
 #[derive(Clone, Debug)]
 pub enum CertificateError {
-    /// The user lacks this right, so that nothing is known about the certificate.
-    MissingRight(String),
+    /// The user lacks this permission, so that nothing is known about the certificate.
+    MissingPermission(String),
     /// The Secret is missing or cannot be used, for this reason.
     Unusable(String),
 }
@@ -128,8 +130,8 @@ pub async fn read_installation(connection: &Connection) -> Installation {
     Installation {
         definition: known(definition, "get customresourcedefinitions"),
         pods: known(pods.map(|list| list.items), &format!("list pods in {home}")),
-        missing_rights: match &operator.deployments {
-            Ok(_) => missing_rights(connection, &home).await,
+        missing_permissions: match &operator.deployments {
+            Ok(_) => missing_permissions(connection, &home).await,
             // The account of the operator is not known.
             Err(why) => Err(why.clone()),
         },
@@ -138,10 +140,10 @@ pub async fn read_installation(connection: &Connection) -> Installation {
     }
 }
 
-/// Asks the API server for each right of the operator, and returns those that it does not have.
-async fn missing_rights(connection: &Connection, home: &str) -> Known<Vec<String>> {
+/// Asks the API server for each permission of the operator, and returns those that it does not have.
+async fn missing_permissions(connection: &Connection, home: &str) -> Known<Vec<String>> {
     let reviews: Api<SubjectAccessReview> = Api::all(connection.client.clone());
-    let rights = rbac::NAMESPACED.iter().flat_map(|rbac::Right { group, resources, verbs, .. }| {
+    let permissions = rbac::NAMESPACED.iter().flat_map(|rbac::Right { group, resources, verbs, .. }| {
         resources.iter().flat_map(move |resource| verbs.iter().map(move |verb| (*group, *resource, *verb)))
     });
     let ask = |(group, resource, verb): (&str, &str, &str)| {
@@ -169,20 +171,22 @@ async fn missing_rights(connection: &Connection, home: &str) -> Known<Vec<String
             Ok::<_, String>((!answer.status.is_some_and(|status| status.allowed)).then_some(name))
         }
     };
-    let answers: Known<Vec<Option<String>>> = join_all(rights.map(ask)).await.into_iter().collect();
+    let answers: Known<Vec<Option<String>>> = join_all(permissions.map(ask)).await.into_iter().collect();
     Ok(answers?.into_iter().flatten().collect())
 }
 
 /// Reads the facts about a cluster. `inactive` says why no operator is active for it.
 pub async fn read_cluster_facts(
-    connection: &Connection,
+    cache: &NamespaceCache,
+    operator: &Presence,
     cluster: ValkeyCluster,
     inactive: Option<String>,
 ) -> ClusterFacts {
+    let connection = &cache.connection;
     let name = cluster.name_any();
     let status = cluster.status.clone().unwrap_or_default();
     let certificate = match certificate_secret(&cluster) {
-        Some(secret) => Some(read_certificate(connection, secret).await),
+        Some(secret) => Some(read_certificate(cache, secret).await),
         None => None,
     };
     let is_ready = inactive.is_none() && status.state == Some(State::Ready);
@@ -219,8 +223,8 @@ pub async fn read_cluster_facts(
     let mut users = Vec::new();
     let nodes = Nodes::of(connection, &found.cluster).await;
     if let Ok(desired) = needs::effective_spec(&found.cluster) {
-        Box::pin(add_needs(connection, &desired, &status, &mut found)).await;
-        users = app_users(connection, &desired).await;
+        Box::pin(add_needs(cache, operator, &desired, &status, &mut found)).await;
+        users = app_users(cache, &desired).await;
         // Closed shards refuse clients on purpose.
         if status.formed && status.restore.is_none() {
             let objects =
@@ -233,24 +237,25 @@ pub async fn read_cluster_facts(
 }
 
 async fn add_needs(
-    connection: &Connection,
+    cache: &NamespaceCache,
+    operator: &Presence,
     desired: &Desired,
     status: &ValkeyClusterStatus,
     found: &mut ClusterFacts,
 ) {
-    let all = needs::read_needs(connection, desired).await;
-    found.new_pod = needs::try_new_member(connection, &all).await;
-    found.member_needs = needs::try_member_references(connection, &all).await;
-    found.backup_needs = needs::try_backup(connection, desired, &all).await;
-    found.backup_secrets = needs::read_backup_secrets(connection, &all).await;
+    let all = needs::read_needs(cache, operator, desired).await;
+    found.new_pod = needs::try_new_member(&cache.connection, &all).await;
+    found.member_needs = needs::try_member_references(cache, &all).await;
+    found.backup_needs = needs::try_backup(cache, desired, &all).await;
+    found.backup_secrets = needs::read_backup_secrets(cache, &all).await;
     if !status.formed || status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create)
     {
-        found.restore_needs = needs::try_restore(connection, &all).await;
+        found.restore_needs = needs::try_restore(cache, &all).await;
     }
     if let Ok(live) = &found.services {
-        found.missing_service = needs::try_missing_service(connection, &all, live).await;
+        found.missing_service = needs::try_missing_service(&cache.connection, &all, live).await;
     }
-    found.policies = read_policy_facts(connection, desired, &all).await;
+    found.policies = read_policy_facts(cache, desired, &all).await;
 }
 
 /// Whether the policy against deletion is in force. Kubernetes 1.29 does not have its kind.
@@ -270,12 +275,11 @@ async fn read_primary(nodes: &Nodes, users: &[AppUser], shard: &ShardTopology) -
     Some(Primary { shard: shard.shard, pod, memory: info.and_then(|info| info.memory()), write })
 }
 
-async fn read_certificate(connection: &Connection, name: &str) -> Result<Certificate, CertificateError> {
-    let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let secret = secrets.get(name).await.map_err(|error| {
+async fn read_certificate(cache: &NamespaceCache, name: &str) -> Result<Certificate, CertificateError> {
+    let secret = cache.secret(name).await.map_err(|error| {
         let why = describe_error(&error, "get secrets");
-        match error {
-            kube::Error::Api(status) if lacks_right(&status) => CertificateError::MissingRight(why),
+        match &*error {
+            kube::Error::Api(status) if lacks_permission(status) => CertificateError::MissingPermission(why),
             _ => CertificateError::Unusable(why),
         }
     })?;

@@ -25,7 +25,7 @@ const NAMESPACED_MANIFESTS: &str = "the top of manifests/namespaced.yaml";
 const CHART: &str = "manifests/charts/valkey-cluster-operator";
 /// Annotations of an object that Helm has installed.
 const RELEASE: [&str; 2] = ["meta.helm.sh/release-name", "meta.helm.sh/release-namespace"];
-/// Missing rights that are listed.
+/// Missing permissions that are listed.
 const LISTED: usize = 5;
 
 fn operator_finding(level: Level, text: impl Into<String>) -> Finding {
@@ -56,16 +56,16 @@ pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> 
     {
         return all;
     }
-    let denied = found.missing_rights.as_deref().unwrap_or_default();
+    let denied = found.missing_permissions.as_deref().unwrap_or_default();
     all.extend((runs && denied.is_empty()).then(|| check_leader(found, now)));
-    all.push(match &found.missing_rights {
-        Ok(_) => check_rights(denied, &install),
+    all.push(match &found.missing_permissions {
+        Ok(_) => check_permissions(denied, &install),
         Err(why) => unchecked_finding("rights of the operator", why),
     });
     all
 }
 
-fn check_rights(denied: &[String], install: &str) -> Finding {
+fn check_permissions(denied: &[String], install: &str) -> Finding {
     if denied.is_empty() {
         return operator_finding(Level::Ok, "the operator has all rights");
     }

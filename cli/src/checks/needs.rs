@@ -1,6 +1,7 @@
 //! Judges whether the namespace has what the members and a restore need. Pure.
 
 use kube::ResourceExt as _;
+use valkey_cluster_core::resources::needs::Advice;
 
 use super::facts::ClusterFacts;
 use super::{Finding, Level};
@@ -36,14 +37,13 @@ fn check_new_pod(name: &str, trial: &Trial) -> Finding {
     }
 }
 
-/// A refusal has the form `problem; next step`.
-pub(super) fn check_reference(name: &str, subject: &str, trial: &Trial) -> Option<Finding> {
-    let (level, why) = match trial {
+/// Returns the finding for something that `subject` requires; `None` if all is well.
+pub(super) fn check_reference(name: &str, subject: &str, trial: &Trial<Advice>) -> Option<Finding> {
+    let (level, Advice { problem, next }) = match trial {
         Trial::Allowed => return None,
         Trial::NotTried(why) => return Some(Finding::new(name, Level::Unchecked, why.as_str())),
         Trial::Refused(why) => (Level::Failure, why),
         Trial::Doubtful(why) => (Level::Warning, why),
     };
-    let (problem, next) = why.rsplit_once("; ").unwrap_or((why, ""));
     Some(Finding::new(name, level, format!("{subject}: {problem}")).with_next_step(next))
 }

@@ -10,6 +10,7 @@ use super::status::print_document;
 use crate::args::Output;
 use crate::checks::{Finding, Level, cluster, facts, installation};
 use crate::connection::Connection;
+use crate::namespace_cache::NamespaceCache;
 use crate::render::checks::render_findings;
 use crate::terminal::{Screen, print_line};
 
@@ -76,9 +77,10 @@ pub async fn check_namespace(connection: &Connection, name: Option<&str>) -> Res
             clusters => clusters?,
         },
     };
+    let cache = NamespaceCache::new(connection);
     for one in clusters {
-        let found =
-            Box::pin(facts::read_cluster_facts(connection, one, installed.operator.inactivity(now))).await;
+        let inactive = installed.operator.inactivity(now);
+        let found = Box::pin(facts::read_cluster_facts(&cache, &installed.operator, one, inactive)).await;
         findings.extend(cluster::check_cluster(&found, &installed.workers, now));
     }
     Ok(findings)

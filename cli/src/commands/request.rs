@@ -14,7 +14,7 @@ use valkey_cluster_core::api::status::{GoneState, HandOver, HandOverState};
 
 use super::follow::{follow_until, has_condition, is_current, note_timeout};
 use crate::args::{RequestArguments, Wait};
-use crate::connection::{Connection, lacks_right};
+use crate::connection::{Connection, lacks_permission};
 use crate::failure::Failure;
 use crate::forecast::{is_changing, request_timestamp};
 use crate::terminal::print_note;
@@ -29,7 +29,7 @@ pub(super) async fn patch_cluster(connection: &Connection, name: &str, patch: Va
     connection.cluster(name).await?;
     match connection.patch(name, &patch, false).await {
         Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) if !lacks_right(&status) => {
+        Err(kube::Error::Api(status)) if !lacks_permission(&status) => {
             Err(Failure::Refused(status.message.trim().to_owned()).into())
         }
         Err(error) => Err(connection.explain_error(&error, "patch valkeyclusters.valkey.io")),

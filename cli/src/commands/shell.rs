@@ -26,7 +26,7 @@ const PROTOCOL_4: &str = "v4.channel.k8s.io";
 /// Runs the command. Returns whether `valkey-cli` succeeded.
 ///
 /// # Errors
-/// If there is no such Pod, or a right is missing.
+/// If there is no such Pod, or a permission is missing.
 pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bool> {
     let cluster = connection.cluster(&arguments.name).await?;
     let pod = chosen_pod(&cluster, arguments)?;

@@ -4,8 +4,24 @@ use serde_json::Value;
 use valkey_cluster_core::api::lenient::Lenient;
 use valkey_cluster_core::api::{ValkeyClusterSpec, crd};
 
-/// How the advice for a required field begins.
-const MISSING: &str = "is missing";
+/// A value that does not fit the schema.
+struct Mismatch {
+    path: String,
+    /// The value; `None` if a required field is missing.
+    found: Option<Value>,
+    /// What to write instead.
+    expected: String,
+}
+
+impl Mismatch {
+    fn describe(self) -> String {
+        let Self { path, found, expected } = self;
+        match found {
+            Some(value) => format!("{path} cannot be {value}; write {expected}"),
+            None => format!("{path} is missing; write {expected}"),
+        }
+    }
+}
 
 /// Returns what the schema expects where this spec cannot be read; `None` if the spec can be read,
 /// or if the schema does not describe that place.
@@ -13,15 +29,15 @@ pub(super) fn explain_unreadable(spec: &Value) -> Option<String> {
     let unreadable = ValkeyClusterSpec::deserialize(Lenient(spec)).err()?.within("spec").path;
     // Elsewhere a value of another type may be fine: `--set` converts a number into a text.
     let mut found = mismatches("spec", spec, &spec_schema()?).into_iter();
-    found.find(|(path, _)| path.starts_with(&unreadable)).map(|(path, advice)| format!("{path} {advice}"))
+    found.find(|mismatch| mismatch.path.starts_with(&unreadable)).map(Mismatch::describe)
 }
 
 /// Returns a sentence for each value of a manifest that the API server refuses for its type. kubectl
 /// converts none. A missing field may be in the cluster already.
 pub(super) fn explain_wrong_types(spec: &Value) -> Vec<String> {
     let found = spec_schema().map(|schema| mismatches("spec", spec, &schema)).unwrap_or_default();
-    let wrong = found.into_iter().filter(|(_, advice)| !advice.starts_with(MISSING));
-    wrong.map(|(path, advice)| format!("{path} {advice}")).collect()
+    let wrong = found.into_iter().filter(|mismatch| mismatch.found.is_some());
+    wrong.map(Mismatch::describe).collect()
 }
 
 fn spec_schema() -> Option<Value> {
@@ -30,15 +46,19 @@ fn spec_schema() -> Option<Value> {
 }
 
 /// Returns the path of each value that does not fit its schema, and what to write there.
-fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<(String, String)> {
+fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
     if !is_of_type(value, schema) {
-        return vec![(path.to_owned(), format!("cannot be {value}; write {}", expected_value(schema)))];
+        return vec![Mismatch {
+            path: path.to_owned(),
+            found: Some(value.clone()),
+            expected: expected_value(schema),
+        }];
     }
     let mut found = Vec::new();
     if let Value::Object(fields) = value {
         for name in strings(&schema["required"]).filter(|name| value[name].is_null()) {
             let expected = expected_value(field_schema(schema, name));
-            found.push((format!("{path}.{name}"), format!("{MISSING}; write {expected}")));
+            found.push(Mismatch { path: format!("{path}.{name}"), found: None, expected });
         }
         for (name, field) in fields {
             found.extend(mismatches(&format!("{path}.{name}"), field, field_schema(schema, name)));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{Namespace, ResourceQuota, Service};
+use k8s_openapi::api::core::v1::{ResourceQuota, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt as _};
@@ -19,14 +19,14 @@ use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::addresses::Addresses;
 use valkey_cluster_core::model::transfer::next_scheduled;
 use valkey_cluster_core::model::{Desired, Moment};
-use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
-use valkey_cluster_core::resources::{PodIds, labels};
+use valkey_cluster_core::resources::labels;
+use valkey_cluster_core::resources::needs::{Advice, NeededPod, Needs, Purpose, ReferenceKind};
 
 use self::references::{secret_written_at, try_reference};
 use self::source_service::try_source_service;
 use crate::connection::{Connection, Known, known};
 use crate::egress::egress_obstacle;
-use crate::network_policies::read_policies;
+use crate::namespace_cache::NamespaceCache;
 use crate::operator::Presence;
 use crate::trials::{Trial, dry_run};
 
@@ -46,13 +46,10 @@ pub fn effective_spec(cluster: &ValkeyCluster) -> Result<Desired, String> {
 }
 
 /// Returns the needs of a cluster in the selected namespace.
-pub async fn read_needs(connection: &Connection, desired: &Desired) -> Needs {
+pub async fn read_needs(cache: &NamespaceCache, operator: &Presence, desired: &Desired) -> Needs {
     // Without the permission to see the operator, any image shows the verdict of quotas and Pod Security.
-    let image = Presence::read(connection).await.image().unwrap_or_else(|| desired.template.image.clone());
-    let namespace =
-        Api::<Namespace>::all(connection.client.clone()).get_metadata(&connection.namespace).await;
-    let ids = namespace.map(|namespace| PodIds::in_namespace(namespace.annotations())).unwrap_or_default();
-    Needs::of(desired, &image, ids)
+    let image = operator.image().unwrap_or_else(|| desired.template.image.clone());
+    Needs::of(desired, &image, cache.pod_ids().await)
 }
 
 /// Returns the quotas of the namespace.
@@ -69,10 +66,10 @@ fn pods_for<'a>(needs: &'a Needs, purposes: &'a [Purpose]) -> impl Iterator<Item
 }
 
 /// Returns a result for each object that the members refer to.
-pub async fn try_member_references(connection: &Connection, needs: &Needs) -> Vec<Trial> {
+pub async fn try_member_references(cache: &NamespaceCache, needs: &Needs) -> Vec<Trial<Advice>> {
     let mut all = Vec::new();
     for reference in pods_for(needs, &[Purpose::Member]).flat_map(|needed| &needed.references) {
-        add_once(&mut all, try_reference(connection, reference).await);
+        add_once(&mut all, try_reference(cache, reference).await);
     }
     all
 }
@@ -89,24 +86,26 @@ pub async fn try_new_member(connection: &Connection, needs: &Needs) -> Trial {
 }
 
 /// Returns a result for each thing that the next backup needs; none without `spec.backup`.
-pub async fn try_backup(connection: &Connection, desired: &Desired, needs: &Needs) -> Vec<Trial> {
-    let mut all = try_transfers(connection, needs, &[Purpose::Backup, Purpose::Journal]).await;
+pub async fn try_backup(cache: &NamespaceCache, desired: &Desired, needs: &Needs) -> Vec<Trial<Advice>> {
+    let mut all = try_transfers(cache, needs, &[Purpose::Backup, Purpose::Journal]).await;
     let schedule = desired.backup.as_ref().and_then(|backup| backup.schedule.as_ref());
     if let Some(Err(why)) =
         schedule.map(|text| next_scheduled(text, Moment(Timestamp::now().as_millisecond())))
     {
-        all.push(Trial::Refused(why));
+        // `next_scheduled` returns the problem and its fix as one sentence.
+        let (problem, next) = why.rsplit_once("; ").unwrap_or((&why, ""));
+        all.push(Trial::Refused(Advice::new(problem, next)));
     }
     all
 }
 
 /// Returns when each Secret of a backup was last written. [`try_backup`] names those that cannot be read.
-pub async fn read_backup_secrets(connection: &Connection, needs: &Needs) -> BTreeMap<String, Timestamp> {
+pub async fn read_backup_secrets(cache: &NamespaceCache, needs: &Needs) -> BTreeMap<String, Timestamp> {
     let mut all = BTreeMap::new();
     for reference in pods_for(needs, &[Purpose::Backup]).flat_map(|needed| &needed.references) {
         if reference.kind == ReferenceKind::Secret
             && !reference.is_optional
-            && let Some(at) = secret_written_at(connection, &reference.name).await
+            && let Some(at) = secret_written_at(cache, &reference.name).await
         {
             all.insert(reference.name.clone(), at);
         }
@@ -115,36 +114,36 @@ pub async fn read_backup_secrets(connection: &Connection, needs: &Needs) -> BTre
 }
 
 /// Returns a result for each thing that a restore or an import needs; none without `spec.restore`.
-pub async fn try_restore(connection: &Connection, needs: &Needs) -> Vec<Trial> {
-    try_transfers(connection, needs, &[Purpose::Restore]).await
+pub async fn try_restore(cache: &NamespaceCache, needs: &Needs) -> Vec<Trial<Advice>> {
+    try_transfers(cache, needs, &[Purpose::Restore]).await
 }
 
 /// Only the Pod of a transfer can reach its storage, so that is not tried.
-async fn try_transfers(connection: &Connection, needs: &Needs, purposes: &[Purpose]) -> Vec<Trial> {
+async fn try_transfers(cache: &NamespaceCache, needs: &Needs, purposes: &[Purpose]) -> Vec<Trial<Advice>> {
     let mut all = Vec::new();
     for needed in pods_for(needs, purposes) {
         let mut lacks_account = false;
         for reference in &needed.references {
-            let trial = try_reference(connection, reference).await;
+            let trial = try_reference(cache, reference).await;
             lacks_account |=
                 reference.kind == ReferenceKind::ServiceAccount && matches!(trial, Trial::Refused(_));
             add_once(&mut all, trial);
         }
         // The dry run would only say the same again.
         if !lacks_account {
-            add_once(&mut all, try_transfer_pod(connection, needed).await);
+            add_once(&mut all, try_transfer_pod(&cache.connection, needed).await);
         }
-        add_once(&mut all, try_source_service(connection, needed).await);
-        add_once(&mut all, try_egress(connection, needs, needed).await);
+        add_once(&mut all, try_source_service(&cache.connection, needed).await);
+        add_once(&mut all, try_egress(cache, needs, needed).await);
     }
     all
 }
 
 /// Judges the policies that the namespace has once the operator has written its own. An obstacle is only
 /// doubtful, because not every network enforces policies.
-async fn try_egress(connection: &Connection, needs: &Needs, needed: &NeededPod) -> Trial {
-    let mut policies = match read_policies(connection).await {
-        Ok(policies) => policies,
+async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -> Trial<Advice> {
+    let mut policies = match cache.network_policies().await {
+        Ok(policies) => policies.clone(),
         Err(_) if egress_obstacle(&needs.policies, needed).is_none() => return Trial::Allowed,
         Err(why) => {
             return Trial::NotTried(format!("whether a NetworkPolicy allows egress to the storage: {why}"));
@@ -155,7 +154,7 @@ async fn try_egress(connection: &Connection, needs: &Needs, needed: &NeededPod) 
     egress_obstacle(&policies, needed).map_or(Trial::Allowed, Trial::Doubtful)
 }
 
-async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial {
+async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial<Advice> {
     // The real Pod has been admitted, and a quota would count both.
     if connection.pods().get_metadata_opt(&needed.pod.name_any()).await.is_ok_and(|found| found.is_some()) {
         return Trial::Allowed;
@@ -166,12 +165,14 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial 
         Purpose::Backup | Purpose::Member => ("backup", "spec.backup"),
     };
     match try_to_create(connection, under_another_name(needed.pod.clone())).await {
-        Trial::Refused(why) => Trial::Refused(format!(
-            "the Pod of the {what} is not admitted: {why}; raise that quota or relax that policy, or adapt \
-             {field}.resources or {field}.serviceAccountName"
+        Trial::Allowed => Trial::Allowed,
+        Trial::Refused(why) | Trial::Doubtful(why) => Trial::Refused(Advice::new(
+            format!("the Pod of the {what} is not admitted: {why}"),
+            format!(
+                "raise that quota or relax that policy, or adapt {field}.resources or {field}.serviceAccountName"
+            ),
         )),
         Trial::NotTried(why) => Trial::NotTried(format!("whether the Pod of the {what} is admitted: {why}")),
-        other => other,
     }
 }
 
@@ -219,7 +220,7 @@ pub async fn try_missing_service(
     Some((missing.name_any(), try_to_create(connection, missing.clone()).await))
 }
 
-fn add_once(all: &mut Vec<Trial>, trial: Trial) {
+fn add_once<Why: PartialEq>(all: &mut Vec<Trial<Why>>, trial: Trial<Why>) {
     if !all.contains(&trial) {
         all.push(trial);
     }

@@ -8,22 +8,26 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, Servi
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
-use valkey_cluster_core::resources::needs::{Reference, ReferenceKind};
+use valkey_cluster_core::resources::needs::{Advice, Reference, ReferenceKind};
 
 use crate::connection::{Connection, describe_error};
+use crate::namespace_cache::NamespaceCache;
 use crate::trials::Trial;
 
-pub(super) async fn try_reference(connection: &Connection, reference: &Reference) -> Trial {
+pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference) -> Trial<Advice> {
     let trial = match reference.kind {
-        ReferenceKind::Secret => {
-            read(connection, reference, |secret| has_keys(reference, &keys_of_secret(secret))).await
-        }
+        ReferenceKind::Secret => match cache.secret(&reference.name).await {
+            Ok(secret) => has_keys(reference, &keys_of_secret(secret)),
+            Err(error) => failed_read(reference, &error, "get secrets"),
+        },
         ReferenceKind::ConfigMap => {
-            read(connection, reference, |map| has_keys(reference, &keys_of_map(map))).await
+            read(&cache.connection, reference, |map| has_keys(reference, &keys_of_map(map))).await
         }
-        ReferenceKind::Claim => read(connection, reference, |claim| is_usable(&reference.name, &claim)).await,
+        ReferenceKind::Claim => {
+            read(&cache.connection, reference, |claim| is_usable(&reference.name, &claim)).await
+        }
         ReferenceKind::ServiceAccount => {
-            read(connection, reference, |_: ServiceAccount| Trial::Allowed).await
+            read(&cache.connection, reference, |_: ServiceAccount| Trial::Allowed).await
         }
     };
     match trial {
@@ -32,25 +36,32 @@ pub(super) async fn try_reference(connection: &Connection, reference: &Reference
     }
 }
 
-async fn read<K>(connection: &Connection, reference: &Reference, judge: impl FnOnce(K) -> Trial) -> Trial
+async fn read<K>(
+    connection: &Connection,
+    reference: &Reference,
+    judge: impl FnOnce(K) -> Trial<Advice>,
+) -> Trial<Advice>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
     let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    match api.get_opt(&reference.name).await {
-        Ok(Some(object)) => judge(object),
-        Ok(None) => Trial::Refused(reference.absence.clone()),
-        Err(error) => {
-            let why = describe_error(&error, &format!("get {}", K::plural(&())));
-            Trial::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
-        }
+    match api.get(&reference.name).await {
+        Ok(object) => judge(object),
+        Err(error) => failed_read(reference, &error, &format!("get {}", K::plural(&()))),
     }
 }
 
+fn failed_read(reference: &Reference, error: &kube::Error, permission: &str) -> Trial<Advice> {
+    if matches!(error, kube::Error::Api(status) if status.is_not_found()) {
+        return Trial::Refused(reference.absence.clone());
+    }
+    let why = describe_error(error, permission);
+    Trial::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
+}
+
 /// Returns when a Secret was created, or last changed by somebody who manages its data.
-pub(super) async fn secret_written_at(connection: &Connection, name: &str) -> Option<Timestamp> {
-    let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let secret = secrets.get_metadata(name).await.ok()?;
+pub(super) async fn secret_written_at(cache: &NamespaceCache, name: &str) -> Option<Timestamp> {
+    let secret = cache.secret(name).await.ok()?;
     let mut newest = secret.creation_timestamp()?.0;
     for entry in secret.managed_fields() {
         let (Some(fields), Some(time)) = (&entry.fields_v1, &entry.time) else { continue };
@@ -71,33 +82,36 @@ fn keys_of_map(map: ConfigMap) -> BTreeSet<String> {
     map.data.unwrap_or_default().into_keys().chain(map.binary_data.unwrap_or_default().into_keys()).collect()
 }
 
-fn has_keys(Reference { kind, name, keys, .. }: &Reference, present: &BTreeSet<String>) -> Trial {
+fn has_keys(Reference { kind, name, keys, .. }: &Reference, present: &BTreeSet<String>) -> Trial<Advice> {
     match keys.iter().find(|alternatives| !alternatives.iter().any(|key| present.contains(key))) {
-        Some(missing) => {
-            Trial::Refused(format!("the {kind} {name} has no key {}; add it", missing.join(" or ")))
-        }
+        Some(missing) => Trial::Refused(Advice::new(
+            format!("the {kind} {name} has no key {}", missing.join(" or ")),
+            "add it",
+        )),
         None => Trial::Allowed,
     }
 }
 
-fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial {
+fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial<Advice> {
     if claim.metadata.deletion_timestamp.is_some() {
-        return Trial::Refused(format!(
-            "the PersistentVolumeClaim {name} is being deleted; copy its files, and name another one"
+        return Trial::Refused(Advice::new(
+            format!("the PersistentVolumeClaim {name} is being deleted"),
+            "copy its files, and name another one",
         ));
     }
     match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
-        Some("Lost") => Trial::Refused(format!(
-            "the PersistentVolumeClaim {name} has lost its volume; restore that, or name another claim"
+        Some("Lost") => Trial::Refused(Advice::new(
+            format!("the PersistentVolumeClaim {name} has lost its volume"),
+            "restore that, or name another claim",
         )),
         // A storage class may wait for the first Pod.
         Some("Pending") => {
             let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
             let class =
                 class.map_or("no StorageClass".to_owned(), |class| format!("the StorageClass {class:?}"));
-            Trial::Doubtful(format!(
-                "the PersistentVolumeClaim {name} has {class}, and no volume yet; if that lasts, create it again \
-                 with a class that kubectl get storageclass lists"
+            Trial::Doubtful(Advice::new(
+                format!("the PersistentVolumeClaim {name} has {class}, and no volume yet"),
+                "if that lasts, create it again with a class that kubectl get storageclass lists",
             ))
         }
         _ => Trial::Allowed,

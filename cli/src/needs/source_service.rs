@@ -2,13 +2,13 @@
 
 use k8s_openapi::api::core::v1::{Service, ServiceSpec};
 use kube::Api;
-use valkey_cluster_core::resources::needs::NeededPod;
+use valkey_cluster_core::resources::needs::{Advice, NeededPod};
 
 use crate::connection::{Connection, known};
 use crate::destination::{Destination, ServiceName};
 use crate::trials::Trial;
 
-pub(super) async fn try_source_service(connection: &Connection, needed: &NeededPod) -> Trial {
+pub(super) async fn try_source_service(connection: &Connection, needed: &NeededPod) -> Trial<Advice> {
     let Some(destination) = needed.work.as_ref().and_then(Destination::of) else { return Trial::Allowed };
     let Some(ServiceName { name, namespace, may_be_public }) = destination.service() else {
         return Trial::Allowed;
@@ -20,8 +20,9 @@ pub(super) async fn try_source_service(connection: &Connection, needed: &NeededP
         Ok(Some(service)) => service.spec.unwrap_or_default(),
         _ if may_be_public => return Trial::Allowed,
         Ok(None) => {
-            return Trial::Doubtful(format!(
-                "{which} does not exist; create it, or correct its name in the spec"
+            return Trial::Doubtful(Advice::new(
+                format!("{which} does not exist"),
+                "create it, or correct its name in the spec",
             ));
         }
         Err(why) => return Trial::NotTried(format!("{which}: {why}")),
@@ -31,14 +32,16 @@ pub(super) async fn try_source_service(connection: &Connection, needed: &NeededP
     }
     let port = destination.port;
     if !has_port(&spec, port) {
-        return Trial::Refused(format!(
-            "{which} has no port {port}; name one that kubectl get service {name} -n {namespace} lists"
+        return Trial::Refused(Advice::new(
+            format!("{which} has no port {port}"),
+            format!("name one that kubectl get service {name} -n {namespace} lists"),
         ));
     }
     match connection.count_ready_endpoints(namespace, name, None).await {
-        Ok(0) => {
-            Trial::Refused(format!("{which} has no ready endpoint; start its Pods, or correct its selector"))
-        }
+        Ok(0) => Trial::Refused(Advice::new(
+            format!("{which} has no ready endpoint"),
+            "start its Pods, or correct its selector",
+        )),
         Ok(_) => Trial::Allowed,
         Err(why) => Trial::NotTried(format!("the endpoints of {which}: {why}")),
     }

@@ -15,6 +15,7 @@ use kubectl_valkey::trials::{EvictionTrial, Trial, WriteTrial};
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{State, crd};
 use valkey_cluster_core::model::Memory;
+use valkey_cluster_core::resources::needs::Advice;
 
 const NOW: i64 = 1_000_000;
 
@@ -52,7 +53,7 @@ fn healthy() -> Installation {
         },
         definition: Ok(Some(crd())),
         pods: Ok(vec![pod("pod-1", &json!({}))]),
-        missing_rights: Ok(Vec::new()),
+        missing_permissions: Ok(Vec::new()),
         workers: Ok(Vec::new()),
     }
 }
@@ -90,7 +91,7 @@ fn each_fault_of_an_installation_is_named() {
     assert!(with(|f| f.operator.lease = Ok(Some(lease(60)))).starts_with("Failure: no leader"));
     assert!(with(|f| f.operator.lease = Ok(None)).starts_with("Failure: no leader"));
     assert!(with(|f| f.pods = Ok(Vec::new())).ends_with("is no Pod of the operator"));
-    let denied = with(|f| f.missing_rights = Ok(vec!["create pods".to_owned()]));
+    let denied = with(|f| f.missing_permissions = Ok(vec!["create pods".to_owned()]));
     assert_eq!(denied, "Failure: the operator lacks rights: create pods");
     let missing = with(|f| f.definition = Err("needs get customresourcedefinitions".to_owned()));
     assert_eq!(missing, "Unchecked: CustomResourceDefinition: needs get customresourcedefinitions");
@@ -128,7 +129,7 @@ fn an_operator_is_inactive_only_if_that_can_be_seen() {
 #[test]
 fn an_operator_is_updated_as_it_was_installed() {
     let next = |deployments: Vec<Deployment>| {
-        let mut found = Installation { missing_rights: Ok(vec!["x".into()]), ..healthy() };
+        let mut found = Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy() };
         found.operator.deployments = Ok(deployments);
         let findings = check_installation(&found, now()).into_iter();
         findings.filter(|f| f.level == Level::Failure).map(|f| f.next).collect::<String>()
@@ -241,7 +242,8 @@ fn each_fault_of_a_cluster_is_named() {
 fn a_backup_that_fails_is_a_failure_and_is_named_once() {
     let failed = json!([{ "type": "BackupReady", "status": "False", "reason": "BackupFailed",
         "message": "no Secret", "lastTransitionTime": now() }]);
-    let found = ClusterFacts { backup_needs: vec![Trial::Refused("no Secret".to_owned())], ..facts(&failed) };
+    let found =
+        ClusterFacts { backup_needs: vec![Trial::Refused(Advice::new("no Secret", ""))], ..facts(&failed) };
     assert_eq!(judged(&found), "Failure: the backup fails: no Secret (BackupFailed)");
 }
 
@@ -292,7 +294,10 @@ pub(crate) type Change = fn(&mut ClusterFacts);
 fn a_healthy_status_does_not_hide_what_is_missing() {
     let cases: [(Change, &str); 5] = [
         (
-            |f| f.member_needs = vec![Trial::Refused("the Secret env does not exist; create it".to_owned())],
+            |f| {
+                f.member_needs =
+                    vec![Trial::Refused(Advice::new("the Secret env does not exist", "create it"))]
+            },
             "needed for the members: the Secret env does not exist",
         ),
         (
@@ -320,7 +325,7 @@ fn a_healthy_status_does_not_hide_what_is_missing() {
             |f| {
                 f.backup_needs = vec![
                     Trial::Allowed,
-                    Trial::Refused("the Secret key does not exist; create it".to_owned()),
+                    Trial::Refused(Advice::new("the Secret key does not exist", "create it")),
                 ];
             },
             "the next backup will fail: the Secret key does not exist",

@@ -1,4 +1,4 @@
-//! The command line, its completion, and the rights of each command.
+//! The command line, its completion, and the permissions of each command.
 
 use clap::{CommandFactory as _, Parser as _};
 use k8s_openapi::api::rbac::v1::Role;

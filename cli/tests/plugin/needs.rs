@@ -110,7 +110,9 @@ fn a_backup_needs_an_egress_rule_for_its_endpoint() {
         egress_obstacle(&policies, &pods[1])
     };
     assert_eq!(obstacle(None, false, None), None);
-    assert!(obstacle(None, true, None).unwrap().contains("no egress rule for port 443 of the storage"));
+    assert!(
+        obstacle(None, true, None).unwrap().problem.contains("no egress rule for port 443 of the storage")
+    );
 
     let pods = json!({ "to": [{ "podSelector": {} }] });
     let dns = json!({ "ports": [{ "port": 53, "protocol": "UDP" }] });

@@ -2,7 +2,7 @@
 
 use kube::core::Status;
 use kubectl_valkey::commands::request::{is_repeated, pause_patch};
-use kubectl_valkey::connection::{lacks_right, parse_cluster};
+use kubectl_valkey::connection::{lacks_permission, parse_cluster};
 use kubectl_valkey::forecast::manifest::{self, parse_documents};
 use serde_json::{Value, json};
 
@@ -32,10 +32,10 @@ fn resume_also_removes_the_annotation_that_pauses() {
 }
 
 #[test]
-fn only_the_refusal_of_an_action_is_a_missing_right() {
+fn only_the_refusal_of_an_action_is_a_missing_permission() {
     let forbidden = |why: &str| {
         let message = format!("valkeyclusters.valkey.io \"demo\" is forbidden: {why}");
-        lacks_right(&Status::failure(&message, "Forbidden").with_code(403))
+        lacks_permission(&Status::failure(&message, "Forbidden").with_code(403))
     };
     assert!(forbidden(r#"User "app" cannot patch resource "valkeyclusters" in API group "valkey.io""#));
     assert!(!forbidden("ValidatingAdmissionPolicy 'size' denied request: a team cannot have 5 shards"));

@@ -170,7 +170,7 @@ fn serve_port_forward(mut socket: WebSocket<Tls>) {
 }
 
 #[test]
-fn a_port_forward_passes_a_proxy_and_names_a_missing_right() {
+fn a_port_forward_passes_a_proxy_and_names_a_missing_permission() {
     for (is_allowed, expected) in [(true, "has not measured it yet"), (false, "kubectl valkey rights top")] {
         let place = Workplace::with(move |head, mut stream| {
             let mut cluster = demo();

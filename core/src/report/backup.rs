@@ -12,6 +12,7 @@ use crate::model::transfer::{
 use crate::model::{Fingerprint, Snapshot, StepResult};
 use crate::plan::analysis::backups::{next_backup, next_planned_backup};
 use crate::resources::labels::transfer_pod_name;
+use crate::resources::needs::missing_storage_secret;
 
 /// Returns `status.backup` after this pass.
 pub(super) fn backup_status(
@@ -131,7 +132,7 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
 fn missing_secret(s: &Snapshot) -> Option<String> {
     let needs = s.desired.backup.as_ref()?.storage.secrets();
     let missing = needs.iter().filter(|need| s.secrets.missing_for_backup.contains(need.name));
-    missing.map(transfer::SecretNeed::absence).reduce(|all, next| format!("{all}; {next}"))
+    missing.map(|need| missing_storage_secret(need).to_string()).reduce(|all, next| format!("{all}; {next}"))
 }
 
 fn schedule_error(s: &Snapshot) -> Option<String> {

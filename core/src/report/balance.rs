@@ -80,10 +80,11 @@ pub(super) fn unbalanced(
         return kept.map(|c| (c.reason.clone(), c.message.clone()));
     };
     // Of shards with a similar load, the one that was named stays so.
-    let named = |shard: &Shard| before.is_some_and(|c| c.message.starts_with(&format!("Shard {shard} ")));
+    let named = |shard: &Shard| before.is_some_and(|c| c.message.starts_with(&message_start(*shard)));
     let shard = busiest_shards(facts).into_iter().find(named).unwrap_or(shard);
     let remedy = lasting_remedy(facts, remedy, before);
-    let excess = format!("Shard {shard} has more {} than spec.balance tolerates", facts.settings.by);
+    let excess =
+        format!("{}has more {} than spec.balance tolerates", message_start(shard), facts.settings.by);
     let (reason, rest) = match remedy {
         Remedy::HotSlot => {
             let text = |slot| hot_slot_text(facts.settings.by, slot);
@@ -101,6 +102,11 @@ pub(super) fn unbalanced(
         Remedy::Round(_) => (REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned()),
     };
     Some((reason.to_owned(), excess + &rest))
+}
+
+/// Returns the start of the message about a shard. Only the message records which shard was reported.
+fn message_start(shard: Shard) -> String {
+    format!("Shard {shard} ")
 }
 
 /// Returns the remedy to report. One that needs a user stays until a round would clearly help.

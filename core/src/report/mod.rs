@@ -12,6 +12,7 @@ mod busy_primary;
 mod by_hand;
 mod conditions;
 mod delayed_steps;
+mod event_notes;
 mod events;
 mod failed_steps;
 mod health;
@@ -28,6 +29,7 @@ mod refused_writes;
 mod restore;
 mod scheduler_messages;
 mod standstill;
+mod step_events;
 mod topology;
 mod transfer_runs;
 pub mod types;
@@ -47,6 +49,7 @@ use health::Health;
 pub use origin::origin_of;
 pub use recorded::{hand_over_request, recorded_state};
 pub use refused_writes::reason_of_error_reply;
+pub use scheduler_messages::explain_unscheduled_transfer;
 
 /// Returns the report of a pass. `previous` is the last written status: it contains the times of
 /// unchanged conditions, and `status.formed`.
@@ -101,7 +104,7 @@ pub fn report(
         topology: topology::cluster_topology(&health, previous),
         conditions,
     };
-    let mut events = events::pass_events(health.view, &status, done, &losses, previous);
+    let mut events = events::pass_events(&health, &status, done, &losses, previous);
     events.extend(balance::round_event(&health, &status, previous));
     events.extend(verification::verification_event(&status, previous));
     events.extend(journal::journal_event(&status, previous));

@@ -17,8 +17,7 @@ use crate::view::ClusterView;
 /// Returns all current notices. The reason of each is also the type of its condition.
 pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = Problem> {
     let v = health.view;
-    let running = health.was_formed().then(|| running_faults(v));
-    let faults: Vec<String> = upgrade_faults(v).into_iter().chain(running.into_iter().flatten()).collect();
+    let faults = known_faults(health);
     let all = [
         (StatusReason::KnownFault, (!faults.is_empty()).then(|| faults.join("; "))),
         (StatusReason::FunctionsDiffer, functions_differ(v)),
@@ -31,6 +30,15 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::RestoreIgnored, ignored_restore(v.snapshot)),
     ];
     all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?)))
+}
+
+/// Returns the warnings about known bugs in a pending upgrade and in the running versions.
+pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<String> {
+    let mut faults = Vec::from_iter(upgrade_faults(health.view));
+    if health.was_formed() {
+        faults.extend(running_faults(health.view));
+    }
+    faults
 }
 
 /// Returns a message if primaries have a library in different states and it is not clear which one

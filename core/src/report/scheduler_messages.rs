@@ -46,6 +46,24 @@ fn related_fields(words: &str, scheduling: &Scheduling) -> Vec<&'static str> {
     asked.into_iter().filter(|(speaks, _)| *speaks).map(|(_, field)| field).collect()
 }
 
+/// Returns the scheduler's first sentence about a transfer Pod, followed by what to do. Its other
+/// sentences are about preemption.
+pub fn explain_unscheduled_transfer(message: &str) -> String {
+    let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
+    let says = |words: &str| verdict.to_lowercase().contains(words);
+    let next = if says("persistentvolumeclaim") {
+        "kubectl describe pvc shows why the claim has no volume"
+    } else if says("persistentvolume's node affinity") || says("volume node affinity") {
+        "the volume is only on workers that this Pod cannot use, so allow one of them in spec.scheduling, which \
+         also applies to this Pod, or name another claim"
+    } else if says("insufficient") {
+        "lower resources.requests in spec.backup or spec.restore, or add a worker"
+    } else {
+        "add a worker, or relax spec.scheduling, which also applies to this Pod"
+    };
+    format!("{verdict}; {next}")
+}
+
 #[cfg(test)]
 mod tests {
     use k8s_openapi::api::core::v1::{Affinity, NodeAffinity, TopologySpreadConstraint};

@@ -15,12 +15,13 @@ use valkey_cluster_core::model::{Version, known_faults};
 use valkey_cluster_core::resources::labels::shard_and_index;
 
 use super::status::print_document;
-use crate::args::{KubeSelection, Output, PlanArguments};
-use crate::connection::{Connection, check_name, lacks_right};
+use crate::args::{Output, PlanArguments};
+use crate::connection::{Connection, check_name, lacks_permission};
 use crate::failure::Failure;
 use crate::forecast::slots::{Measured, Sizes, may_move_slots, needs_load};
 use crate::forecast::{Forecast, change, fields, forecast_change, forecast_creation, manifest, with_spec};
 use crate::in_pod::Nodes;
+use crate::kube_selection::KubeSelection;
 use crate::load::read_load;
 use crate::operator::Presence;
 use crate::render;
@@ -176,7 +177,7 @@ async fn dry_run_patch(
     };
     match result {
         Ok(admitted) => Ok(Ok((ValkeyCluster { spec: admitted.spec, ..local }, None))),
-        Err(kube::Error::Api(status)) if lacks_right(&status) => Ok(Ok((
+        Err(kube::Error::Api(status)) if lacks_permission(&status) => Ok(Ok((
             local,
             Some(format!("the rules of the API server: needs {verb} valkeyclusters.valkey.io")),
         ))),

@@ -1,8 +1,8 @@
 //! Adds to a forecast whether the namespace has what the cluster needs after the change.
 
-use k8s_openapi::api::core::v1::Secret;
+use std::fmt::Display;
+
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::{Desired, known_faults};
 use valkey_cluster_core::protocol::rdb::unknown_release_warning;
@@ -13,9 +13,11 @@ use crate::checks::Level;
 use crate::checks::clients::check_peers;
 use crate::connection::Connection;
 use crate::forecast::{Forecast, obstacles};
+use crate::namespace_cache::NamespaceCache;
 use crate::needs::quota::{Footprint, judge_quotas};
 use crate::needs::{self, effective_spec};
 use crate::network_policies::match_peers;
+use crate::operator::Presence;
 use crate::trials::Trial;
 
 /// A spec with its needs.
@@ -25,9 +27,9 @@ struct Side {
 }
 
 impl Side {
-    async fn read(connection: &Connection, cluster: &ValkeyCluster) -> Option<Self> {
+    async fn read(cache: &NamespaceCache, operator: &Presence, cluster: &ValkeyCluster) -> Option<Self> {
         let desired = effective_spec(cluster).ok()?;
-        Some(Self { needs: needs::read_needs(connection, &desired).await, desired })
+        Some(Self { needs: needs::read_needs(cache, operator, &desired).await, desired })
     }
 }
 
@@ -38,30 +40,32 @@ pub(super) async fn try_namespace(
     new: &ValkeyCluster,
     cost: &mut Forecast,
 ) {
-    let Some(after) = Side::read(connection, new).await else { return };
+    let cache = &NamespaceCache::new(connection);
+    let operator = Presence::read(connection).await;
+    let Some(after) = Side::read(cache, &operator, new).await else { return };
     let before = match old {
-        Some(old) => Side::read(connection, old).await,
+        Some(old) => Side::read(cache, &operator, old).await,
         None => None,
     };
     let before = before.as_ref();
-    try_members(connection, before, &after, cost).await;
-    try_certificate(connection, before, &after.desired, cost).await;
+    try_members(cache, before, &after, cost).await;
+    try_certificate(cache, before, &after.desired, cost).await;
     try_network(connection, before, &after, cost).await;
     try_quotas(connection, before, &after, cost).await;
-    try_backups(connection, before, &after, cost).await;
+    try_backups(cache, before, &after, cost).await;
     if old.is_none() {
-        add_results(cost, needs::try_restore(connection, &after.needs).await, None);
+        add_results(cost, needs::try_restore(cache, &after.needs).await, None);
     }
 }
 
 /// Adds the results. With `as_note`, a refusal is only a note that begins with these words.
-fn add_results(cost: &mut Forecast, trials: Vec<Trial>, as_note: Option<&str>) {
+fn add_results(cost: &mut Forecast, trials: Vec<Trial<impl Display>>, as_note: Option<&str>) {
     for trial in trials {
         let (list, text) = match (trial, as_note) {
             (Trial::Allowed, _) => continue,
-            (Trial::Refused(why), None) => (&mut cost.refused, why),
+            (Trial::Refused(why), None) => (&mut cost.refused, why.to_string()),
             (Trial::Refused(why), Some(start)) => (&mut cost.notes, format!("{start}: {why}")),
-            (Trial::Doubtful(why), _) => (&mut cost.notes, why),
+            (Trial::Doubtful(why), _) => (&mut cost.notes, why.to_string()),
             (Trial::NotTried(why), _) => (&mut cost.unchecked, why),
         };
         if !list.contains(&text) {
@@ -71,26 +75,26 @@ fn add_results(cost: &mut Forecast, trials: Vec<Trial>, as_note: Option<&str>) {
 }
 
 /// Checks what the members refer to, and that new ones would be admitted and could find workers.
-async fn try_members(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
+async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
     let references = |side: &Side| {
         let member = side.needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
         member.map(|member| member.references.clone())
     };
     let creates_pods = cost.replaced + cost.added > 0;
     if creates_pods || before.is_none_or(|before| references(before) != references(after)) {
-        add_results(cost, needs::try_member_references(connection, &after.needs).await, None);
+        add_results(cost, needs::try_member_references(cache, &after.needs).await, None);
     }
     if !creates_pods {
         return;
     }
-    match needs::try_new_member(connection, &after.needs).await {
+    match needs::try_new_member(&cache.connection, &after.needs).await {
         Trial::Allowed => {}
         Trial::Refused(why) | Trial::Doubtful(why) => {
             cost.refused.push(format!("a new Pod is not admitted: {why}"));
         }
         Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
     }
-    match connection.workers().await {
+    match cache.connection.workers().await {
         Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(&after.desired, &workers)),
         Err(why) => cost.unchecked.push(format!("whether the workers fit: {why}")),
     }
@@ -99,7 +103,7 @@ async fn try_members(connection: &Connection, before: Option<&Side>, after: &Sid
 /// Checks a certificate that is new, or has to cover other names. The references of the members
 /// already say if its Secret cannot be read.
 async fn try_certificate(
-    connection: &Connection,
+    cache: &NamespaceCache,
     before: Option<&Side>,
     after: &Desired,
     cost: &mut Forecast,
@@ -112,8 +116,7 @@ async fn try_certificate(
     if before.is_some_and(|before| demands(&before.desired) == demands(after)) {
         return;
     }
-    let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    if let Ok(secret) = secrets.get(&name).await {
+    if let Ok(secret) = cache.secret(&name).await {
         cost.refused.extend(obstacles::certificate_obstacle(after, &secret, Timestamp::now()));
     }
 }
@@ -140,7 +143,7 @@ async fn try_network(connection: &Connection, before: Option<&Side>, after: &Sid
     match connection.workers().await {
         Ok(workers) => {
             let advice = workers_are_not_admitted(&after.desired, &after.desired.allowed_clients, &workers);
-            cost.notes.extend(advice.map(|advice| format!("{}; {}", advice.problem, advice.next)));
+            cost.notes.extend(advice.map(|advice| advice.to_string()));
         }
         Err(why) => cost.unchecked.push(format!("whether allowedClients admits the workers: {why}")),
     }
@@ -159,10 +162,10 @@ async fn try_quotas(connection: &Connection, before: Option<&Side>, after: &Side
     }
 }
 
-async fn try_backups(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
+async fn try_backups(cache: &NamespaceCache, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
     let Some(backup) = &after.desired.backup else { return };
     let is_changed = before.is_none_or(|before| before.desired.backup != after.desired.backup);
-    let trials = needs::try_backup(connection, &after.desired, &after.needs).await;
+    let trials = needs::try_backup(cache, &after.desired, &after.needs).await;
     add_results(cost, trials, (!is_changed).then_some("the next backup will fail"));
     let version = known_faults::oldest_version_of_image(&after.desired.template.image);
     cost.notes.extend(version.and_then(unknown_release_warning));

@@ -4,9 +4,10 @@ use std::fmt;
 
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
+use super::advice::Advice;
 use crate::model::Desired;
 use crate::model::acl::Passwords;
-use crate::model::transfer::Work;
+use crate::model::transfer::{SecretNeed, SecretUse, Work};
 use crate::resources::labels;
 
 /// The keys of the Secret with the certificate of the nodes.
@@ -45,15 +46,15 @@ pub struct Reference {
     pub name: String,
     /// It needs one key of each of these lists.
     pub keys: Vec<Vec<String>>,
-    /// The sentence for users if it does not exist.
-    pub absence: String,
+    /// What to tell users if it does not exist.
+    pub absence: Advice,
     /// Whether the Pod may start without it, as it does without a pull secret for a public image.
     pub is_optional: bool,
 }
 
 impl Reference {
     fn new(kind: ReferenceKind, name: &str) -> Self {
-        let absence = format!("the {kind} {name} does not exist; create it");
+        let absence = Advice::new(format!("the {kind} {name} does not exist"), "create it");
         Self { kind, name: name.to_owned(), keys: Vec::new(), absence, is_optional: false }
     }
 
@@ -134,11 +135,28 @@ pub(super) fn with_keys_of_transfer(mut references: Vec<Reference>, work: &Work)
         for reference in references.iter_mut().filter(is_same) {
             reference.keys.extend(need.keys.iter().map(|any| any.iter().map(ToString::to_string).collect()));
             if work.storage().is_some() {
-                reference.absence = need.absence();
+                reference.absence = missing_storage_secret(&need);
             }
         }
     }
     references
+}
+
+/// Returns what to tell users if a Secret that the storage requires does not exist.
+pub(crate) fn missing_storage_secret(need: &SecretNeed<'_>) -> Advice {
+    let name = need.name;
+    if need.purpose == SecretUse::Encryption {
+        return Advice::new(
+            format!(
+                "the Secret {name} does not exist, and no encrypted backup can be made or read without its key"
+            ),
+            "create it from your copy of the key",
+        );
+    }
+    Advice::new(
+        format!("the Secret {name} does not exist, and the storage cannot be used without it"),
+        format!("create it with {}", need.describe_keys()),
+    )
 }
 
 /// Returns what the operator reads itself and passes on to the nodes: passwords and certificates.

@@ -1,0 +1,20 @@
+//! Constructors for events.
+
+use crate::api::StatusReason;
+use crate::model::PodName;
+use crate::model::event::EventNote;
+
+/// Event, and the Pod that it is about, if there is one.
+pub(super) type Note = (EventNote, Option<PodName>);
+
+pub(super) fn event_note(warning: bool, reason: &str, note: String) -> EventNote {
+    EventNote { warning, reason: reason.to_owned(), note, pod: None }
+}
+
+pub(super) fn normal_event(reason: &str, note: String) -> Note {
+    (event_note(false, reason, note), None)
+}
+
+pub(super) fn warning_event(reason: &StatusReason, note: String) -> Note {
+    (event_note(true, reason.as_str(), note), None)
+}

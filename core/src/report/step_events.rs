@@ -1,0 +1,272 @@
+//! Events for the steps of a pass: one for each kind of step, and warnings for rejected steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::event_notes::{Note, event_note, normal_event, warning_event};
+use super::failed_steps::reason_of;
+use crate::api::{StatusReason, ValkeyClusterStatus};
+use crate::model::step::DeletionPrecondition;
+use crate::model::transfer::Work;
+use crate::model::{
+    ApiStep, NodeStep, Object, Outcome, PodName, PodRef, Proposal, Reason, Step, StepFailure, StepResult,
+    Target, TlsMode,
+};
+
+/// Maximum length of a list in a note, in bytes, so that the whole note fits into an event.
+const LISTED: usize = 900;
+
+/// Steps of one kind: the start of the sentence, the changed objects, and the Pod if it is the only
+/// one.
+type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
+
+/// Returns one event for each kind of step, with all objects that it changed. A large cluster
+/// changes much at the same time.
+pub(super) fn step_events(done: &[StepResult], previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
+    let new = previous.is_none_or(|p| !p.formed);
+    let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
+    for d in done.iter().filter(|d| d.outcome == Outcome::Done) {
+        if let Some((rank, reason, says, what)) = event_for_step(&d.proposal, new) {
+            let (_, items, pod) = kinds.entry((rank, reason)).or_insert((says, Vec::new(), None));
+            if !items.contains(&what) {
+                items.push(what);
+            }
+            *pod = pod_of(&d.proposal.step).cloned().filter(|_| items.len() == 1);
+        }
+    }
+    let one = |((_, reason), (says, items, pod)): (_, StepsOfKind)| {
+        (event_note(false, reason, format!("{says} {}", list_within_limit(&items))), pod)
+    };
+    kinds.into_iter().map(one).collect()
+}
+
+/// Returns the events of a formation with the reasons of the valkey-io operator: the same steps in
+/// numbers.
+pub(super) fn formation_events(
+    done: &[StepResult],
+    previous: Option<&ValkeyClusterStatus>,
+) -> impl Iterator<Item = Note> {
+    let steps = || done.iter().filter(|d| d.outcome == Outcome::Done).map(|d| &d.proposal.step);
+    let count =
+        |is: fn(&Step) -> bool| steps().filter(|s| is(s)).filter_map(pod_of).collect::<BTreeSet<_>>().len();
+    let met = count(|s| matches!(s, Step::Node(NodeStep::Meet { .. })));
+    let primaries = count(|s| matches!(s, Step::Node(NodeStep::AssignSlots { .. })));
+    let replicas = count(|s| matches!(s, Step::Node(NodeStep::Replicate { .. })));
+    let is_new = previous.is_none_or(|p| !p.formed);
+    let secrets = usize::from(is_new && steps().any(|s| *s == Step::Api(ApiStep::Apply(Object::Secret))));
+    let all = [
+        (secrets, "InternalSecretsCreated", "Created the passwords of the system users".to_owned()),
+        (met, "ClusterMeetBatch", format!("Introduced nodes to the cluster: {met}")),
+        (primaries, "PrimariesCreated", format!("Assigned slots to new primaries: {primaries}")),
+        (replicas, "ReplicasAttached", format!("Attached replicas to their primaries: {replicas}")),
+    ];
+    all.into_iter().filter(|(count, ..)| *count > 0).map(|(_, reason, note)| normal_event(reason, note))
+}
+
+/// Lists as many items as an event has room for, and the number of the others.
+fn list_within_limit(items: &[String]) -> String {
+    let mut text = String::new();
+    for (at, item) in items.iter().enumerate() {
+        if at > 0 && text.len() + item.len() > LISTED {
+            return format!("{text} and {} more", items.len() - at);
+        }
+        text = if at == 0 { item.clone() } else { format!("{text}, {item}") };
+    }
+    text
+}
+
+/// The rank among the events of the pass, the reason, and the two parts of the sentence.
+type StepEvent = (usize, &'static str, &'static str, String);
+
+/// Returns the event for a step; `None` for steps that users do not need to know.
+fn event_for_step(p: &Proposal, new: bool) -> Option<StepEvent> {
+    match &p.step {
+        Step::Api(step) => event_for_api_step(step, p, new),
+        Step::Node(step) => event_for_node_step(step, p),
+    }
+}
+
+fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEvent> {
+    let written = if new { "Created the" } else { "Updated the" };
+    Some(match step {
+        ApiStep::Apply(object) => (0, apply_reason(*object, new)?, written, format!("{object:?}")),
+        ApiStep::ApplyService { name, .. } => (0, "ServiceWritten", "Wrote the Services", name.clone()),
+        ApiStep::DeleteService { name } => (8, "ServiceDeleted", "Deleted the Services", name.clone()),
+        ApiStep::PublishCertificates(_) => {
+            (0, "CertificatesGiven", "Published node certificates:", p.note.clone())
+        }
+        ApiStep::CreatePod { name, .. } => (1, "PodCreated", "Created", name.to_string()),
+        ApiStep::RotatePasswords => {
+            (0, "PasswordsRenewed", "Updated the Secret of the system users:", p.note.clone())
+        }
+        ApiStep::DropPreviousPassword => {
+            (6, "PasswordsSettled", "Completed password rotation:", p.note.clone())
+        }
+        ApiStep::DeletePod { pod: PodRef { name, .. }, only_if: DeletionPrecondition::Retired { .. } } => {
+            (7, "PodRetired", "Deleted retired replicas:", name.to_string())
+        }
+        ApiStep::DeletePod { pod: PodRef { name, .. }, .. } => {
+            (8, "PodDeleted", "Deleted", format!("{name} ({})", p.note))
+        }
+        ApiStep::StartTransfer(task) => match &task.work {
+            Work::Backup { .. } => (9, "BackupStarted", "Started a backup:", p.note.clone()),
+            Work::Verify { name, .. } => {
+                (9, "VerificationStarted", "Started to verify the backup", name.clone())
+            }
+            // The condition says when it works.
+            Work::Journal { .. } => return None,
+            Work::Restore { .. } | Work::LoadFiles(_) | Work::Import(_) => {
+                (9, "RestoreStarted", "Started to load slots", task.slots.to_string())
+            }
+        },
+        ApiStep::MarkFormed
+        | ApiStep::RouteService { .. }
+        | ApiStep::StopTransfer { .. }
+        | ApiStep::CutOver { .. }
+        | ApiStep::PurgeKeys { .. }
+        | ApiStep::SetGate { .. }
+        | ApiStep::SaveOriginalSetting { .. }
+        | ApiStep::NotifyKubelet { .. }
+        | ApiStep::SetRole { .. }
+        | ApiStep::SetAntiAffinityLabel { .. }
+        | ApiStep::SetMetadata { .. } => return None,
+    })
+}
+
+fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
+    Some(match step {
+        NodeStep::Meet { on, with } => {
+            (2, "ClusterMeet", "Introduced", format!("{} to {} nodes", on.pod, with.len()))
+        }
+        NodeStep::AssignSlots { on, slots } => {
+            (3, "PrimaryCreated", "Assigned slots:", format!("{slots} to {}", on.pod))
+        }
+        NodeStep::Replicate { on, .. } => {
+            (4, "ReplicaCreated", "Started replication:", format!("{} in shard {}", on.pod, on.shard))
+        }
+        NodeStep::SwitchTlsMode { on, to } if p.why == Reason::Settings => tls_switch_event(on.len(), *to),
+        NodeStep::Configure { on, settings, .. } if p.why == Reason::Settings => (
+            5,
+            "SettingsApplied",
+            "Applied without restart:",
+            format!("{} ({})", setting_names(settings), on.pod),
+        ),
+        NodeStep::SetUser { on, user, .. } => {
+            (5, "UsersApplied", "Configured users:", format!("{user} ({})", on.pod))
+        }
+        NodeStep::RemoveUser { on, user } => {
+            (5, "UsersRemoved", "Removed users:", format!("{user} ({})", on.pod))
+        }
+        NodeStep::HandOver { on, from } => {
+            (5, "HandOverStarted", "Planned failover:", format!("{} to {} ({})", from.pod, on.pod, p.note))
+        }
+        NodeStep::MarkStale { on, .. } => {
+            (1, "ReplicaStale", "Replacing stale replicas:", format!("{} ({})", on.pod, p.note))
+        }
+        NodeStep::Shutdown { id, .. } => (6, "PodlessNodeStopped", "Shut down", format!("node {id}")),
+        NodeStep::AllowTermination { on, .. } => {
+            (7, "PodReleased", "Allowed termination of", on.pod.to_string())
+        }
+        // Without the number of slots: the status contains it, and each new number would be another
+        // event.
+        NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. } => {
+            let what = format!("from shard {} to shard {}", on.shard, to.shard);
+            (5, "SlotsMigrating", "Migrating slots", what)
+        }
+        NodeStep::RollBackSlots { on, to, .. } => {
+            let what = format!("from shard {} to shard {}", on.shard, to.shard);
+            (5, "SlotsRolledBack", "Rolled back the stalled migration", what)
+        }
+        NodeStep::Forget { id, .. } | NodeStep::ForgetLostPrimary { id, .. } => {
+            (6, "StaleNodeForgotten", "Forgot", format!("node {id}"))
+        }
+        NodeStep::ForceFailover { on, .. } => {
+            let what = format!("{} in shard {} ({})", on.pod, on.shard, p.note);
+            (0, "FailoverForced", "Forced failover:", what)
+        }
+        NodeStep::ReassignLostSlots { .. }
+        | NodeStep::CloseClients { .. }
+        | NodeStep::RestoreSlots { .. }
+        | NodeStep::ClearMigrationState { .. }
+        | NodeStep::ClaimImportedSlots { .. }
+        | NodeStep::SwitchTlsMode { .. }
+        | NodeStep::Configure { .. }
+        | NodeStep::EnableReplication { .. }
+        | NodeStep::UpdateReplicationPassword { .. }
+        | NodeStep::Library { .. }
+        | NodeStep::SetEpoch { .. }
+        | NodeStep::KeepServing { .. }
+        | NodeStep::BumpEpoch { .. }
+        | NodeStep::RaiseEpochs { .. }
+        | NodeStep::GuardFork { .. }
+        | NodeStep::AcceptStale { .. }
+        | NodeStep::Retire { .. }
+        | NodeStep::CancelRetirement { .. } => return None,
+    })
+}
+
+fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
+    let (reason, says) = match to {
+        TlsMode::Tls => ("TlsSwitchedOn", "Enabled TLS on"),
+        TlsMode::Plain => ("TlsSwitchedOff", "Disabled TLS on"),
+    };
+    (5, reason, says, format!("{nodes} nodes"))
+}
+
+fn apply_reason(object: Object, new: bool) -> Option<&'static str> {
+    Some(match (object, new) {
+        // The budgets only follow the shards, whose changes have their own events.
+        (Object::Budget | Object::Endpoints, _) => return None,
+        (Object::Secret, true) => "SecretCreated",
+        (Object::Secret, false) => "SecretUpdated",
+        (Object::ConfigMap, true) => "ConfigMapCreated",
+        (Object::ConfigMap, false) => "ConfigMapUpdated",
+        (Object::Service, true) => "ServiceCreated",
+        (Object::Service, false) => "ServiceUpdated",
+        (Object::Policy, true) => "NetworkPolicyCreated",
+        (Object::Policy, false) => "NetworkPolicyUpdated",
+    })
+}
+
+/// Returns the only Pod that the step changes.
+fn pod_of(step: &Step) -> Option<&PodName> {
+    match step {
+        Step::Api(
+            ApiStep::CreatePod { name, .. }
+            | ApiStep::DeletePod { pod: PodRef { name, .. }, .. }
+            | ApiStep::SetMetadata { pod: PodRef { name, .. }, .. },
+        ) => Some(name),
+        Step::Node(
+            NodeStep::Meet { on: Target { pod, .. }, .. }
+            | NodeStep::AssignSlots { on: Target { pod, .. }, .. }
+            | NodeStep::Replicate { on: Target { pod, .. }, .. }
+            | NodeStep::Configure { on: Target { pod, .. }, .. }
+            | NodeStep::SetUser { on: Target { pod, .. }, .. }
+            | NodeStep::RemoveUser { on: Target { pod, .. }, .. }
+            | NodeStep::MarkStale { on: Target { pod, .. }, .. }
+            | NodeStep::AcceptStale { on: Target { pod, .. } }
+            | NodeStep::HandOver { on: Target { pod, .. }, .. }
+            | NodeStep::AllowTermination { on: Target { pod, .. }, .. }
+            | NodeStep::ForceFailover { on: Target { pod, .. }, .. }
+            | NodeStep::ReassignLostSlots { on: Target { pod, .. }, .. },
+        ) => Some(pod),
+        _ => None,
+    }
+}
+
+fn setting_names(settings: &BTreeMap<String, String>) -> String {
+    settings.keys().map(String::as_str).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns a warning for steps that Kubernetes refuses, and for settings and users that a node
+/// refuses. Other failures are normal during changes and are only logged.
+pub(super) fn failure_event(d: &StepResult) -> Option<Note> {
+    let Outcome::Failed(error) = &d.outcome else { return None };
+    let step = &d.proposal.step;
+    let setting =
+        matches!(step, Step::Node(NodeStep::Configure { .. })) && d.proposal.why == Reason::Settings;
+    let user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
+    let refused = setting.then_some(StatusReason::SettingFailed).or(user.then_some(StatusReason::UserFailed));
+    let failure = StepFailure::new(step, error);
+    let reason = reason_of(&failure).filter(|_| !step.is_prestart()).or(refused)?;
+    Some((warning_event(&reason, failure.to_string()).0, pod_of(step).cloned()))
+}

@@ -1,0 +1,28 @@
+//! A problem together with its fix.
+
+use std::fmt;
+
+/// A problem, and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Advice {
+    /// What is wrong.
+    pub problem: String,
+    /// The next step; empty if there is none.
+    pub next: String,
+}
+
+impl Advice {
+    /// Pairs a problem with its next step.
+    pub fn new(problem: impl Into<String>, next: impl Into<String>) -> Self {
+        Self { problem: problem.into(), next: next.into() }
+    }
+}
+
+impl fmt::Display for Advice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.next.is_empty() {
+            return f.write_str(&self.problem);
+        }
+        write!(f, "{}; {}", self.problem, self.next)
+    }
+}
