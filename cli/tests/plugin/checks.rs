@@ -296,7 +296,7 @@ fn a_healthy_status_does_not_hide_what_is_missing() {
         (
             |f| {
                 f.member_needs =
-                    vec![Trial::Refused(Advice::new("the Secret env does not exist", "create it"))]
+                    vec![Trial::Refused(Advice::new("the Secret env does not exist", "create it"))];
             },
             "needed for the members: the Secret env does not exist",
         ),
