@@ -87,10 +87,6 @@ bless *args:
 crds:
     cargo xtask generate
 
-# Draw the dashboards into docs/pictures, with the data of the scenario `alerts`
-pictures:
-    PICTURES=1 cargo sandbox test alerts
-
 # Record `kubectl valkey status -w` during an upgrade into docs/pictures, in the scenario `plugin_commands`
 recording:
     RECORDING=1 cargo sandbox test plugin_commands

@@ -53,7 +53,7 @@ impl Recorded<'_> {
         for frame in &mut frames {
             frame.text = frame.text.replace(self.namespace, "default");
         }
-        context.capture(Capture::Terminal { name: self.name, typed: self.typed, frames });
+        context.capture(Capture { name: self.name, typed: self.typed, frames });
         Ok(result)
     }
 }

@@ -1,8 +1,5 @@
-//! Pictures for the manual, drawn from what scenarios have captured: `just pictures` and
-//! `just recording`.
+//! Pictures for the manual, drawn from the terminal sessions that `just recording` captures.
 
-mod dashboard;
-mod svg;
 mod terminal;
 
 use anyhow::{Result, ensure};
@@ -17,15 +14,8 @@ const LARGEST_RECORDING: usize = 60_000;
 
 /// Draws a capture, and writes the picture into the manual.
 pub(crate) fn save_picture(capture: &Capture) -> Result<()> {
-    let (name, picture) = match capture {
-        Capture::Dashboard { name, dashboard, answers } => {
-            (name, dashboard::draw_dashboard(dashboard, answers))
-        }
-        Capture::Terminal { name, typed, frames } => {
-            let picture = terminal::draw_terminal(typed, frames);
-            ensure!(picture.len() <= LARGEST_RECORDING, "the picture {name} has {} bytes", picture.len());
-            (name, picture)
-        }
-    };
+    let Capture { name, typed, frames } = capture;
+    let picture = terminal::draw_terminal(typed, frames);
+    ensure!(picture.len() <= LARGEST_RECORDING, "the picture {name} has {} bytes", picture.len());
     write_files(&crate::root().join(FOLDER), &[File::new(format!("{name}.svg"), picture)])
 }

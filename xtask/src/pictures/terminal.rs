@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use e2e::harness::capture::{COLUMNS, Frame};
 
-use super::svg;
-
 /// Shortest time in which a reader finds what has changed.
 const SHORTEST: Duration = Duration::from_secs(1);
 /// Time for which the last frame is shown.
@@ -48,10 +46,19 @@ pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
          {{#film{{animation:film {:.1}s step-end infinite}}}}</style>\n",
         length.as_secs_f64()
     );
-    write_line(&mut content, 0, 0, &svg::escape_text(&format!("$ {command}")));
+    write_line(&mut content, 0, 0, &escape_text(&format!("$ {command}")));
     let _ = writeln!(content, "<g id=\"film\">\n{film}</g>");
     let width = f64::from(COLUMNS) * LETTER + 2.0 * as_pixels(MARGIN);
-    svg::svg_document((width, as_pixels(height)), TEXT, BACKGROUND, &content)
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" {TEXT}>\n\
+         <rect width=\"100%\" height=\"100%\" fill=\"{BACKGROUND}\"/>\n\
+         {content}</svg>\n"
+    )
+}
+
+/// Escapes text for use inside an SVG element.
+fn escape_text(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;")
 }
 
 /// Returns the frames that differ, each shown for long enough. Of frames that follow each other
@@ -76,9 +83,9 @@ fn write_line(out: &mut String, top: usize, row: usize, content: &str) {
 /// Returns a line of the terminal with elements in place of its codes.
 fn coloured_line(line: &str) -> String {
     let mut parts = line.split("\u{1b}[");
-    let mut out = svg::escape_text(parts.next().unwrap_or_default());
+    let mut out = escape_text(parts.next().unwrap_or_default());
     for (code, text) in parts.filter_map(|part| part.split_once('m')) {
-        let text = svg::escape_text(text);
+        let text = escape_text(text);
         let _ = match code {
             "0" => write!(out, "{text}"),
             _ => write!(out, "<tspan class=\"c{code}\">{text}</tspan>"),

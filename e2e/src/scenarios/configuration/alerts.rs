@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::valkey::protocol::Info;
 
-use crate::harness::capture::{Answers, Capture};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::kill_server;
 use crate::harness::load::test_data::{application_access, write_keys};
@@ -56,8 +55,6 @@ const RATE_SPEED: u32 = 12;
 const WRITING: Duration = Duration::from_secs(12);
 /// The bytes of one of these writes, and the pause after one to each primary.
 const WRITE: (usize, Duration) = (50_000, Duration::from_millis(20));
-/// Variable that makes this scenario capture the dashboards for the manual.
-const DRAW: &str = "PICTURES";
 
 /// Names of the clusters, each with its fault.
 const STARVED: &str = "starved";
@@ -306,33 +303,28 @@ async fn sum_of_counters(servers: &mut [Server]) -> Result<[f64; 3]> {
     Ok([memory, busy, traffic])
 }
 
-/// Checks that every query of the dashboards has returned a number during this scenario. Captures
-/// the dashboards if the variable [`DRAW`] is set.
+/// Checks that every query of the dashboards has returned a number during this scenario.
 async fn check_panels(context: &TestContext, prometheus: &Prometheus) -> Result<()> {
-    for (name, shown) in [("fleet", ".*"), ("cluster", FULL)] {
+    for name in ["fleet", "cluster"] {
         let dashboard = monitoring_file(&format!("{name}.json"))?;
         let queries = eventually("data in all panels", NOTICED, async || {
-            let answers = query_dashboard(prometheus, &dashboard, ".*").await?;
+            let answers = query_dashboard(prometheus, &dashboard).await?;
             let empty: Vec<_> = answers.iter().filter(|(_, answer)| !has_number(answer)).collect();
             ensure!(empty.is_empty(), "panels without data: {empty:#?}");
             Ok(answers.len())
         });
         context.say(format_args!("{} queries of the dashboard {name} have data", queries.await?));
-        if std::env::var_os(DRAW).is_some() {
-            let answers = query_dashboard(prometheus, &dashboard, shown).await?;
-            context.capture(Capture::Dashboard { name, dashboard, answers });
-        }
     }
     Ok(())
 }
 
-/// Sends all queries of a dashboard, with these clusters selected.
-async fn query_dashboard(prometheus: &Prometheus, dashboard: &Value, clusters: &str) -> Result<Answers> {
+/// Sends all queries of a dashboard, with all clusters selected, and returns the result of each.
+async fn query_dashboard(prometheus: &Prometheus, dashboard: &Value) -> Result<BTreeMap<String, Value>> {
     let panels = dashboard.get("panels").and_then(Value::as_array).into_iter().flatten();
     let targets = panels.filter_map(|panel| panel.get("targets")?.as_array()).flatten();
-    let mut answers = Answers::new();
+    let mut answers = BTreeMap::new();
     for query in targets.filter_map(|target| target.get("expr")?.as_str()) {
-        let selected = query.replace("$namespace", ".*").replace("$cluster", clusters);
+        let selected = query.replace("$namespace", ".*").replace("$cluster", ".*");
         let answer = prometheus.range(&selected.replace("$__rate_interval", "10s")).await?;
         answers.insert(query.to_owned(), answer);
     }
