@@ -76,8 +76,8 @@ spec:
             properties:
               acl:
                 description: >-
-                  The users in the notation of the valkey-io operator. Use either this field or
-                  `spec.users`. With this field, the user `default` is closed unless it is listed.
+                  Alternative to `spec.users`; use only one of the two. With this field, the
+                  `default` user is disabled unless listed.
                 properties:
                   systemUsers:
                     description: "Always refused: systemUsers are not supported: the annotation valkey.io/rotate-passwords requests new passwords for them; remove spec.acl.systemUsers."
@@ -85,8 +85,9 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   users:
                     description: >-
-                      The users of the cluster. They are written as in `spec.users`, except for the
-                      fields `password` and `state`.
+                      Same as `spec.users`, except that `state` (`Enabled` or `Disabled`) replaces
+                      `enabled`, `password.secret` replaces `passwordSecret`, and `password.type` is
+                      `Secret` (default), `Any` (`nopass`) or `Disabled` (`resetpass`).
                     items:
                       description: One user.
                       properties:
@@ -304,33 +305,26 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               backup:
                 description: >-
-                  Backups to a bucket or a volume, on a schedule and on request. A Pod with the
-                  image of the operator reads the data from replicas, so that the members stay
-                  without disks. Users and settings are not part of a backup. A change is applied live.
+                  Scheduled and on-demand backups, which a separate Pod reads from replicas.
+                  Users and settings are not included. Applied live.
                 nullable: true
                 properties:
                   consistency:
                     default: Shard
-                    description: >-
-                      With `Shard`, the default, each shard is saved as of a moment of its own. With
-                      `Cluster`, all shards are saved as of one moment, for which writes pause for some
-                      milliseconds.
+                    description: "`Shard` (default) snapshots each shard independently. `Cluster` pauses writes for a few milliseconds to snapshot all shards at the same instant."
                     enum:
                     - Shard
                     - Cluster
                     type: string
                   continuous:
                     description: >-
-                      Also stores every write between the backups, in a journal. A lost shard or a
-                      lost cluster then comes back with everything up to the last stored write, a new
-                      cluster can be restored to any point in time, and `WAITAOF 0 1 TIMEOUT` waits until
-                      a write is stored. It needs Valkey 8.1 or newer. The default is false.
+                      Also records every write in a journal, for point-in-time recovery. `WAITAOF 0 1
+                      TIMEOUT` then waits until a write is stored. Requires Valkey 8.1 or newer.
                     type: boolean
                   continuousIntervalSeconds:
                     description: >-
-                      The seconds for which the journal collects writes before it stores them as one
-                      object, from 1 to 60. That many seconds of writes can be lost, except for those
-                      that `WAITAOF` has confirmed. The default is 1.
+                      How often the journal is stored (default 1). Writes in this interval can be
+                      lost unless `WAITAOF` confirmed them.
                     format: int32
                     maximum: 60.0
                     minimum: 1.0
@@ -341,28 +335,25 @@ spec:
                       days: 0
                       last: 7
                     description: >-
-                      Which backups stay. After each backup, those beyond both limits are deleted,
-                      unless they are pinned or held. A cluster deletes only backups that it has made
-                      itself, not those of an earlier cluster of its name.
+                      Retention policy. After each backup, those outside both limits are deleted,
+                      unless they are pinned, held or from an earlier cluster of the same name.
                     properties:
                       days:
                         default: 0
-                        description: The age in days up to which all backups stay, from 0 to 36500. The default is 0.
+                        description: Keeps all backups up to this age (default 0).
                         format: int32
                         maximum: 36500.0
                         minimum: 0.0
                         type: integer
                       last:
                         default: 7
-                        description: The number of the newest backups that stay, from 1 to 10000. The default is 7.
+                        description: Number of recent backups to keep (default 7).
                         format: int32
                         maximum: 10000.0
                         minimum: 1.0
                         type: integer
                       pinned:
-                        description: >-
-                          The names of backups that are never deleted, as `kubectl valkey backup pin`
-                          sets them.
+                        description: Names of backups that are never deleted.
                         items:
                           maxLength: 64
                           type: string
@@ -371,9 +362,8 @@ spec:
                         x-kubernetes-list-type: set
                       released:
                         description: >-
-                          The names of backups in `status.backup.held` that you no longer need, as
-                          `kubectl valkey backup release` sets them. A new backup records that in the storage.
-                          From then on the limits apply to them, and a restore of `latest` ignores them.
+                          Names from `status.backup.held` that you no longer need. Once a new backup
+                          records this, retention applies to them and `latest` ignores them.
                         items:
                           maxLength: 64
                           type: string
@@ -391,17 +381,17 @@ spec:
                         n.matches('^[0-9]{8}T[0-9]{6}Z-[-0-9A-Za-z]{1,8}$')))
                   onShardLoss:
                     description: >-
-                      What happens to a shard that has lost all its copies. With `StartEmpty`, it
-                      serves again at once, without keys. With `Refill`, it is closed to users until it is
-                      loaded from the newest intact backup of this cluster and from the journal.
-                      Without a journal, its later writes are lost, and keys that were deleted since then
-                      return. The default is `Refill` with `continuous`, and otherwise `StartEmpty`.
+                      How a shard recovers from losing all copies. `StartEmpty` serves immediately,
+                      without keys. `Refill` first loads the latest intact backup and any journal; later
+                      writes and deletions are lost. Defaults to `Refill` with `continuous`, otherwise
+                      `StartEmpty`. `Refill` is incompatible with `purgeKeysOnRebalance`. An existing
+                      `StartEmpty` must be changed when you enable `continuous`.
                     enum:
                     - StartEmpty
                     - Refill
                     type: string
                   resources:
-                    description: "The CPU and memory of those Pods. By default each requests 100m of CPU and 128Mi of memory, and its memory limit is 1Gi. The journal buffers writes in a quarter of that. A backup needs 64Mi, and 24Mi for each shard that it reads at a time: at most eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once."
+                    description: "Resources for backup and journal Pods. By default they request 100m CPU and 128Mi, with a 1Gi limit (minimum 32Mi), a quarter of which buffers the journal. A backup needs 64Mi plus 24Mi per shard read in parallel (up to eight, or all with `consistency: Cluster`). 64Mi per shard allows four parallel uploads."
                     properties:
                       limits:
                         additionalProperties:
@@ -427,60 +417,56 @@ spec:
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
                   schedule:
-                    description: "When backups are made, in UTC and in the notation of a CronJob, such as `0 */6 * * *` or `@daily`. Without it, they are made only on request: by `kubectl valkey backup now`, or by a new value of the annotation `valkey.io/backup`. Times that were missed give one backup."
+                    description: >-
+                      Cron schedule in UTC, such as `0 */6 * * *`, `@daily` or `@every 90m`. Missed
+                      runs trigger a single catch-up backup. If unset, backups only run on demand
+                      (`valkey.io/backup` annotation).
                     maxLength: 128
                     minLength: 1
                     nullable: true
                     type: string
                   serviceAccountName:
                     description: >-
-                      The ServiceAccount of the Pods of backups and of the journal. Use it instead of
-                      the `secretName` of a bucket for IAM roles for service accounts, EKS Pod
-                      Identity, or the workload identity of GKE or AKS.
+                      ServiceAccount for backup and journal Pods, to use IRSA, EKS Pod Identity, or
+                      GKE or AKS workload identity.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   storage:
-                    description: >-
-                      Where the backups are kept. A backup is made at once when this is new or
-                      changes, which tests it. Backups in a former storage stay there.
+                    description: "Backup destination: exactly one of `s3`, `gcs`, `azure` and `persistentVolumeClaim`. Setting or changing it triggers a backup. Existing backups are not moved."
                     properties:
                       azure:
-                        description: A container of Azure Blob Storage.
+                        description: Azure Blob Storage.
                         nullable: true
                         properties:
                           account:
-                            description: The name of the storage account.
+                            description: "Storage account name: 3 to 24 lower-case letters and digits."
                             maxLength: 64
                             minLength: 1
                             type: string
                           caSecretName:
-                            description: >-
-                              A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                              a proxy. It is trusted besides the public CAs.
+                            description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           container:
-                            description: The name of the container, which must exist.
+                            description: Name of an existing container.
                             maxLength: 63
                             minLength: 1
                             type: string
                           endpoint:
-                            description: >-
-                              The URL of the account, without the container. The default is
-                              `https://ACCOUNT.blob.core.windows.net`.
+                            description: Account URL. Defaults to `https://ACCOUNT.blob.core.windows.net`.
                             maxLength: 512
                             minLength: 1
                             nullable: true
                             type: string
                           secretName:
                             description: >-
-                              A Secret of this namespace with the key `AZURE_STORAGE_KEY` or
-                              `AZURE_STORAGE_SAS_TOKEN`. Without it, set `serviceAccountName` for Microsoft Entra Workload ID.
-                              The identity of the worker is never used.
+                              Secret with `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`. Required unless
+                              `serviceAccountName` is set for Microsoft Entra Workload ID. The worker's identity
+                              is never used.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -490,13 +476,11 @@ spec:
                         - container
                         type: object
                       encryption:
-                        description: >-
-                          Encrypts the data before it leaves the Pod. Without this field, it is only
-                          compressed.
+                        description: Client-side encryption. If unset, data is only compressed.
                         nullable: true
                         properties:
                           secretName:
-                            description: "A Secret of this namespace whose entry `key` has at least 32 random characters. New backups are encrypted with it. Its other entries are former keys, which a restore tries as well. Keep a copy outside of Kubernetes: nobody can read a backup without its key."
+                            description: "Secret whose `key` entry (at least 32 random characters) encrypts new backups. Restores also try its other entries. Store the key outside Kubernetes too: backups are unreadable without it."
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -504,61 +488,54 @@ spec:
                         - secretName
                         type: object
                       gcs:
-                        description: A bucket of Google Cloud Storage.
+                        description: Google Cloud Storage.
                         nullable: true
                         properties:
                           bucket:
-                            description: The name of the bucket, which must exist.
+                            description: Name of an existing bucket.
                             maxLength: 222
                             minLength: 1
                             type: string
                           caSecretName:
-                            description: >-
-                              A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                              a proxy. It is trusted besides the public CAs.
+                            description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           endpoint:
-                            description: >-
-                              The URL of the storage, without the bucket. The default is Google's public
-                              endpoint.
+                            description: URL without the bucket. Defaults to Google's public endpoint.
                             maxLength: 512
                             minLength: 1
                             nullable: true
                             type: string
                           secretName:
                             description: >-
-                              A Secret of this namespace whose key `key.json` has the key file of a Google
-                              service account.
+                              Secret with a service account key in `key.json`. Set either this or
+                              `workloadIdentity`.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           workloadIdentity:
                             description: >-
-                              Uses Workload Identity Federation for GKE instead of a Secret, with the
-                              ServiceAccount in `serviceAccountName`. On a node pool without that feature, the Pod
-                              gets the identity of its worker.
+                              Uses GKE Workload Identity Federation with `serviceAccountName`. On node pools
+                              without it, the Pod gets the worker's identity.
                             type: boolean
                         required:
                         - bucket
                         type: object
                       path:
-                        description: >-
-                          The folder in the bucket or on the volume, such as `prod/demo`. The default is
-                          `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
+                        description: "Path in the bucket or volume, such as `prod/demo`: letters, digits and `-_./`, with no slash at either end. Defaults to `NAMESPACE/NAME` for backups and the root for RDB files."
                         maxLength: 256
                         minLength: 1
                         nullable: true
                         type: string
                       persistentVolumeClaim:
-                        description: A volume of this namespace. Only the Pod of a backup or restore mounts it.
+                        description: A volume, mounted only by backup and restore Pods.
                         nullable: true
                         properties:
                           claimName:
-                            description: The name of the PersistentVolumeClaim.
+                            description: Name of the claim.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -566,19 +543,17 @@ spec:
                         - claimName
                         type: object
                       proxy:
-                        description: An HTTP proxy for all requests to the storage and to its token service.
+                        description: HTTP proxy for the storage and its token service.
                         nullable: true
                         properties:
                           secretName:
-                            description: >-
-                              A Secret of this namespace with the keys `username` and `password`, if the
-                              proxy needs a login.
+                            description: Secret with the proxy's `username` and `password`.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           url:
-                            description: The URL of the proxy, such as `http://proxy.example:3128`.
+                            description: URL without credentials, such as `http://proxy.example:3128`.
                             maxLength: 512
                             minLength: 1
                             type: string
@@ -586,69 +561,65 @@ spec:
                         - url
                         type: object
                       s3:
-                        description: A bucket of Amazon S3 or of a compatible storage.
+                        description: Amazon S3 or S3-compatible storage.
                         nullable: true
                         properties:
                           addressingStyle:
-                            description: Where a request names the bucket.
+                            description: >-
+                              Whether the bucket goes in the URL path (default) or the hostname, as Alibaba
+                              OSS and Tencent COS require.
                             enum:
                             - Path
                             - VirtualHosted
                             nullable: true
                             type: string
                           bucket:
-                            description: The name of the bucket, which must exist.
+                            description: Name of an existing bucket.
                             maxLength: 253
                             minLength: 1
                             type: string
                           caSecretName:
-                            description: >-
-                              A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                              a proxy. It is trusted besides the public CAs.
+                            description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           endpoint:
-                            description: >-
-                              The URL of the storage, without the bucket, such as `https://s3.example`. The
-                              default is Amazon S3. Plain HTTP is used only if this begins with `http://`.
+                            description: "`https://` or `http://` URL, without bucket or credentials. Defaults to Amazon S3."
                             maxLength: 512
                             minLength: 1
                             nullable: true
                             type: string
                           region:
-                            description: The region of the bucket. The default is `us-east-1`.
+                            description: Bucket region. Defaults to `us-east-1`.
                             maxLength: 64
                             minLength: 1
                             nullable: true
                             type: string
                           secretName:
                             description: >-
-                              A Secret of this namespace with the keys `AWS_ACCESS_KEY_ID` and
-                              `AWS_SECRET_ACCESS_KEY`, and `AWS_SESSION_TOKEN` if you need one. Without it, set
-                              `serviceAccountName`. The identity of the worker is never used.
+                              Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally
+                              `AWS_SESSION_TOKEN`. Required unless `serviceAccountName` is set. The worker's identity
+                              is never used.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           serverSideEncryption:
                             description: >-
-                              Requests server-side encryption with each upload, as a bucket policy may
-                              require. The default encryption of a bucket works without this field.
+                              Requests encryption on each upload. Not needed for a bucket's default
+                              encryption.
                             nullable: true
                             properties:
                               algorithm:
                                 default: aws:kms
-                                description: "`aws:kms`, the default, for SSE-KMS, or `AES256` for SSE-S3."
+                                description: SSE-KMS (default) or SSE-S3.
                                 enum:
                                 - aws:kms
                                 - AES256
                                 type: string
                               kmsKeyId:
-                                description: >-
-                                  The id, alias or ARN of the KMS key. The default is the key that AWS manages
-                                  for S3.
+                                description: Key ID, alias or ARN, for `aws:kms` only. Defaults to the AWS-managed key.
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
@@ -704,16 +675,12 @@ spec:
                   rule: "!has(self.continuous) || !self.continuous || (has(oldSelf.continuous) && oldSelf.continuous) || !has(self.onShardLoss) || self.onShardLoss != 'StartEmpty' || !has(oldSelf.onShardLoss) || oldSelf.onShardLoss != 'StartEmpty'"
               balance:
                 description: >-
-                  Measures the load of each shard and slot, and moves slots from busy shards to
-                  idle ones. Without this field all shards have the same number of slots, and they
-                  return to that when you remove it. A change is applied live.
+                  Moves slots from busy shards to idle ones. If unset or removed, slots are
+                  distributed evenly. Applied live.
                 nullable: true
                 properties:
                   by:
-                    description: |-
-                      What counts as the load of a shard. `CPU` is the time of the main thread of its primary, `Traffic` the bytes from and to the clients of its primary, and `Memory` the size of its data. Whatever it is, slots move only to a shard that has room for them.
-                      
-                      For `CPU` and `Traffic` the operator sets `cluster-slot-stats-enabled`, which takes up to a tenth of the time of a node. They need Valkey 8.0.3, 8.1.1 or newer, and `CPU` with `io-threads` needs 9.1.
+                    description: "Load metric: the primary's main-thread time, client traffic or data size. Slots only move where they fit. `CPU` and `Traffic` enable `cluster-slot-stats-enabled` (up to 10% overhead) and require Valkey 8.0.3, 8.1.1 or newer; `CPU` with `io-threads` requires 9.1."
                     enum:
                     - CPU
                     - Traffic
@@ -721,19 +688,14 @@ spec:
                     type: string
                   mode:
                     default: Automatic
-                    description: >-
-                      With `Automatic`, the default, the operator moves slots away from a shard that
-                      stays above the tolerance. With `Report` it starts no such round, and only shows
-                      it.
+                    description: "`Automatic` (default) moves slots off overloaded shards. `Report` only proposes the moves."
                     enum:
                     - Automatic
                     - Report
                     type: string
                   tolerancePercent:
                     default: 25
-                    description: >-
-                      How far the load of a shard may be above the mean, in percent, from 15 to 100.
-                      The default is 25.
+                    description: How far a shard's load may exceed the mean (default 25).
                     format: int32
                     maximum: 100.0
                     minimum: 15.0
@@ -741,9 +703,8 @@ spec:
                   windowSeconds:
                     default: 300
                     description: >-
-                      The seconds for which a shard must be above the tolerance, from 10 to 86400.
-                      The default is 300. The operator looks at the load five times in a window, and
-                      starts no round for twelve windows after slots have moved.
+                      How long a shard must exceed the tolerance (default 300). Load is sampled five
+                      times per window, with a cooldown of twelve windows after slots move.
                     format: int32
                     maximum: 86400.0
                     minimum: 10.0
@@ -758,19 +719,21 @@ spec:
                   pattern: ^[^\x00-\x1f\x7f]*$
                   x-kubernetes-int-or-string: true
                 description: |-
-                  Settings of Valkey by their names in `valkey.conf`, such as `maxmemory-policy: allkeys-lru`. A value is a text or a number. Put `yes` and `no` into quotes, because YAML reads them as booleans. The settings for ports, membership, persistence, users, the process and TLS belong to the operator and are refused. Settings of modules have a dot in their names, such as `json.max-document-size`, and are only applied live.
+                  `valkey.conf` settings, such as `maxmemory-policy: allkeys-lru`. Applied live where possible.
                   
-                  A setting that a running node accepts is applied live, and it returns to its earlier value when you remove it from the spec. A change of a setting that Valkey reads only at its start replaces the Pods. Examples are `tcp-backlog`, `cluster-databases`, and `io-threads` before Valkey 9.0. Two spellings of one value, such as `100mb` and `104857600`, are no change.
+                  Names are lower case. Values are numbers or single lines of up to 1024 characters. Quote `yes` and `no`, which YAML reads as booleans. Port, membership, persistence, user, process and TLS settings are rejected. Module settings, such as `json.max-document-size`, are only applied live.
                   
-                  If Valkey rejects a setting, that setting keeps its value, the others are applied, and the cluster stays Ready. The reason `SettingRefused` shows the error and, for common misspellings, the right value (`100Mi` is `100mb` in Valkey). If no node of the image runs yet, the first Pod ends instead, and `CrashLoop` shows the last lines of its log.
+                  Removing a setting reverts it. Settings that Valkey reads only at startup, such as `io-threads` before 9.0, trigger a rolling update. Equivalent values (`100mb`, `104857600`) do not count as a change.
                   
-                  Five defaults differ from those of Valkey. `cluster-node-timeout` is 6000 ms, and more for large nodes and clusters; you may set 500 to 60000. `cluster-ping-interval` is 250 ms, and more for large clusters. `cluster-require-full-coverage` and `rdbcompression` are `no`, and `repl-diskless-sync-delay` is 0.
+                  If Valkey rejects a setting, it keeps its previous value, the others are applied, and the cluster stays Ready and reports `SettingRefused`. If no node is running the image yet, the first Pod exits with `CrashLoop` instead.
                   
-                  The memory limit in `spec.resources` decides the defaults of `maxmemory` (65 % of the limit), `maxmemory-clients`, `repl-backlog-size` and the output buffer of replicas. A `maxmemory` above the limit is refused, and 0 means that the data has no limit.
+                  Five defaults differ from Valkey's. `cluster-node-timeout` (500 to 60000) is 6000 ms, or more for large nodes and clusters. `cluster-ping-interval` is 250 ms, or more for large clusters. `cluster-require-full-coverage` and `rdbcompression` are `no`, and `repl-diskless-sync-delay` is 0.
                   
-                  Three settings are accepted, but give way to the safety of a full sync. `repl-diskless-load` is `swapdb`, unless a module needs `on-empty-db`. Under a memory limit, `repl-diskless-sync-delay` has no effect, and `rdbcompression` is off during a copy.
+                  The memory limit determines the defaults for `maxmemory` (65% of the limit), `maxmemory-clients`, `repl-backlog-size` and the replica output buffer. `maxmemory` cannot exceed the limit; 0 means unlimited.
                   
-                  The setting `databases` has no effect, because a cluster uses `cluster-databases` (Valkey 9.0 and newer). The operator lowers `cluster-databases` only when the databases that would disappear are empty, and reports `SettingRefused` until then.
+                  Three settings are overridden to keep full syncs safe. `repl-diskless-load` is `swapdb` unless a module requires `on-empty-db`; other values are rejected. With a memory limit, `repl-diskless-sync-delay` is ignored and `rdbcompression` is off during a sync.
+                  
+                  `databases` is ignored; use `cluster-databases` (Valkey 9.0 or newer). Lowering it reports `SettingRefused` until the databases being removed are empty.
                 maxProperties: 100
                 nullable: true
                 type: object
@@ -803,9 +766,11 @@ spec:
                   rule: "!('repl-diskless-load' in self) || self['repl-diskless-load'] in ['on-empty-db', 'swapdb']"
               containers:
                 description: |-
-                  Changes to the containers of the operator, and more containers. For the names `server` and `metrics-exporter`, you can set `env`, `envFrom`, `imagePullPolicy` and `securityContext`. Each field of the security context replaces that of the operator. A change replaces the Pods.
+                  Sidecars, and overrides for the built-in containers. Triggers a rolling update.
                   
-                  Any other name adds a container, which needs an `image` and cannot have volumes. It starts before `server`, is restarted whenever it ends, and is stopped after `server`. A new Pod does not start while the image of such a container cannot be pulled.
+                  For `server` and an enabled `metrics-exporter`, you can set `env`, `envFrom`, `imagePullPolicy` and individual `securityContext` fields. `POD_IP`, `POD_NAME` and `POD_UID` are reserved in `server`.
+                  
+                  Any other name adds a sidecar, which requires an `image` and cannot mount volumes. Sidecars, including the exporter, start before `server`, always restart and stop after it. A Pod cannot start until their images are pulled.
                 items:
                   description: A container by its name.
                   properties:
@@ -988,23 +953,20 @@ spec:
                     !has(c.restartPolicyRules) && (!has(c.restartPolicy) || c.restartPolicy == 'Always'))
               deletionProtection:
                 description: >-
-                  If this is true, the API server refuses to delete the ValkeyCluster. The
-                  default is false. It needs Kubernetes 1.30 or newer, and the ValidatingAdmissionPolicy
-                  that is installed with the operator. It does not protect against the deletion of
-                  the namespace or of the CRD.
+                  Rejects deletion of the ValkeyCluster, but not of its namespace or the CRD.
+                  Requires Kubernetes 1.30 or newer and the operator's ValidatingAdmissionPolicy.
                 nullable: true
                 type: boolean
               exporter:
                 description: >-
-                  An exporter of metrics in each Pod. You need it only to scrape each Pod by
-                  itself, because the operator serves the metrics of all nodes. The exporter starts
-                  before the container `server` and ends after it. A change replaces the Pods.
+                  Metrics sidecar. Only needed to scrape Pods individually, since the operator
+                  serves all node metrics. Triggers a rolling update.
                 nullable: true
                 properties:
                   args:
                     description: >-
-                      The arguments of the exporter. Its user may not run `CONFIG GET`, so give
-                      redis_exporter the argument `--config-command=-`.
+                      Exporter arguments. `CONFIG GET` is denied, so pass `--config-command=-` to
+                      `redis_exporter`.
                     items:
                       maxLength: 1024
                       type: string
@@ -1013,23 +975,19 @@ spec:
                     x-kubernetes-list-type: atomic
                   enabled:
                     default: false
-                    description: >-
-                      Whether each Pod has the container `metrics-exporter`, which serves all metrics
-                      of its node on port 9121, named `metrics`. The default is false. With true, a
-                      new Pod does not start while the image of the exporter cannot be pulled.
+                    description: Adds the `metrics-exporter` sidecar, which listens on port 9121 (`metrics`).
                     type: boolean
                   image:
-                    description: |-
-                      The image of the exporter. By default it is the image of the operator that creates the Pod, so a private registry needs `spec.imagePullSecrets`.
-                      
-                      The default is `docker.io/oliver006/redis_exporter:v1.80.0` instead if the spec gives the exporter arguments or variables, or if the operator runs outside a Pod. Clusters that the first release has created have that image in their spec. To change between these two images, also run `kubectl valkey restart`.
+                    description: >-
+                      Defaults to the operator's image, which may require `spec.imagePullSecrets`.
+                      With custom arguments or variables, or an operator outside a Pod, the default is
+                      `docker.io/oliver006/redis_exporter:v1.80.0`. Clusters from the first release
+                      specify that image. To switch between the two, also run `kubectl valkey restart`.
                     maxLength: 512
                     minLength: 1
                     type: string
                   resources:
-                    description: >-
-                      The CPU and memory of the exporter, as in a Pod. By default it has no requests
-                      and no limits.
+                    description: Exporter CPU and memory. Unset by default.
                     properties:
                       claims:
                         description: "Always refused: claims are not supported: write spec.exporter.resources.limits and requests alone."
@@ -1067,10 +1025,7 @@ spec:
                       message: "claims are not supported: write spec.exporter.resources.limits and requests alone"
                       rule: "!has(self.claims)"
                   securityContext:
-                    description: >-
-                      The security context of the exporter. Each field that you give replaces the
-                      default of that field. By default the exporter cannot escalate its privileges, has
-                      no capabilities, and has a read-only root file system.
+                    description: "Overrides the defaults field by field: no privilege escalation, no capabilities and a read-only root filesystem."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
@@ -1083,14 +1038,13 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               failoverPolicy:
-                description: "What the loss of a worker may cost: whether a failover puts speed or safety first, and whether a shard without a reachable copy is given up. A change is applied live."
+                description: >-
+                  Trade-off between availability and data safety when a worker node is lost.
+                  Applied live.
                 nullable: true
                 properties:
                   giveUpShardAfterSeconds:
-                    description: |-
-                      The seconds after which a shard starts again WITHOUT its keys if none of its copies can be reached, from 1 to 86400. The node timeout is the least that counts. With `spec.backup.onShardLoss: Refill`, the shard is loaded from the newest backup.
-                      
-                      Use this for caches. Without this field the operator waits until a copy returns, or until you declare its worker dead. If no primary at all responds, it also waits until Kubernetes reports the worker as NotReady.
+                    description: "For caches: time (at least the node timeout) after which a shard with no reachable copy restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`. If no primary responds, the worker must also be NotReady. If unset, the operator waits until a copy returns or you declare its worker dead."
                     format: int32
                     maximum: 86400.0
                     minimum: 1.0
@@ -1098,10 +1052,12 @@ spec:
                     type: integer
                   mode:
                     default: Fast
-                    description: |-
-                      When a replica takes over from a primary whose worker is lost or cut off. With `Fast`, the default, it does after about a second. A primary that is only cut off then accepts writes for up to 3 s more, which are lost.
-                      
-                      With `Safe` it waits until that primary refuses writes, which takes 5 to 8 s with the default node timeout. Two nodes then never accept writes for one slot, and a shorter cut loses nothing. It needs a `cluster-node-timeout` of 5000 or more. A crashed primary is replaced at once in both modes.
+                    description: >-
+                      When an unreachable primary is replaced. `Fast` (default) takes about a second,
+                      but a partitioned primary accepts writes for up to 3 s more, which are lost.
+                      `Safe` prevents split brain by waiting until it rejects writes (5 to 8 s by
+                      default), and requires a `cluster-node-timeout` of at least 5000. A crashed primary is
+                      always replaced immediately.
                     enum:
                     - Fast
                     - Safe
@@ -1110,16 +1066,16 @@ spec:
               image:
                 default: docker.io/valkey/valkey:9.1.4
                 description: |-
-                  The image of Valkey, version 8.0 or newer. It must have `valkey-server`, `sh` and `sleep` on its path. A worker pulls it only if it does not have it yet (`IfNotPresent`). A change replaces the Pods.
+                  Valkey image, version 8.0 or newer. Triggers a rolling update.
                   
-                  The entry point of the image does not run. So `valkey-bundle` loads only the modules of `spec.modules`, and `VALKEY_EXTRA_FLAGS` has no effect.
+                  The image must have `valkey-server`, `sh` and `sleep` on its path. The pull policy is `IfNotPresent`. The entrypoint is not run, so `valkey-bundle` loads only `spec.modules` and `VALKEY_EXTRA_FLAGS` is ignored.
                   
-                  The default is `docker.io/valkey/valkey:9.1.4`, unless the chart value `defaultImage` sets another. The default is stored when the cluster is created, so an upgrade of the operator does not change it.
+                  Defaults to `docker.io/valkey/valkey:9.1.4` or the `defaultImage` chart value. The default is stored at creation, so operator upgrades do not change it.
                 maxLength: 512
                 minLength: 1
                 type: string
               imagePullSecrets:
-                description: "The Secrets of this namespace that hold the credentials for pulling images, as in a Pod: `[{name: registry}]`. A change replaces the Pods."
+                description: "Registry credentials, such as `[{name: registry}]`. Triggers a rolling update."
                 items:
                   description: Reference to a Secret of this namespace.
                   properties:
@@ -1138,10 +1094,10 @@ spec:
                 x-kubernetes-list-type: map
               maxDisruptedShards:
                 default: 1
-                description: |-
-                  The number of shards in which a member may be replaced at the same time, as in an upgrade, a resize or the drain of a worker. Write a number, or a percentage of the shards such as `25%`, which is rounded down to at least 1. The default is 1.
-                  
-                  A shard that lacks a copy for any other reason counts, too. Repairs never wait for this limit. A change is applied live.
+                description: >-
+                  How many shards (default 1) may have a member replaced at the same time. A
+                  percentage such as `25%` is rounded down, to at least 1. Shards already missing a
+                  copy count too. Repairs ignore the limit. Applied live.
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: >-
@@ -1150,16 +1106,16 @@ spec:
                   rule: string(self).matches('^([1-9][0-9]{0,3}|([1-9][0-9]?|100)%)$')
               modules:
                 description: |-
-                  The modules that every node loads from the image, in this order, at most 16. By default there are none. A change replaces the Pods. Clients may use a new module once the cluster is Ready.
+                  Modules that every node loads, in order. Triggers a rolling update.
                   
-                  If you remove a module whose keys exist, new Pods cannot copy the data. The old ones stay, and the cluster reports `ModuleMissing`. With modules, slots always move key by key.
+                  Clients can use a new module once the cluster is Ready. If you remove a module that still has keys, new Pods cannot sync: the old ones keep running and the cluster reports `ModuleMissing`. With modules, slots always migrate key by key.
                 items:
                   description: A module of Valkey.
                   properties:
                     args:
                       description: |-
-                        The arguments of the module, at most 32, such as `[--use-coordinator]`. Put numbers into
-                        quotes. Everyone who may read the ValkeyCluster or its Pods can read them.
+                        Module arguments, visible to anyone who can read the ValkeyCluster or its Pods. Quote
+                        numbers. `--use-coordinator` is incompatible with external access.
                       items:
                         description: "One argument: one line of text."
                         maxLength: 256
@@ -1170,8 +1126,8 @@ spec:
                       x-kubernetes-list-type: atomic
                     path:
                       description: >-
-                        The absolute path of the file in `spec.image`, such as
-                        `/usr/lib/valkey/libjson.so`.
+                        Absolute path in the image, such as `/usr/lib/valkey/libjson.so`. Must be
+                        unique.
                       maxLength: 256
                       pattern: ^/[^\x00-\x1f\x7f]+$
                       type: string
@@ -1185,21 +1141,25 @@ spec:
                 - message: "modules: name each path once; a node that loads a module twice does not start"
                   rule: self.all(m, self.exists_one(n, n.path == m.path))
               networking:
-                description: How nodes, clients and the operator connect to each other.
+                description: TLS, addressing, network policies and external access.
                 nullable: true
                 properties:
                   addresses:
-                    description: Which addresses the nodes give to clients.
+                    description: >-
+                      Addresses announced to clients. `Service` IPs survive Pod replacement, but each
+                      shard needs two more Services than it has replicas. Use `Pod` if a quota
+                      prevents that or clients can only reach Pods. If unset in the spec, new clusters use
+                      `Service` and existing ones keep the value in their status. Applied live.
                     enum:
                     - Service
                     - Pod
                     nullable: true
                     type: string
                   allowedClients:
-                    description: |-
-                      The peers that may connect as clients, as in a NetworkPolicy (`namespaceSelector`, `podSelector`, `ipBlock`). Without this field all may connect, unless the operator was installed with another default. The field has an effect only on a network that enforces NetworkPolicies. A change is applied live.
-                      
-                      The Pods of the cluster and of the operator may always connect. If the operator runs outside the Kubernetes cluster, list its `ipBlock` here.
+                    description: >-
+                      Peers allowed to connect, if NetworkPolicies are enforced. Defaults to all,
+                      unless the installation overrides this. Cluster and operator Pods are always
+                      allowed; an operator outside Kubernetes needs an `ipBlock`. Applied live.
                     items:
                       description: One peer, as in a NetworkPolicy.
                       properties:
@@ -1219,9 +1179,8 @@ spec:
                     x-kubernetes-list-type: atomic
                   clusterDomain:
                     description: >-
-                      The DNS domain of the Kubernetes cluster, without a dot at its end. The host
-                      names of the nodes end with it. The default is `cluster.local`. A change is applied
-                      live.
+                      Kubernetes DNS domain, without a trailing dot. Defaults to `cluster.local`.
+                      Applied live.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -1231,10 +1190,10 @@ spec:
                     properties:
                       preferredEndpointType:
                         default: IP
-                        description: |-
-                          What redirects and `CLUSTER SLOTS` tell clients to connect to. `IP`, the default, is the address of each node. `Hostname` is its host name, which TLS clients can verify. With TLS and `Hostname`, the certificate needs the DNS name `*.internal-NAME-nodes.NAMESPACE.svc.cluster.local`.
-                          
-                          A change is applied live, but Pods that an earlier release of the operator has created are replaced first.
+                        description: >-
+                          What redirects and `CLUSTER SLOTS` return (default `IP`). With TLS, `Hostname`
+                          requires a certificate for `*.internal-NAME-nodes.NAMESPACE.svc.cluster.local`.
+                          Applied live, after replacing any Pods from an earlier operator release.
                         enum:
                         - IP
                         - Hostname
@@ -1242,19 +1201,17 @@ spec:
                     type: object
                   egress:
                     description: >-
-                      The connections that the Pods may open. Use it in a namespace whose
-                      NetworkPolicies deny egress by default. Without it, the operator's policies neither allow
-                      nor deny any. A change is applied live.
+                      Egress rules for default-deny namespaces. If unset, egress is unaffected.
+                      Applied live.
                     nullable: true
                     properties:
                       enabled:
                         description: >-
-                          Whether the operator's policies have rules for egress. They allow connections
-                          to the members and to the DNS of Kubernetes. All others are then denied, unless
-                          `members`, `transfers` or another policy allows them.
+                          Allows egress to the members and Kubernetes DNS, and denies anything no other
+                          rule allows.
                         type: boolean
                       members:
-                        description: More rules for the members, such as for a sidecar.
+                        description: Extra rules for Valkey Pods, such as for a sidecar.
                         items:
                           description: One rule, as in a NetworkPolicy.
                           properties:
@@ -1317,9 +1274,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       transfers:
-                        description: >-
-                          More rules for the Pods of backups and restores, which need one for a bucket
-                          and for an imported server.
+                        description: Extra rules for backup and restore Pods, to reach a bucket or import source.
                         items:
                           description: One rule, as in a NetworkPolicy.
                           properties:
@@ -1385,24 +1340,23 @@ spec:
                     - enabled
                     type: object
                   external:
-                    description: >-
-                      Lets clients outside Kubernetes connect. All clients, also those inside, are
-                      then referred to the outside names. It needs `Hostname` in `discovery`, and either
-                      passwords for all users or required client certificates. A change is applied
-                      live, and `status.endpoints` shows what to give to a client.
+                    description: |-
+                      Access from outside Kubernetes. Applied live.
+                      
+                      Requires `Hostname` discovery, and either mutual TLS or passwords for all enabled users, including `default`. Internal clients are also redirected to the external hostnames. Connect to `status.endpoints`.
                     nullable: true
                     properties:
                       domain:
                         description: >-
-                          The DNS domain of the nodes, without a dot at its end. Each node announces
-                          `valkey-NAME-SHARD-INDEX.DOMAIN`. You provide the DNS records. With TLS, the
-                          certificate needs the DNS name `*.DOMAIN` beside that for `Hostname`.
+                          Lower-case DNS domain, without a trailing dot. Nodes announce
+                          `valkey-NAME-SHARD-INDEX.DOMAIN`; you provide the DNS records. A TLS certificate must also cover
+                          `*.DOMAIN`.
                         maxLength: 189
                         type: string
                       loadBalancerClass:
                         description: >-
-                          The implementation of the load balancers, such as `service.k8s.aws/nlb`, for
-                          the mode `LoadBalancer`. Kubernetes cannot change it on an existing load balancer.
+                          Implementation to use, for `LoadBalancer` only. To change it, remove
+                          `external`, wait for Ready and add it again.
                         maxLength: 317
                         minLength: 1
                         nullable: true
@@ -1414,9 +1368,7 @@ spec:
                           rule: >-
                             self.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')
                       loadBalancerSourceRanges:
-                        description: >-
-                          The networks that may connect, such as `192.0.2.0/24`, for the mode
-                          `LoadBalancer`. By default all may.
+                        description: CIDRs allowed to connect, for `LoadBalancer` only. Defaults to all.
                         items:
                           maxLength: 49
                           pattern: ^[0-9a-fA-F:.]+/[0-9]{1,3}$
@@ -1425,19 +1377,14 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       mode:
-                        description: >-
-                          The way of clients to a node. With `SNI`, a gateway of yours passes TLS through
-                          by the server name. With `NodePort`, each node has a port on the workers, which
-                          needs Valkey 9.0. With `LoadBalancer`, each node has a load balancer.
+                        description: "`SNI` uses your TLS passthrough gateway and requires `tls`. `NodePort` (Valkey 9.0 or newer) gives each node a port, and `LoadBalancer` its own load balancer."
                         enum:
                         - SNI
                         - NodePort
                         - LoadBalancer
                         type: string
                       port:
-                        description: >-
-                          The port of the gateway, for the mode `SNI`. The default is 6379, and any other
-                          port needs Valkey 9.0.
+                        description: Gateway port, for `SNI` only. Defaults to 6379; other ports require Valkey 9.0.
                         format: int32
                         maximum: 65535.0
                         minimum: 1.0
@@ -1448,7 +1395,7 @@ spec:
                           description: The value.
                           maxLength: 4096
                           type: string
-                        description: Annotations of the Services, for the modes `NodePort` and `LoadBalancer`.
+                        description: Service annotations, for `NodePort` and `LoadBalancer` only.
                         maxProperties: 64
                         type: object
                     required:
@@ -1468,40 +1415,40 @@ spec:
                       rule: "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))"
                   minReachableSeconds:
                     description: >-
-                      For how many seconds a node must have announced the address of its Service
-                      before it gets slots or a planned failover. Raise it for load balancers whose health
-                      checks take long to pass. The default is 1, which kube-proxy may need. A crashed
-                      primary is replaced at once.
+                      How long a node must announce its Service address before it receives slots or a
+                      planned failover. Defaults to 1; raise it for slow load balancer health checks.
+                      Does not delay crash failover.
                     format: int32
                     maximum: 120.0
                     minimum: 0.0
                     nullable: true
                     type: integer
                   perNodeServices:
-                    description: "With `addresses: Pod`, creates a Service of the type `ClusterIP` for each Pod, with the name of the Pod. Write it as `perNodeServices: {}`. The Services exist ahead for the indexes from 0 to `replicas` + 1, so that routes of a gateway can name them. With `addresses: Service`, they exist in any case. A change is applied live."
+                    description: "Set to `{}` to get a `ClusterIP` Service named after each Pod even with `addresses: Pod`. Indexes 0 to `replicas` + 1 are created in advance. Applied live."
                     nullable: true
                     type: object
                   preferredEndpointType:
                     description: "Always refused: preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType."
                     type: string
                   tls:
-                    description: "Switches on TLS for clients, replication and the cluster bus, and closes the port for plain text. Without this field, the cluster uses plain text. You can add or remove it on a running cluster: the operator then replaces the Pods, and switches all nodes at one moment."
+                    description: >-
+                      Enables TLS for clients, replication and the cluster bus, and closes the
+                      plaintext port. Adding or removing it triggers a rolling update, and is rejected while
+                      `external` is set.
                     nullable: true
                     properties:
                       certificates:
-                        description: Where the certificates come from.
+                        description: Certificate sources.
                         properties:
                           server:
                             description: >-
-                              The certificate of all nodes. When the Secret or its name changes, every node
-                              loads the new certificate live. All nodes trust a new CA before any of them uses
-                              its certificate, and the old CA is removed last.
+                              Certificate shared by all nodes. Changes, including CA rotation, are applied
+                              live.
                             properties:
                               secretName:
                                 description: >-
-                                  The name of a Secret of this namespace with the keys `tls.crt`, `tls.key` and
-                                  `ca.crt`, as cert-manager writes them. The certificate needs the usages server
-                                  auth and client auth.
+                                  Secret with `tls.crt`, `tls.key` and `ca.crt`. The certificate must allow both
+                                  server auth and client auth.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -1513,10 +1460,10 @@ spec:
                         type: object
                       clientAuth:
                         default: Optional
-                        description: |-
-                          Whether clients present a certificate that a CA in `ca.crt` has signed. With `Optional`, the default, they may. With `Required` they must, which is mutual TLS. With `Disabled` they are not asked for one. Nodes always present their certificates to each other. A change is applied live.
-                          
-                          Instead of the word, you can write an object. It can also log clients in by their certificates, and name more CAs for them.
+                        description: >-
+                          Whether client certificates signed by `ca.crt` are `Optional` (default),
+                          `Required` (mutual TLS) or `Disabled`. Nodes always authenticate each other. Applied
+                          live.
                         maxProperties: 3
                         not:
                           maxLength: 0
@@ -1608,10 +1555,7 @@ spec:
                 type: string
               paused:
                 default: false
-                description: |-
-                  If this is true, the operator observes and reports, but changes nothing. The default is false. `kubectl valkey pause` and `kubectl valkey resume` set this field, and the annotation `valkey.io/pause-reconciliation: "true"` has the same effect.
-                  
-                  A pause also stops repairs. A Pod that is deleted meanwhile is not replaced, and without replicas its data is lost when it ends.
+                description: "Suspends all changes, including repairs; the status is still updated. A deleted Pod is not replaced, so without replicas its data is lost. Equivalent to the `valkey.io/pause-reconciliation: \"true\"` annotation."
                 type: boolean
               persistence:
                 description: "Always refused: persistence is not supported: this operator keeps data in memory on several workers; remove spec.persistence."
@@ -1621,9 +1565,8 @@ spec:
                 default:
                   mode: Cluster
                 description: >-
-                  The PodDisruptionBudgets that the operator keeps, one per shard. You can write
-                  the mode alone instead of an object; `Managed` then means `Cluster`. A change is
-                  applied live.
+                  Per-shard PodDisruptionBudgets. Also accepts the mode as a string, where
+                  `Managed` means `Cluster`. Applied live.
                 maxProperties: 1
                 not:
                   maxLength: 0
@@ -1641,7 +1584,7 @@ spec:
                     type: string
                 x-kubernetes-preserve-unknown-fields: true
               podMetadata:
-                description: More labels and annotations for the Pods. A change is applied live.
+                description: Extra Pod labels and annotations. Applied live.
                 nullable: true
                 properties:
                   annotations:
@@ -1649,9 +1592,7 @@ spec:
                       description: Value of the annotation.
                       maxLength: 4096
                       type: string
-                    description: >-
-                      The annotations to add. Keys that begin with `valkey.io/` belong to the
-                      operator and are refused.
+                    description: Annotations to add. The `valkey.io/` prefix is reserved.
                     maxProperties: 32
                     nullable: true
                     type: object
@@ -1677,9 +1618,8 @@ spec:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                       type: string
                     description: >-
-                      The labels to add. Keys that begin with `valkey.io/` or `app.kubernetes.io/`
-                      belong to the operator and are refused. The exception is
-                      `app.kubernetes.io/version`, which replaces the operator's value, the tag of the image.
+                      Labels to add. The `valkey.io/` and `app.kubernetes.io/` prefixes are reserved,
+                      except for `app.kubernetes.io/version` (by default the image tag).
                     maxProperties: 32
                     nullable: true
                     type: object
@@ -1700,11 +1640,7 @@ spec:
                         k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                 type: object
               podSecurityContext:
-                description: >-
-                  The security context of the Pods. Each field that you give replaces the default
-                  of that field. By default `runAsNonRoot` is true, `seccompProfile` is
-                  `RuntimeDefault`, and `runAsUser`, `runAsGroup` and `fsGroup` are 999. On OpenShift, the
-                  ids are those of the namespace. A change replaces the Pods.
+                description: "Overrides the defaults field by field: `runAsNonRoot`, the `RuntimeDefault` seccomp profile, and 999 for `runAsUser`, `runAsGroup` and `fsGroup` (the namespace's IDs on OpenShift). Triggers a rolling update."
                 nullable: true
                 properties:
                   appArmorProfile:
@@ -1902,36 +1838,33 @@ spec:
               purgeKeysOnRebalance:
                 default: false
                 description: |-
-                  Use this for caches only. If it is true, the operator deletes ALL keys once whenever `spec.shards` changes, or a field that replaces the Pods, such as `spec.image`. It then changes all shards together, and the cluster serves meanwhile. No data is moved or copied, so the change takes little longer than new Pods need to start. The Warning event `KeysPurged` reports the deletion. The default is false.
+                  For caches only: deletes ALL keys whenever `spec.shards` changes or a rolling update is triggered. Applied live.
                   
-                  Failures, evictions and drains never delete keys, and nothing is deleted while `spec.paused` is true. The change waits while a shard has no primary, because that primary could return with old keys. `status.shape` records the change, so that it deletes only once. If the operator dies before it has written that field, it deletes the keys again.
+                  With no data to move, all shards change in parallel while the cluster keeps serving. A `KeysPurged` event reports the deletion. Toggling the field during a change affects the rest of that change.
                   
-                  This field itself is applied live. If you set it to true during a change, it applies to the rest of that change. If you set it to false, the rest moves with its data.
+                  Failures, evictions and drains never trigger a purge. It waits while the cluster is paused or a shard has no primary. Keys are deleted once per change, unless the operator crashes before updating `status.shape`.
                 type: boolean
               replicas:
                 default: 0
                 description: >-
-                  The number of replicas that each shard has besides its primary, from 0 to 5.
-                  The default is 0, with which a crash loses the keys of the Pod. With 1 or more, a
-                  replica takes over from a lost primary within milliseconds to seconds. A change is
-                  applied live.
+                  Replicas per shard, not counting the primary. With 0 (default), a crash loses
+                  the Pod's keys. Otherwise a replica takes over within milliseconds to seconds.
+                  Applied live.
                 format: int32
                 maximum: 5.0
                 minimum: 0.0
                 type: integer
               replicasPerShard:
-                description: >-
-                  Another name for `spec.replicas`, which the valkey-io operator uses. Set only
-                  one of the two.
+                description: Alias for `spec.replicas`. Set only one of the two.
                 format: int32
                 maximum: 5.0
                 minimum: 0.0
                 type: integer
               resources:
                 description: |-
-                  The CPU and memory of the container `server`, as in a Pod. By default it has no requests and no limits. A change replaces the Pods.
+                  CPU and memory for the `server` container. Triggers a rolling update.
                   
-                  All data is in memory, so set `limits.memory`. It must be at least 32Mi, and a third of it is needed for replication buffers and for copies during a sync. The operator does not apply a limit that is below the data of a shard, and reports `WouldNotFit`.
+                  The `server` container has no defaults. It keeps all data in memory, so set `limits.memory` (at least 32Mi). A third of that is needed for replication buffers and full syncs. A limit too small for a shard's data is blocked with `WouldNotFit`.
                 properties:
                   claims:
                     description: "Always refused: claims are not supported: write spec.resources.limits and requests alone."
@@ -1979,31 +1912,29 @@ spec:
                     quantity(string(self.requests['memory'])).compareTo(quantity(string(self.limits['memory']))) <= 0)
               restartedAt:
                 description: >-
-                  Any text, such as the time `2026-01-31T12:00:00Z`. When it changes, the
-                  operator replaces all Pods as in an upgrade. `kubectl valkey restart` sets this field.
+                  Any change to this value triggers a rolling restart. Set by `kubectl valkey
+                  restart`.
                 maxLength: 64
                 nullable: true
                 type: string
               restore:
                 description: |-
-                  Where the data of a new cluster comes from. The cluster is not Ready, and its users get `NOPERM` for every key, until all data is loaded. If you remove the field before, the cluster opens with the keys that it has.
+                  Initial data for a new cluster. Only takes effect at creation, so it can safely stay in the manifest.
                   
-                  The field counts only when the cluster is created, and may stay in the manifest afterwards. It never overwrites the data of a running cluster.
+                  Set exactly one of `backup`, `rdb` and `server`. Until the data is loaded, the cluster is not Ready and users get `NOPERM`. Removing the field early opens the cluster with the keys loaded so far.
                 nullable: true
                 properties:
                   backup:
                     description: >-
-                      Loads a backup. The cluster may have any number of shards and replicas, and the
-                      same or a newer version of Valkey.
+                      Restores a backup into any number of shards, on the same or a newer Valkey
+                      version.
                     nullable: true
                     properties:
                       ifMissing:
                         default: Fail
                         description: >-
-                          What happens if the folder has no backup at all. With `Fail`, the default, the
-                          cluster stays closed. With `StartEmpty` it opens without keys, so that one
-                          manifest serves for the first start and after a disaster. A storage or backup that
-                          cannot be read always keeps it closed.
+                          If no backup exists, `Fail` (default) keeps the cluster closed and `StartEmpty`
+                          opens it without keys. Read errors always keep it closed.
                         enum:
                         - Fail
                         - StartEmpty
@@ -2011,62 +1942,56 @@ spec:
                       name:
                         default: latest
                         description: >-
-                          The name of the backup, as in `status.backup.recent`. The default is `latest`,
-                          the newest one in the folder. If that may be a backup of a loss or of another
-                          cluster, `latest` stops and names the candidates.
+                          Backup to restore. If `latest` (default) might postdate a data loss or belong
+                          to another cluster, the restore stops and lists the candidates.
                         maxLength: 64
                         minLength: 1
                         type: string
                       pointInTime:
                         description: >-
-                          The time whose data is restored, such as `2026-12-27T13:05:00Z`. It has to be
-                          in one of the windows of a continuous backup. Without it, `latest` goes up to the
-                          last stored write, and a named backup is loaded without its journal.
+                          Recovery target covered by the journal, such as `2026-12-27T13:05:00Z`. If
+                          unset, `latest` replays the entire journal and a named backup replays none.
                         format: date-time
                         maxLength: 64
                         nullable: true
                         type: string
                       storage:
                         description: >-
-                          Where the backup is. The default is `spec.backup.storage`. Set `path` to read
-                          the backups of a cluster with another name.
+                          Defaults to `spec.backup.storage`; one of the two is required. Set `path` to
+                          restore another cluster's backups.
                         nullable: true
                         properties:
                           azure:
-                            description: A container of Azure Blob Storage.
+                            description: Azure Blob Storage.
                             nullable: true
                             properties:
                               account:
-                                description: The name of the storage account.
+                                description: "Storage account name: 3 to 24 lower-case letters and digits."
                                 maxLength: 64
                                 minLength: 1
                                 type: string
                               caSecretName:
-                                description: >-
-                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                                  a proxy. It is trusted besides the public CAs.
+                                description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               container:
-                                description: The name of the container, which must exist.
+                                description: Name of an existing container.
                                 maxLength: 63
                                 minLength: 1
                                 type: string
                               endpoint:
-                                description: >-
-                                  The URL of the account, without the container. The default is
-                                  `https://ACCOUNT.blob.core.windows.net`.
+                                description: Account URL. Defaults to `https://ACCOUNT.blob.core.windows.net`.
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
                                 type: string
                               secretName:
                                 description: >-
-                                  A Secret of this namespace with the key `AZURE_STORAGE_KEY` or
-                                  `AZURE_STORAGE_SAS_TOKEN`. Without it, set `serviceAccountName` for Microsoft Entra Workload ID.
-                                  The identity of the worker is never used.
+                                  Secret with `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`. Required unless
+                                  `serviceAccountName` is set for Microsoft Entra Workload ID. The worker's identity
+                                  is never used.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
@@ -2076,13 +2001,11 @@ spec:
                             - container
                             type: object
                           encryption:
-                            description: >-
-                              Encrypts the data before it leaves the Pod. Without this field, it is only
-                              compressed.
+                            description: Client-side encryption. If unset, data is only compressed.
                             nullable: true
                             properties:
                               secretName:
-                                description: "A Secret of this namespace whose entry `key` has at least 32 random characters. New backups are encrypted with it. Its other entries are former keys, which a restore tries as well. Keep a copy outside of Kubernetes: nobody can read a backup without its key."
+                                description: "Secret whose `key` entry (at least 32 random characters) encrypts new backups. Restores also try its other entries. Store the key outside Kubernetes too: backups are unreadable without it."
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -2090,61 +2013,54 @@ spec:
                             - secretName
                             type: object
                           gcs:
-                            description: A bucket of Google Cloud Storage.
+                            description: Google Cloud Storage.
                             nullable: true
                             properties:
                               bucket:
-                                description: The name of the bucket, which must exist.
+                                description: Name of an existing bucket.
                                 maxLength: 222
                                 minLength: 1
                                 type: string
                               caSecretName:
-                                description: >-
-                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                                  a proxy. It is trusted besides the public CAs.
+                                description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               endpoint:
-                                description: >-
-                                  The URL of the storage, without the bucket. The default is Google's public
-                                  endpoint.
+                                description: URL without the bucket. Defaults to Google's public endpoint.
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
                                 type: string
                               secretName:
                                 description: >-
-                                  A Secret of this namespace whose key `key.json` has the key file of a Google
-                                  service account.
+                                  Secret with a service account key in `key.json`. Set either this or
+                                  `workloadIdentity`.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               workloadIdentity:
                                 description: >-
-                                  Uses Workload Identity Federation for GKE instead of a Secret, with the
-                                  ServiceAccount in `serviceAccountName`. On a node pool without that feature, the Pod
-                                  gets the identity of its worker.
+                                  Uses GKE Workload Identity Federation with `serviceAccountName`. On node pools
+                                  without it, the Pod gets the worker's identity.
                                 type: boolean
                             required:
                             - bucket
                             type: object
                           path:
-                            description: >-
-                              The folder in the bucket or on the volume, such as `prod/demo`. The default is
-                              `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
+                            description: "Path in the bucket or volume, such as `prod/demo`: letters, digits and `-_./`, with no slash at either end. Defaults to `NAMESPACE/NAME` for backups and the root for RDB files."
                             maxLength: 256
                             minLength: 1
                             nullable: true
                             type: string
                           persistentVolumeClaim:
-                            description: A volume of this namespace. Only the Pod of a backup or restore mounts it.
+                            description: A volume, mounted only by backup and restore Pods.
                             nullable: true
                             properties:
                               claimName:
-                                description: The name of the PersistentVolumeClaim.
+                                description: Name of the claim.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -2152,19 +2068,17 @@ spec:
                             - claimName
                             type: object
                           proxy:
-                            description: An HTTP proxy for all requests to the storage and to its token service.
+                            description: HTTP proxy for the storage and its token service.
                             nullable: true
                             properties:
                               secretName:
-                                description: >-
-                                  A Secret of this namespace with the keys `username` and `password`, if the
-                                  proxy needs a login.
+                                description: Secret with the proxy's `username` and `password`.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               url:
-                                description: The URL of the proxy, such as `http://proxy.example:3128`.
+                                description: URL without credentials, such as `http://proxy.example:3128`.
                                 maxLength: 512
                                 minLength: 1
                                 type: string
@@ -2172,69 +2086,65 @@ spec:
                             - url
                             type: object
                           s3:
-                            description: A bucket of Amazon S3 or of a compatible storage.
+                            description: Amazon S3 or S3-compatible storage.
                             nullable: true
                             properties:
                               addressingStyle:
-                                description: Where a request names the bucket.
+                                description: >-
+                                  Whether the bucket goes in the URL path (default) or the hostname, as Alibaba
+                                  OSS and Tencent COS require.
                                 enum:
                                 - Path
                                 - VirtualHosted
                                 nullable: true
                                 type: string
                               bucket:
-                                description: The name of the bucket, which must exist.
+                                description: Name of an existing bucket.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
                               caSecretName:
-                                description: >-
-                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                                  a proxy. It is trusted besides the public CAs.
+                                description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               endpoint:
-                                description: >-
-                                  The URL of the storage, without the bucket, such as `https://s3.example`. The
-                                  default is Amazon S3. Plain HTTP is used only if this begins with `http://`.
+                                description: "`https://` or `http://` URL, without bucket or credentials. Defaults to Amazon S3."
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
                                 type: string
                               region:
-                                description: The region of the bucket. The default is `us-east-1`.
+                                description: Bucket region. Defaults to `us-east-1`.
                                 maxLength: 64
                                 minLength: 1
                                 nullable: true
                                 type: string
                               secretName:
                                 description: >-
-                                  A Secret of this namespace with the keys `AWS_ACCESS_KEY_ID` and
-                                  `AWS_SECRET_ACCESS_KEY`, and `AWS_SESSION_TOKEN` if you need one. Without it, set
-                                  `serviceAccountName`. The identity of the worker is never used.
+                                  Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally
+                                  `AWS_SESSION_TOKEN`. Required unless `serviceAccountName` is set. The worker's identity
+                                  is never used.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               serverSideEncryption:
                                 description: >-
-                                  Requests server-side encryption with each upload, as a bucket policy may
-                                  require. The default encryption of a bucket works without this field.
+                                  Requests encryption on each upload. Not needed for a bucket's default
+                                  encryption.
                                 nullable: true
                                 properties:
                                   algorithm:
                                     default: aws:kms
-                                    description: "`aws:kms`, the default, for SSE-KMS, or `AES256` for SSE-S3."
+                                    description: SSE-KMS (default) or SSE-S3.
                                     enum:
                                     - aws:kms
                                     - AES256
                                     type: string
                                   kmsKeyId:
-                                    description: >-
-                                      The id, alias or ARN of the KMS key. The default is the key that AWS manages
-                                      for S3.
+                                    description: Key ID, alias or ARN, for `aws:kms` only. Defaults to the AWS-managed key.
                                     maxLength: 512
                                     minLength: 1
                                     nullable: true
@@ -2277,9 +2187,7 @@ spec:
                             self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
                     type: object
                   excludeKeys:
-                    description: >-
-                      Patterns of keys that are not loaded from `rdb` or `server`, with the syntax of
-                      `KEYS`, such as `cache:*`.
+                    description: "`KEYS` patterns to skip, such as `cache:*`. For `rdb` and `server` only."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -2288,17 +2196,13 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   rdb:
-                    description: >-
-                      Loads RDB files of Valkey or Redis, such as a `dump.rdb` or the export of a
-                      managed service, into any number of shards.
+                    description: Loads Valkey or Redis RDB files into any number of shards.
                     nullable: true
                     properties:
                       files:
                         description: >-
-                          The names of the files below `storage.path`, such as `dump.rdb` or
-                          `export/shop-*.rdb`. The part after the last slash may be a pattern, and each entry has to
-                          match a file. Files may be compressed with gzip. A key that is in two files is an
-                          error.
+                          Plain or gzipped files under `storage.path`. File names may be patterns, such
+                          as `export/shop-*.rdb`. Unmatched entries and duplicate keys are errors.
                         items:
                           maxLength: 256
                           minLength: 1
@@ -2308,43 +2212,39 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       storage:
-                        description: The bucket or volume that has them. It is only read.
+                        description: Where to read the files. `encryption` is not supported.
                         properties:
                           azure:
-                            description: A container of Azure Blob Storage.
+                            description: Azure Blob Storage.
                             nullable: true
                             properties:
                               account:
-                                description: The name of the storage account.
+                                description: "Storage account name: 3 to 24 lower-case letters and digits."
                                 maxLength: 64
                                 minLength: 1
                                 type: string
                               caSecretName:
-                                description: >-
-                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                                  a proxy. It is trusted besides the public CAs.
+                                description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               container:
-                                description: The name of the container, which must exist.
+                                description: Name of an existing container.
                                 maxLength: 63
                                 minLength: 1
                                 type: string
                               endpoint:
-                                description: >-
-                                  The URL of the account, without the container. The default is
-                                  `https://ACCOUNT.blob.core.windows.net`.
+                                description: Account URL. Defaults to `https://ACCOUNT.blob.core.windows.net`.
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
                                 type: string
                               secretName:
                                 description: >-
-                                  A Secret of this namespace with the key `AZURE_STORAGE_KEY` or
-                                  `AZURE_STORAGE_SAS_TOKEN`. Without it, set `serviceAccountName` for Microsoft Entra Workload ID.
-                                  The identity of the worker is never used.
+                                  Secret with `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`. Required unless
+                                  `serviceAccountName` is set for Microsoft Entra Workload ID. The worker's identity
+                                  is never used.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
@@ -2354,13 +2254,11 @@ spec:
                             - container
                             type: object
                           encryption:
-                            description: >-
-                              Encrypts the data before it leaves the Pod. Without this field, it is only
-                              compressed.
+                            description: Client-side encryption. If unset, data is only compressed.
                             nullable: true
                             properties:
                               secretName:
-                                description: "A Secret of this namespace whose entry `key` has at least 32 random characters. New backups are encrypted with it. Its other entries are former keys, which a restore tries as well. Keep a copy outside of Kubernetes: nobody can read a backup without its key."
+                                description: "Secret whose `key` entry (at least 32 random characters) encrypts new backups. Restores also try its other entries. Store the key outside Kubernetes too: backups are unreadable without it."
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -2368,61 +2266,54 @@ spec:
                             - secretName
                             type: object
                           gcs:
-                            description: A bucket of Google Cloud Storage.
+                            description: Google Cloud Storage.
                             nullable: true
                             properties:
                               bucket:
-                                description: The name of the bucket, which must exist.
+                                description: Name of an existing bucket.
                                 maxLength: 222
                                 minLength: 1
                                 type: string
                               caSecretName:
-                                description: >-
-                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                                  a proxy. It is trusted besides the public CAs.
+                                description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               endpoint:
-                                description: >-
-                                  The URL of the storage, without the bucket. The default is Google's public
-                                  endpoint.
+                                description: URL without the bucket. Defaults to Google's public endpoint.
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
                                 type: string
                               secretName:
                                 description: >-
-                                  A Secret of this namespace whose key `key.json` has the key file of a Google
-                                  service account.
+                                  Secret with a service account key in `key.json`. Set either this or
+                                  `workloadIdentity`.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               workloadIdentity:
                                 description: >-
-                                  Uses Workload Identity Federation for GKE instead of a Secret, with the
-                                  ServiceAccount in `serviceAccountName`. On a node pool without that feature, the Pod
-                                  gets the identity of its worker.
+                                  Uses GKE Workload Identity Federation with `serviceAccountName`. On node pools
+                                  without it, the Pod gets the worker's identity.
                                 type: boolean
                             required:
                             - bucket
                             type: object
                           path:
-                            description: >-
-                              The folder in the bucket or on the volume, such as `prod/demo`. The default is
-                              `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
+                            description: "Path in the bucket or volume, such as `prod/demo`: letters, digits and `-_./`, with no slash at either end. Defaults to `NAMESPACE/NAME` for backups and the root for RDB files."
                             maxLength: 256
                             minLength: 1
                             nullable: true
                             type: string
                           persistentVolumeClaim:
-                            description: A volume of this namespace. Only the Pod of a backup or restore mounts it.
+                            description: A volume, mounted only by backup and restore Pods.
                             nullable: true
                             properties:
                               claimName:
-                                description: The name of the PersistentVolumeClaim.
+                                description: Name of the claim.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -2430,19 +2321,17 @@ spec:
                             - claimName
                             type: object
                           proxy:
-                            description: An HTTP proxy for all requests to the storage and to its token service.
+                            description: HTTP proxy for the storage and its token service.
                             nullable: true
                             properties:
                               secretName:
-                                description: >-
-                                  A Secret of this namespace with the keys `username` and `password`, if the
-                                  proxy needs a login.
+                                description: Secret with the proxy's `username` and `password`.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               url:
-                                description: The URL of the proxy, such as `http://proxy.example:3128`.
+                                description: URL without credentials, such as `http://proxy.example:3128`.
                                 maxLength: 512
                                 minLength: 1
                                 type: string
@@ -2450,69 +2339,65 @@ spec:
                             - url
                             type: object
                           s3:
-                            description: A bucket of Amazon S3 or of a compatible storage.
+                            description: Amazon S3 or S3-compatible storage.
                             nullable: true
                             properties:
                               addressingStyle:
-                                description: Where a request names the bucket.
+                                description: >-
+                                  Whether the bucket goes in the URL path (default) or the hostname, as Alibaba
+                                  OSS and Tencent COS require.
                                 enum:
                                 - Path
                                 - VirtualHosted
                                 nullable: true
                                 type: string
                               bucket:
-                                description: The name of the bucket, which must exist.
+                                description: Name of an existing bucket.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
                               caSecretName:
-                                description: >-
-                                  A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of
-                                  a proxy. It is trusted besides the public CAs.
+                                description: Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               endpoint:
-                                description: >-
-                                  The URL of the storage, without the bucket, such as `https://s3.example`. The
-                                  default is Amazon S3. Plain HTTP is used only if this begins with `http://`.
+                                description: "`https://` or `http://` URL, without bucket or credentials. Defaults to Amazon S3."
                                 maxLength: 512
                                 minLength: 1
                                 nullable: true
                                 type: string
                               region:
-                                description: The region of the bucket. The default is `us-east-1`.
+                                description: Bucket region. Defaults to `us-east-1`.
                                 maxLength: 64
                                 minLength: 1
                                 nullable: true
                                 type: string
                               secretName:
                                 description: >-
-                                  A Secret of this namespace with the keys `AWS_ACCESS_KEY_ID` and
-                                  `AWS_SECRET_ACCESS_KEY`, and `AWS_SESSION_TOKEN` if you need one. Without it, set
-                                  `serviceAccountName`. The identity of the worker is never used.
+                                  Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally
+                                  `AWS_SESSION_TOKEN`. Required unless `serviceAccountName` is set. The worker's identity
+                                  is never used.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               serverSideEncryption:
                                 description: >-
-                                  Requests server-side encryption with each upload, as a bucket policy may
-                                  require. The default encryption of a bucket works without this field.
+                                  Requests encryption on each upload. Not needed for a bucket's default
+                                  encryption.
                                 nullable: true
                                 properties:
                                   algorithm:
                                     default: aws:kms
-                                    description: "`aws:kms`, the default, for SSE-KMS, or `AES256` for SSE-S3."
+                                    description: SSE-KMS (default) or SSE-S3.
                                     enum:
                                     - aws:kms
                                     - AES256
                                     type: string
                                   kmsKeyId:
-                                    description: >-
-                                      The id, alias or ARN of the KMS key. The default is the key that AWS manages
-                                      for S3.
+                                    description: Key ID, alias or ARN, for `aws:kms` only. Defaults to the AWS-managed key.
                                     maxLength: 512
                                     minLength: 1
                                     nullable: true
@@ -2603,9 +2488,8 @@ spec:
                       rule: "!has(self.storage.encryption)"
                   resources:
                     description: >-
-                      The CPU and memory of that Pod. The default is that of `spec.backup`, or else
-                      requests of 100m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs
-                      256Mi and room for the largest value.
+                      Resources for the restore Pod, which needs 256Mi plus the largest value.
+                      Inherited from `spec.backup`, with the same defaults.
                     properties:
                       limits:
                         additionalProperties:
@@ -2631,42 +2515,34 @@ spec:
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
                   server:
-                    description: "Imports a running Valkey or Redis (6.2 or newer): standalone, behind Sentinel, or a cluster. It is only read, as by a replica."
+                    description: >-
+                      Imports a running Valkey or Redis 6.2+ (standalone, Sentinel or cluster)
+                      without modifying it.
                     nullable: true
                     properties:
                       address:
-                        description: >-
-                          The host and port of the primary, such as `redis-master.old:6379`, of any node
-                          of a cluster, or of a Sentinel.
+                        description: "`HOST:PORT` of the primary, any cluster node or a Sentinel."
                         maxLength: 260
                         minLength: 1
                         type: string
                       follow:
                         default: false
                         description: >-
-                          While this is true, later writes to the server are applied as well, and the
-                          cluster stays closed. For the cut-over, stop the writers and set it to false, as
-                          `kubectl valkey import cut` does. The cluster then opens once the source is idle, is
-                          still the primary, and has the same data. It needs Valkey 8.1 or newer in
-                          `spec.image`. The default is false, which imports one snapshot.
+                          Keeps replicating after the snapshot, with the cluster closed. To cut over,
+                          stop the writers and set it to false. The cluster opens once the source is idle,
+                          still primary and has the same data. Requires a Valkey 8.1 or newer image.
                         type: boolean
                       forceCutOver:
-                        description: >-
-                          Opens the cluster at the end of `follow` even if the checks of the cut-over
-                          fail, so that writes may be left behind. `kubectl valkey import cut --force` sets it.
+                        description: Cuts over even if the cutover checks fail, which may lose writes.
                         type: boolean
                       masterName:
-                        description: >-
-                          The name under which the Sentinel in `address` monitors the primary, such as
-                          `mymaster`. It is needed only if that Sentinel monitors several.
+                        description: The primary's name in Sentinel, if it monitors several.
                         maxLength: 256
                         minLength: 1
                         nullable: true
                         type: string
                       psyncCommands:
-                        description: >-
-                          The names under which the primaries offer `PSYNC`, if it was renamed. Each
-                          primary is sent the first one that it knows.
+                        description: Names of a renamed `PSYNC`. Each primary is sent the first one it recognises.
                         items:
                           maxLength: 128
                           minLength: 1
@@ -2676,24 +2552,21 @@ spec:
                         x-kubernetes-list-type: atomic
                       secretName:
                         description: >-
-                          A Secret of this namespace with the key `password`, and `username` unless that
-                          is `default`. A Sentinel with another login gets `sentinel-password` and
-                          `sentinel-username`. The user needs the commands `PSYNC`, `REPLCONF`, `INFO` and, in a
-                          cluster, `CLUSTER NODES`. The cut-over compares values only if it may also read
-                          keys.
+                          Secret with `password`, and optionally `username`, `sentinel-password` and
+                          `sentinel-username`. The user needs `PSYNC`, `REPLCONF`, `INFO` and, in a cluster,
+                          `CLUSTER NODES`. Comparing values at cutover requires read access.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       tls:
-                        description: Connects with TLS. Each node needs a certificate for the host in `address`.
+                        description: Enables TLS. Every node's certificate must cover the host in `address`.
                         nullable: true
                         properties:
                           caSecretName:
                             description: >-
-                              A Secret of this namespace whose key `ca.crt` has the CA of the server. With
-                              `tls.crt` and `tls.key`, it also gives the client certificate. By default the
-                              public CAs are trusted.
+                              Secret with `ca.crt`, and optionally a client certificate (`tls.crt`,
+                              `tls.key`). Defaults to the public CAs.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -2703,18 +2576,16 @@ spec:
                     - address
                     type: object
                   serviceAccountName:
-                    description: >-
-                      The ServiceAccount of the Pod that loads the data. The default is that of
-                      `spec.backup`.
+                    description: ServiceAccount for the restore Pod. Inherited from `spec.backup`.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   sourceDatabases:
                     description: >-
-                      The only databases that are loaded from `rdb` or `server`. Their keys go into
-                      database 0, and a key that is in two of them is an error. An import that follows
-                      takes only one. By default all databases are loaded, and keep their numbers.
+                      Databases to load from `rdb` or `server` into database 0; duplicate keys are an
+                      error. Only one is allowed with `follow`. By default, all are loaded and keep
+                      their numbers.
                     items:
                       format: int32
                       minimum: 0.0
@@ -2741,38 +2612,30 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               scheduling:
                 description: >-
-                  Which workers may run the Pods, and how the Pods are spread. By default any
-                  worker may run them. As far as possible, the copies of a shard are then on different
-                  workers and in different zones, and Pods and primaries are spread evenly over
-                  both.
+                  Pod placement. By default, a shard's copies are kept on separate workers and
+                  zones where possible, and Pods and primaries are spread evenly.
                 nullable: true
                 properties:
                   affinity:
-                    description: |-
-                      The affinity of the Pods, as in a Pod. The operator adds its own terms. A change replaces the Pods.
-                      
-                      To keep the copies of a shard on different workers, set `spec.scheduling.node.spread.shard.mode` to `Required`. Do not use a required Pod anti-affinity for this: with only as many workers as copies, it leaves no room for a replacement.
+                    description: "Merged with the operator's terms. To separate a shard's copies, use `node.spread.shard`: required anti-affinity can leave no worker for a replacement Pod. Triggers a rolling update."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   node:
-                    description: How the cluster is spread over workers.
+                    description: "Placement across workers. Applied live: after a change or when a worker joins, at most one misplaced Pod is moved per minute."
                     nullable: true
                     properties:
                       spread:
-                        description: >-
-                          What is spread over workers, and how strictly. A change is applied live. After
-                          a change, and when a worker joins, the operator moves misplaced Pods, at most one
-                          a minute.
+                        description: What to spread across workers.
                         nullable: true
                         properties:
                           pods:
                             description: >-
-                              Spreads all Pods of the cluster evenly. With the mode `Required`, a new Pod
-                              starts only on a worker, or in a zone, that has no more Pods than any other.
+                              Spreads all Pods evenly. If `Required`, new Pods only start on a worker or zone
+                              with the fewest.
                             nullable: true
                             properties:
                               mode:
-                                description: How earnestly something is spread.
+                                description: How strictly the rule is enforced. Defaults to `Preferred` (best effort).
                                 enum:
                                 - Disabled
                                 - Preferred
@@ -2782,14 +2645,13 @@ spec:
                             type: object
                           primaries:
                             description: >-
-                              Spreads the primaries of all shards by hand-overs, until their numbers differ
-                              by at most 1 between the workers or zones that have Pods. If the mode is
-                              `Required` and no hand-over can achieve this, the cluster serves but is not Ready, with
-                              the reason `PrimariesUneven`.
+                              Uses planned failovers until primary counts differ by at most 1 among workers
+                              or zones with Pods. If `Required` but impossible, the cluster serves but is not
+                              Ready (`PrimariesUneven`).
                             nullable: true
                             properties:
                               mode:
-                                description: How earnestly something is spread.
+                                description: How strictly the rule is enforced. Defaults to `Preferred` (best effort).
                                 enum:
                                 - Disabled
                                 - Preferred
@@ -2799,13 +2661,12 @@ spec:
                             type: object
                           shard:
                             description: >-
-                              Keeps the copies of each shard apart. With the mode `Required`, no two copies
-                              share a worker, and the numbers of copies in the zones differ by at most 1. A Pod
-                              that finds no room under this rule stays Pending.
+                              Keeps a shard's copies apart. If `Required`, they never share a worker and zone
+                              counts differ by at most 1, even if a Pod stays Pending.
                             nullable: true
                             properties:
                               mode:
-                                description: How earnestly something is spread.
+                                description: How strictly the rule is enforced. Defaults to `Preferred` (best effort).
                                 enum:
                                 - Disabled
                                 - Preferred
@@ -2828,26 +2689,20 @@ spec:
                       description: Value of the label.
                       maxLength: 63
                       type: string
-                    description: >-
-                      The labels that a worker (a Kubernetes node) must have. A worker without them
-                      gets no new Pod, but Pods that already run there stay until it is drained. A
-                      change replaces the Pods.
+                    description: Labels a worker node must have to receive new Pods. Triggers a rolling update.
                     maxProperties: 32
                     nullable: true
                     type: object
                   priorityClassName:
-                    description: >-
-                      The name of the PriorityClass of the Pods. By default they have none. A change
-                      replaces the Pods.
+                    description: The Pods' PriorityClass. Triggers a rolling update.
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
                   tolerations:
                     description: >-
-                      The taints that the Pods tolerate, as in a Pod. Members still leave a worker
-                      that is cordoned, or that an autoscaler has tainted for removal. A change replaces
-                      the Pods.
+                      Pod tolerations. Members still leave workers that are cordoned or tainted for
+                      removal by an autoscaler. Triggers a rolling update.
                     items:
                       description: One toleration, as in a Pod.
                       properties:
@@ -2879,9 +2734,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   topologySpreadConstraints:
-                    description: >-
-                      The topology spread constraints of the Pods, as in a Pod. A change replaces the
-                      Pods.
+                    description: Pod spread constraints. Triggers a rolling update.
                     items:
                       description: One constraint, as in a Pod.
                       type: object
@@ -2891,23 +2744,20 @@ spec:
                     x-kubernetes-list-type: atomic
                   zone:
                     description: >-
-                      How the cluster is spread over zones. The zone of a worker is its label
-                      `topology.kubernetes.io/zone`.
+                      Placement across zones (`topology.kubernetes.io/zone`). Applied live, like
+                      `node`.
                     nullable: true
                     properties:
                       pinning:
                         description: >-
-                          Assigns a zone to each copy of a shard. Beside this field,
-                          `spec.scheduling.zone.spread.shard` and `spec.scheduling.zone.spread.pods` must be absent or have the
-                          mode `Disabled`. A change is applied live. After a change, and when a worker
-                          joins, the operator moves misplaced Pods, at most one a minute.
+                          Pins each copy of a shard to a zone. `spread.shard` and `spread.pods` must be
+                          unset or `Disabled`, and `nodeSelector` must not select a zone.
                         nullable: true
                         properties:
                           zones:
                             description: >-
-                              The names of the zones. The copies of shard 0 get these zones in the order of
-                              their Pods, and each further shard starts one zone later. With more copies than
-                              zones, the order starts again. A Pod that finds no room in its zone stays Pending.
+                              Unique zone names, assigned round-robin to a shard's Pods. Each shard starts
+                              one zone later. A Pod stays Pending if its zone is full.
                             items:
                               maxLength: 63
                               pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -2923,20 +2773,17 @@ spec:
                         - message: "scheduling.zone.pinning: name each zone once; copies are assigned to the zones in turn"
                           rule: self.zones.all(z, self.zones.exists_one(y, y == z))
                       spread:
-                        description: >-
-                          What is spread over zones, and how strictly. A change is applied live. After a
-                          change, and when a worker joins, the operator moves misplaced Pods, at most one a
-                          minute.
+                        description: What to spread across zones.
                         nullable: true
                         properties:
                           pods:
                             description: >-
-                              Spreads all Pods of the cluster evenly. With the mode `Required`, a new Pod
-                              starts only on a worker, or in a zone, that has no more Pods than any other.
+                              Spreads all Pods evenly. If `Required`, new Pods only start on a worker or zone
+                              with the fewest.
                             nullable: true
                             properties:
                               mode:
-                                description: How earnestly something is spread.
+                                description: How strictly the rule is enforced. Defaults to `Preferred` (best effort).
                                 enum:
                                 - Disabled
                                 - Preferred
@@ -2946,14 +2793,13 @@ spec:
                             type: object
                           primaries:
                             description: >-
-                              Spreads the primaries of all shards by hand-overs, until their numbers differ
-                              by at most 1 between the workers or zones that have Pods. If the mode is
-                              `Required` and no hand-over can achieve this, the cluster serves but is not Ready, with
-                              the reason `PrimariesUneven`.
+                              Uses planned failovers until primary counts differ by at most 1 among workers
+                              or zones with Pods. If `Required` but impossible, the cluster serves but is not
+                              Ready (`PrimariesUneven`).
                             nullable: true
                             properties:
                               mode:
-                                description: How earnestly something is spread.
+                                description: How strictly the rule is enforced. Defaults to `Preferred` (best effort).
                                 enum:
                                 - Disabled
                                 - Preferred
@@ -2963,13 +2809,12 @@ spec:
                             type: object
                           shard:
                             description: >-
-                              Keeps the copies of each shard apart. With the mode `Required`, no two copies
-                              share a worker, and the numbers of copies in the zones differ by at most 1. A Pod
-                              that finds no room under this rule stays Pending.
+                              Keeps a shard's copies apart. If `Required`, they never share a worker and zone
+                              counts differ by at most 1, even if a Pod stays Pending.
                             nullable: true
                             properties:
                               mode:
-                                description: How earnestly something is spread.
+                                description: How strictly the rule is enforced. Defaults to `Preferred` (best effort).
                                 enum:
                                 - Disabled
                                 - Preferred
@@ -2988,17 +2833,14 @@ spec:
                   rule: "!has(self.zone) || !has(self.zone.pinning) || !has(self.nodeSelector) || !('topology.kubernetes.io/zone' in self.nodeSelector)"
               serviceAccountName:
                 description: >-
-                  The ServiceAccount of the Pods, which decides whether they get a token. Without
-                  this field, they use the ServiceAccount `default` and get no token. A change
-                  replaces the Pods.
+                  The Pods' ServiceAccount, which determines whether they get a token. If unset,
+                  they use `default` without a token. Triggers a rolling update.
                 maxLength: 253
                 minLength: 1
                 nullable: true
                 type: string
               serviceMetadata:
-                description: >-
-                  More labels and annotations for the Service `valkey-NAME`, and for no other. A
-                  change is applied live.
+                description: Extra labels and annotations for the `valkey-NAME` Service only. Applied live.
                 nullable: true
                 properties:
                   annotations:
@@ -3006,9 +2848,7 @@ spec:
                       description: Value of the annotation.
                       maxLength: 4096
                       type: string
-                    description: >-
-                      The annotations to add. Keys that begin with `valkey.io/` belong to the
-                      operator and are refused.
+                    description: Annotations to add. The `valkey.io/` prefix is reserved.
                     maxProperties: 32
                     nullable: true
                     type: object
@@ -3034,9 +2874,8 @@ spec:
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                       type: string
                     description: >-
-                      The labels to add. Keys that begin with `valkey.io/` or `app.kubernetes.io/`
-                      belong to the operator and are refused. The exception is
-                      `app.kubernetes.io/version`, which replaces the operator's value, the tag of the image.
+                      Labels to add. The `valkey.io/` and `app.kubernetes.io/` prefixes are reserved,
+                      except for `app.kubernetes.io/version` (by default the image tag).
                     maxProperties: 32
                     nullable: true
                     type: object
@@ -3057,20 +2896,20 @@ spec:
                         k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                 type: object
               shards:
-                description: |-
-                  The number of shards, from 1 to 1000. The 16384 hash slots are distributed over them evenly, or as `spec.balance` asks.
-                  
-                  A change is applied live. `kubectl scale` and autoscalers set this field, not `spec.replicas`.
+                description: >-
+                  Number of shards. The 16384 hash slots are distributed evenly, or according to
+                  `spec.balance`. `kubectl scale` and autoscalers set this field, not
+                  `spec.replicas`. Applied live.
                 format: int32
                 maximum: 1000.0
                 minimum: 1.0
                 type: integer
               terminationGracePeriodSeconds:
                 default: 300
-                description: |-
-                  The seconds that a terminating Pod may take before it is killed. The default is 300. A Pod that is deleted or evicted keeps serving until its replacement is in sync, but at most until 15 s before the end of this period.
-                  
-                  Allow at least the time to copy the data of a node, which is 5 to 25 s for each GB. A value below 30 counts as 30, because the only copy of a key could otherwise be lost before there is another. A change replaces the Pods.
+                description: >-
+                  Time before a terminating Pod is killed (default 300). It keeps serving until
+                  its replacement is in sync or 15 s remain. Allow 5 to 25 s per GB of data. Values
+                  below 30 count as 30. Triggers a rolling update.
                 format: int64
                 maximum: 86400.0
                 minimum: 1.0
@@ -3097,9 +2936,9 @@ spec:
                 x-kubernetes-list-type: atomic
               users:
                 description: |-
-                  The users of the cluster, besides those of the operator. A change reaches the running nodes within seconds, without a new Pod. The operator removes users that are not listed.
+                  ACL users, in addition to the operator's own. Applied live.
                   
-                  The user `default` is the exception: without an entry here, it is open to all clients. Add `{name: default, enabled: false}` once the clients have users of their own.
+                  Unlisted users are removed, except `default`, which is open to all clients unless you list it. Add `{name: default, enabled: false}` once clients have their own users.
                 items:
                   description: One user.
                   properties:
@@ -3367,36 +3206,36 @@ spec:
             description: State of the cluster as last observed. Written by the operator only.
             properties:
               addresses:
-                description: Which addresses the nodes give to clients.
+                description: >-
+                  Addresses announced to clients. `Service` IPs survive Pod replacement, but each
+                  shard needs two more Services than it has replicas. Use `Pod` if a quota
+                  prevents that or clients can only reach Pods. If unset in the spec, new clusters use
+                  `Service` and existing ones keep the value in their status. Applied live.
                 enum:
                 - Service
                 - Pod
                 nullable: true
                 type: string
               backup:
-                description: The state of the backups. The field is absent without `spec.backup`.
+                description: Backup state.
                 nullable: true
                 properties:
                   continuous:
-                    description: The state of the journal. The field is absent without `spec.backup.continuous`.
+                    description: Journal state.
                     nullable: true
                     properties:
                       firstRestorableTime:
-                        description: The earliest time for `spec.restore.backup.pointInTime`.
+                        description: Earliest valid `pointInTime` for a restore.
                         format: date-time
                         nullable: true
                         type: string
                       flushes:
-                        description: >-
-                          The last calls of `FLUSHALL` and `FLUSHDB` that a restore can undo, at most 32
-                          and the oldest first.
+                        description: Up to 32 recent flushes that a restore can undo, oldest first.
                         items:
                           description: Deletion of all keys.
                           properties:
                             before:
-                              description: >-
-                                The value for `spec.restore.backup.pointInTime` that gives the data from just
-                                before it.
+                              description: The `pointInTime` just before the flush.
                               type: string
                             command:
                               description: "`FLUSHALL` or `FLUSHDB`."
@@ -3408,16 +3247,16 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       gaps:
-                        description: The periods between those two times that cannot be restored, the oldest first.
+                        description: Periods that cannot be restored, oldest first.
                         items:
                           description: Period of time.
                           properties:
                             from:
-                              description: The last restorable time before it.
+                              description: Last restorable time before the gap.
                               format: date-time
                               type: string
                             until:
-                              description: The first restorable time after it.
+                              description: First restorable time after the gap.
                               format: date-time
                               type: string
                           required:
@@ -3427,39 +3266,36 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       lastError:
-                        description: Why the last Pod has failed. The field is absent once another one works.
+                        description: Why the last Pod failed. Cleared on recovery.
                         nullable: true
                         type: string
                       lastRestorableTime:
-                        description: >-
-                          The latest time that is known to be restorable. While the journal works, it is
-                          updated only every 30 s, and later times can be restored as well.
+                        description: Latest time known to be restorable. Lags a healthy journal by up to 30 s.
                         format: date-time
                         nullable: true
                         type: string
                       lastRun:
                         description: >-
-                          How that Pod has ended. The next one starts at once after the first failure,
-                          and later after 5 s to 1 min.
+                          The failed Pod's outcome. The first retry is immediate; later ones back off
+                          from 5 s to 1 min.
                         nullable: true
                         properties:
                           endedAt:
-                            description: The time at which the operator has seen its end.
+                            description: When the operator saw the run finish.
                             format: date-time
                             type: string
                           failures:
                             description: >-
-                              The number of runs that have failed in a row. The next one starts 10 s after
-                              the first failure, and then after twice the time, up to 10 min. A changed spec is
-                              tried at once.
+                              Consecutive failures. Retries back off exponentially from 10 s to 10 min. A
+                              spec change retries immediately.
                             format: int64
                             type: integer
                           generation:
-                            description: The generation of the spec that it was started for.
+                            description: Spec generation that the run used.
                             format: int64
                             type: integer
                           podUid:
-                            description: The UID of its Pod. The field is absent if the Pod could not be created.
+                            description: The Pod's UID, if it could be created.
                             type: string
                         required:
                         - endedAt
@@ -3467,49 +3303,44 @@ spec:
                         - generation
                         type: object
                       pod:
-                        description: >-
-                          The name of the Pod that records the journal. The field is absent if there is
-                          none.
+                        description: Name of the journal Pod.
                         nullable: true
                         type: string
                     type: object
                   held:
                     description: >-
-                      The last backups of other lineages in the folder, the newest first. They are
-                      not deleted, and a restore of `latest` stops, until `spec.backup.keep.released`
-                      names them.
+                      Last backup of every other lineage, newest first. These are kept, and block
+                      restoring `latest`, until listed in `spec.backup.keep.released`.
                     items:
                       description: Last backup of another lineage.
                       properties:
                         bytes:
-                          description: Its size in the storage, in bytes.
+                          description: Stored size.
                           format: int64
                           type: integer
                         cluster:
-                          description: |-
-                            `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
-                            namespace and name.
+                          description: "`NAMESPACE/NAME` of the backed-up cluster, if different."
                           nullable: true
                           type: string
                         finishedAt:
-                          description: The time at which it was complete.
+                          description: Completion time.
                           format: date-time
                           type: string
                         keys:
-                          description: The number of its keys.
+                          description: Number of keys.
                           format: int64
                           type: integer
                         message:
-                          description: The reason as a sentence.
+                          description: Human-readable reason.
                           type: string
                         name:
-                          description: The name of the backup, for `spec.restore.backup.name`.
+                          description: Backup name.
                           type: string
                         reason:
                           description: |-
-                            What came after it: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`, `Restored`,
-                            `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means that another cluster
-                            shares the folder.
+                            What followed the backup: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`,
+                            `Restored`, `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
+                            cluster shares the path.
                           type: string
                       required:
                       - bytes
@@ -3522,30 +3353,29 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   lastError:
-                    description: Why the last backup has failed. The field is absent after a success.
+                    description: Why the last backup failed. Cleared on success.
                     nullable: true
                     type: string
                   lastRun:
-                    description: How that backup has ended.
+                    description: Outcome of the last backup.
                     nullable: true
                     properties:
                       endedAt:
-                        description: The time at which the operator has seen its end.
+                        description: When the operator saw the run finish.
                         format: date-time
                         type: string
                       failures:
                         description: >-
-                          The number of runs that have failed in a row. The next one starts 10 s after
-                          the first failure, and then after twice the time, up to 10 min. A changed spec is
-                          tried at once.
+                          Consecutive failures. Retries back off exponentially from 10 s to 10 min. A
+                          spec change retries immediately.
                         format: int64
                         type: integer
                       generation:
-                        description: The generation of the spec that it was started for.
+                        description: Spec generation that the run used.
                         format: int64
                         type: integer
                       podUid:
-                        description: The UID of its Pod. The field is absent if the Pod could not be created.
+                        description: The Pod's UID, if it could be created.
                         type: string
                     required:
                     - endedAt
@@ -3554,49 +3384,43 @@ spec:
                     type: object
                   lastScheduled:
                     description: >-
-                      The time at which that backup was started, unless the journal has asked for it.
-                      It stands for all earlier times of the schedule.
+                      When the last finished backup started, unless the journal requested it. Covers
+                      all earlier scheduled runs.
                     format: date-time
                     nullable: true
                     type: string
                   lineage:
-                    description: "The lineage of the newest backup: the name of the first backup since the last loss, restore or empty start."
+                    description: "The latest backup's lineage: the name of the first backup since the last loss, restore or empty start."
                     nullable: true
                     type: string
                   nextAt:
-                    description: >-
-                      The time at which the next backup is due, by the schedule or after a failure.
-                      The field is absent if backups are made only on request.
+                    description: When the next scheduled backup or retry is due.
                     format: date-time
                     nullable: true
                     type: string
                   recent:
-                    description: >-
-                      The newest backups in the storage as of the last successful one, at most 20 and
-                      the newest first.
+                    description: Up to 20 stored backups as of the last success, newest first.
                     items:
                       description: Complete backup.
                       properties:
                         bytes:
-                          description: Its size in the storage, in bytes.
+                          description: Stored size.
                           format: int64
                           type: integer
                         cluster:
-                          description: |-
-                            `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
-                            namespace and name.
+                          description: "`NAMESPACE/NAME` of the backed-up cluster, if different."
                           nullable: true
                           type: string
                         finishedAt:
-                          description: The time at which it was complete.
+                          description: Completion time.
                           format: date-time
                           type: string
                         keys:
-                          description: The number of its keys.
+                          description: Number of keys.
                           format: int64
                           type: integer
                         name:
-                          description: The name of the backup, for `spec.restore.backup.name`.
+                          description: Backup name.
                           type: string
                       required:
                       - bytes
@@ -3608,55 +3432,49 @@ spec:
                     x-kubernetes-list-type: atomic
                   request:
                     description: >-
-                      The value of the annotation `valkey.io/backup` when the last backup that has
-                      ended was started.
+                      Value of the `valkey.io/backup` annotation when the last finished backup
+                      started.
                     nullable: true
                     type: string
                   running:
-                    description: >-
-                      The name of the Pod that makes a backup now. The field is absent if there is
-                      none.
+                    description: Name of the running backup Pod.
                     nullable: true
                     type: string
                   storage:
-                    description: A hash of its storage, by which the operator notices another one.
+                    description: Hash of the storage settings, used to detect changes.
                     nullable: true
                     type: string
                   warnings:
                     description: >-
-                      What else the last successful backup has found in the folder, such as a name
-                      from the future.
+                      Anomalies the last successful backup found in the storage, such as a
+                      future-dated name.
                     items:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
               balance:
-                description: >-
-                  The wanted owners of the slots. The field is absent without `spec.balance`, and
-                  until that has first moved slots.
+                description: Target slot layout, once `spec.balance` has moved slots.
                 nullable: true
                 properties:
                   layout:
-                    description: >-
-                      The slots that each shard is to own, beginning with shard 0. The operator
-                      writes them before it moves the first slot.
+                    description: Target slots per shard, starting with shard 0. Recorded before any slot moves.
                     items:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
                   plannedAt:
-                    description: The time at which it was made.
+                    description: When it was planned.
                     format: date-time
                     type: string
                   plannedFor:
-                    description: "Why the layout was made: `Load` for a round, or `Scaling` for another number of shards."
+                    description: Why the layout was planned.
                     enum:
                     - Load
                     - Scaling
                     type: string
                   reachedAt:
-                    description: The time at which its last slot had moved. The field is absent until then.
+                    description: When its last slot finished moving.
                     format: date-time
                     nullable: true
                     type: string
@@ -3666,12 +3484,7 @@ spec:
                 - plannedFor
                 type: object
               conditions:
-                description: >-
-                  The conditions of the cluster. `Ready`, `Progressing`, `ClusterFormed` and
-                  `SlotsAssigned` are listed whether they are True or not, and so are `UsersReady` with
-                  `spec.users`, `BackupReady` with `spec.backup`, and `ContinuousBackupReady` with
-                  `spec.backup.continuous`. The others exist only while they are True. Among them
-                  are `Degraded`, `Paused`, and notices such as `KnownFault`.
+                description: "`Ready`, `Progressing`, `ClusterFormed` and `SlotsAssigned` are always listed, as are `UsersReady`, `BackupReady` and `ContinuousBackupReady` if the feature is in use. Others appear only while True."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3722,46 +3535,41 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoints:
-                description: >-
-                  What to give to a client outside Kubernetes, as `HOST:PORT`. The field appears
-                  when all nodes can be reached as `spec.networking.external` says, and is absent
-                  without that field.
+                description: "`HOST:PORT` endpoints for external clients. Set once all nodes are exposed."
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
               formed:
                 default: false
-                description: "Whether slots have ever been assigned. It never returns to false: from then on the operator repairs the cluster, and does not form it again."
+                description: >-
+                  Whether slots have ever been assigned. From then on, the cluster is only
+                  repaired, never formed again.
                 type: boolean
               functions:
                 additionalProperties:
                   description: First 16 digits of the SHA-256 of its text.
                   type: string
                 description: >-
-                  The function libraries that all primaries have. It maps the name of each to the
-                  first 16 hexadecimal digits of the SHA-256 of its text. A change on some
-                  primaries reaches the others within a minute.
+                  Function libraries present on all primaries, each with the first 16 hex digits
+                  of its SHA-256. Changes propagate within a minute.
                 type: object
                 x-kubernetes-map-type: atomic
               gone:
-                description: >-
-                  The result for each node id that the annotation `valkey.io/gone` declares dead.
-                  The field is absent without that annotation.
+                description: Result for each node that the `valkey.io/gone` annotation declares dead.
                 items:
                   description: Node that a user declared dead.
                   properties:
                     message:
-                      description: Why the declaration was refused, or what an unknown id may be.
+                      description: Explains a rejected or unknown ID.
                       type: string
                     node:
-                      description: The id of the node.
+                      description: Node ID.
                       type: string
                     state:
                       description: |-
-                        The result of the declaration. With `Believed`, the operator treats the node as dead.
-                        `Refused` means that the node responds, that other nodes reach it, or that its Pod exists.
-                        `Unknown` means that no node lists the id, which is already forgotten or misspelled.
+                        `Believed`: the node is treated as dead. `Refused`: it is reachable or its Pod exists.
+                        `Unknown`: the ID is already forgotten or misspelled.
                       enum:
                       - Believed
                       - Refused
@@ -3777,8 +3585,8 @@ spec:
                 x-kubernetes-list-type: map
               handOver:
                 description: >-
-                  The result of the hand-over that the annotation `valkey.io/hand-over` requests.
-                  The field is absent without that annotation.
+                  Result of the planned failover requested by the `valkey.io/hand-over`
+                  annotation.
                 nullable: true
                 properties:
                   from:
@@ -3786,17 +3594,13 @@ spec:
                     nullable: true
                     type: string
                   message:
-                    description: What the request waits for, or why it was refused.
+                    description: Why the request is pending or was rejected.
                     type: string
                   request:
-                    description: >-
-                      The value of the annotation. The operator carries out each request once. To
-                      repeat one, remove the annotation first.
+                    description: Annotation value. To repeat a request, remove the annotation first.
                     type: string
                   state:
-                    description: >-
-                      The state of the request. It is `Pending` until the hand-over is `Done`.
-                      `Refused` means that it is impossible, and that you have to correct the annotation.
+                    description: Request state. If `Refused`, fix the annotation.
                     enum:
                     - Pending
                     - Done
@@ -3807,34 +3611,26 @@ spec:
                 - state
                 type: object
               lastLoss:
-                description: >-
-                  The last loss of data. It stays until the next one, also when the cluster is
-                  Ready again. The field is absent if there was none.
+                description: Most recent data loss. Kept after the cluster recovers.
                 nullable: true
                 properties:
                   backup:
-                    description: >-
-                      The newest backup from before the loss. It is not deleted until you release it.
-                      The field is absent if the cluster had no backup.
+                    description: Last backup before the loss. Kept until you release it.
                     nullable: true
                     type: string
                   message:
-                    description: What has happened.
+                    description: What happened.
                     type: string
                   reason:
-                    description: >-
-                      The kind of loss. `ShardLost` means that all keys of the slots are gone, and
-                      `WritesLost` that their last writes are. `KeysPurged` means that the keys were
-                      deleted as `spec.purgeKeysOnRebalance` requests. Losses of the same kind within a
-                      minute count as one.
+                    description: "`ShardLost` (all keys in the slots), `WritesLost` (their latest writes) or `KeysPurged`. Losses of the same kind within a minute are merged."
                     type: string
                   slots:
-                    description: The hash slots concerned, as ranges that include both ends, such as `0-5460`.
+                    description: Affected slots as inclusive ranges, such as `0-5460`.
                     type: string
                   time:
                     description: >-
-                      The time at which the slots were served again without the lost data, or at
-                      which a former primary returned with it.
+                      When the slots were served again without the data, or a previous primary
+                      returned with it.
                     format: date-time
                     type: string
                 required:
@@ -3844,69 +3640,57 @@ spec:
                 - time
                 type: object
               lastRestore:
-                description: >-
-                  The end of the last restore, import or refill. The field is absent if there was
-                  none.
+                description: Result of the last restore, import or refill.
                 nullable: true
                 properties:
                   cluster:
-                    description: "`NAMESPACE/NAME` of the cluster that has made the backup. The field is absent if this cluster has that namespace and name."
+                    description: "`NAMESPACE/NAME` of the backed-up cluster, if different."
                     nullable: true
                     type: string
                   comparison:
-                    description: >-
-                      The result of comparing key counts and a sample of values with the source at
-                      the cut-over of an import.
+                    description: Result of comparing key counts and sampled values with the source at cutover.
                     nullable: true
                     type: string
                   complete:
-                    description: True if all data of the source was loaded although there is a warning.
+                    description: True if all data was loaded despite a warning.
                     type: boolean
                   excludedKeys:
-                    description: >-
-                      The number of keys in the snapshots that `excludeKeys` and `sourceDatabases`
-                      have left out. The field is absent if there were none.
+                    description: Number of snapshot keys skipped by `excludeKeys` and `sourceDatabases`.
                     format: int64
                     nullable: true
                     type: integer
                   finishedAt:
-                    description: The time at which the shards were opened.
+                    description: When the shards opened.
                     format: date-time
                     type: string
                   keys:
-                    description: The number of keys that were loaded.
+                    description: Number of keys loaded.
                     format: int64
                     type: integer
                   pointInTime:
-                    description: >-
-                      The time up to which a journal was replayed after that backup. The field is
-                      absent if there was none.
+                    description: Time up to which the journal was replayed.
                     nullable: true
                     type: string
                   readiness:
-                    description: >-
-                      The writes that would fail on a cluster, as an import has seen them while it
-                      followed its source.
+                    description: Writes seen while following the source that would fail on a cluster.
                     nullable: true
                     properties:
                       crossSlotCommands:
-                        description: The number of commands with keys in different slots.
+                        description: Commands with keys in different slots.
                         format: int64
                         type: integer
                       crossSlotTransactions:
-                        description: The number of transactions and scripts that wrote to different slots.
+                        description: Transactions and scripts that wrote to different slots.
                         format: int64
                         type: integer
                       examples:
-                        description: >-
-                          The first example of each kind, at most 10. They have the names of commands and
-                          keys, but no values.
+                        description: First example of each kind (up to 10), with command and key names but no values.
                         items:
                           type: string
                         type: array
                         x-kubernetes-list-type: atomic
                       unsupportedCommands:
-                        description: The number of commands that Valkey lacks, or that have an option that it lacks.
+                        description: Commands that Valkey does not support, or with unsupported options.
                         format: int64
                         type: integer
                     required:
@@ -3915,17 +3699,13 @@ spec:
                     - unsupportedCommands
                     type: object
                   source:
-                    description: >-
-                      The name of the backup, the RDB files, or the address of the server. The field
-                      is absent if nothing was loaded to the end.
+                    description: Backup name, RDB files or server address. Omitted if no load completed.
                     type: string
                   stopped:
-                    description: True if `spec.restore` was removed before the cluster was loaded.
+                    description: True if `spec.restore` was removed before loading finished.
                     type: boolean
                   warning:
-                    description: >-
-                      Why the shards may have fewer or older keys than you expect. The field is
-                      absent otherwise.
+                    description: Why keys may be missing or out of date.
                     nullable: true
                     type: string
                 required:
@@ -3933,47 +3713,44 @@ spec:
                 - keys
                 type: object
               lastVerification:
-                description: >-
-                  The result of the last verification that the annotation
-                  `valkey.io/verify-backup` has requested. The field is absent if there was none.
+                description: Result of the last `valkey.io/verify-backup` request.
                 nullable: true
                 properties:
                   backup:
-                    description: The name of the backup.
+                    description: Backup name.
                     type: string
                   message:
-                    description: The result as a sentence.
+                    description: Human-readable result.
                     type: string
                   request:
-                    description: The value of the annotation.
+                    description: Annotation value.
                     type: string
                   result:
-                    description: "`Intact`, `Damaged`, or `Failed` if the backup could not be checked."
+                    description: "`Failed` means the backup could not be checked."
                     enum:
                     - Intact
                     - Damaged
                     - Failed
                     type: string
                   run:
-                    description: How its Pod has ended. A verification is not repeated.
+                    description: The Pod's outcome. Verifications are not retried.
                     properties:
                       endedAt:
-                        description: The time at which the operator has seen its end.
+                        description: When the operator saw the run finish.
                         format: date-time
                         type: string
                       failures:
                         description: >-
-                          The number of runs that have failed in a row. The next one starts 10 s after
-                          the first failure, and then after twice the time, up to 10 min. A changed spec is
-                          tried at once.
+                          Consecutive failures. Retries back off exponentially from 10 s to 10 min. A
+                          spec change retries immediately.
                         format: int64
                         type: integer
                       generation:
-                        description: The generation of the spec that it was started for.
+                        description: Spec generation that the run used.
                         format: int64
                         type: integer
                       podUid:
-                        description: The UID of its Pod. The field is absent if the Pod could not be created.
+                        description: The Pod's UID, if it could be created.
                         type: string
                     required:
                     - endedAt
@@ -3988,35 +3765,33 @@ spec:
                 - run
                 type: object
               message:
-                description: What the reason means for this cluster, and what to do, if anything.
+                description: What the reason means for this cluster, and what to do.
                 type: string
               observedGeneration:
                 description: >-
-                  The generation of the spec that this status describes. It is -1 until the
-                  operator has seen the cluster.
+                  Spec generation that this status describes, or -1 until the operator sees the
+                  cluster.
                 format: int64
                 nullable: true
                 type: integer
               operation:
-                description: The change that is under way. The field is absent if there is none.
+                description: The change in progress.
                 nullable: true
                 properties:
                   bytes:
-                    description: >-
-                      The amount of data in the slots that move, estimated from the average size of a
-                      slot in each shard. The field is present only while slots move.
+                    description: Size of a slot migration, estimated from each shard's average slot size.
                     nullable: true
                     properties:
                       done:
-                        description: The bytes that have moved so far.
+                        description: Bytes moved so far.
                         format: int64
                         type: integer
                       perSecond:
-                        description: The bytes moved per second, on average since the stage began.
+                        description: Average rate in this stage.
                         format: int64
                         type: integer
                       total:
-                        description: The bytes to move in total.
+                        description: Total bytes to move.
                         format: int64
                         type: integer
                     required:
@@ -4025,20 +3800,14 @@ spec:
                     - total
                     type: object
                   done:
-                    description: >-
-                      The units that are complete in this stage. The number decreases only when a
-                      backup or restore begins again.
+                    description: Units completed in this stage. Only decreases if a backup or restore restarts.
                     format: int64
                     type: integer
                   kind:
-                    description: |-
-                      The kind of change.
-                      
-                      `Forming` turns new Pods into a serving cluster. `ScalingOut` adds shards or replicas, and `ScalingIn` removes them. `Upgrading` replaces Pods for a new image or new settings. `Evacuating` moves members away from a worker, and `Repairing` replaces lost members. `Rebalancing` spreads slots, load or primaries evenly. `Purging` deletes all keys, as `spec.purgeKeysOnRebalance` requests.
-                      
-                      `RotatingCertificates` loads new certificates on the nodes. `SwitchingTls` switches from plain text to TLS or back, and `SwitchingEndpoints` between addresses, host names and outside names.
-                      
-                      `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup or its verification is all that happens, and the cluster stays Ready during it.
+                    description: >-
+                      Type of change. `Upgrading` is any rolling update, `Evacuating` moves members
+                      off a worker, and `Restoring` includes imports. `BackingUp` includes verification,
+                      appears only if nothing else is happening, and leaves the cluster Ready.
                     enum:
                     - Forming
                     - ScalingOut
@@ -4055,34 +3824,25 @@ spec:
                     - BackingUp
                     type: string
                   progress:
-                    description: >-
-                      The stage and its counter as text, such as `MovingSlots 2048/4096, 384/768 MiB,
-                      96 MiB/s`.
+                    description: Summary such as `MovingSlots 2048/4096, 384/768 MiB, 96 MiB/s`.
                     type: string
                   since:
-                    description: The time at which the change began.
+                    description: When the change started.
                     format: date-time
                     nullable: true
                     type: string
                   stage:
-                    description: |-
-                      The current stage of the change.
-                      
-                      Members arrive in three stages: Pods are created and started (`AddingPods`), their nodes join the cluster (`JoiningNodes`), and replicas copy their primaries (`Syncing`). They leave in two: a replica takes over from a primary (`HandingOver`), and members are removed (`RemovingPods`).
-                      
-                      Slots get an owner in `AssigningSlots`, and migrate between shards in `MovingSlots`. In `DroppingKeys`, all keys are deleted. In `Agreeing`, the nodes converge to the same view of the cluster. In `Electing`, a shard has no primary and elects one.
-                      
-                      The nodes load certificates in `LoadingCertificates`, change between plain text and TLS in `SwitchingTls`, and change between addresses and host names in `SwitchingEndpoints`. The stage is `Paused` while the cluster is paused.
-                      
-                      A backup or restore is `Preparing` until its Pod has connected. A whole backup is read once to check it in `Verifying`. Keys are read or loaded in `Copying`, the segments of a journal are applied in `Replaying`, and an import applies later writes in `Following`.
+                    description: >-
+                      Current stage, such as `AddingPods`, `Syncing` or `MovingSlots`. The manual
+                      lists all stages under "Conditions and events".
                     type: string
                   stageSince:
-                    description: The time at which this stage began.
+                    description: When this stage started.
                     format: date-time
                     nullable: true
                     type: string
                   total:
-                    description: The units of this stage in total.
+                    description: Total units in this stage.
                     format: int64
                     type: integer
                   unit:
@@ -4098,35 +3858,27 @@ spec:
                 type: object
               readyShards:
                 default: 0
-                description: >-
-                  The number of shards that have a serving primary and every wanted replica in
-                  sync.
+                description: Number of shards with a serving primary and all replicas in sync.
                 format: int32
                 type: integer
               reason:
-                description: |-
-                  The reason for the state, as one CamelCase word. It is the reason of the condition `Degraded` if there is one, else that of `Ready`, else that of `Progressing`. While the cluster is paused, it is `Paused`.
-                  
-                  A cluster can be Ready and still show a mistake here that harms no client, such as `SettingRefused`.
+                description: "`Paused`, or the reason from `Degraded`, `Ready` or `Progressing`, in that order. A Ready cluster can still show a mistake such as `SettingRefused`."
                 type: string
               refused:
                 description: >-
-                  The steps that are necessary, but that the operator does not take now. The list
-                  has at most eight entries, and those that need your action come first. Their
-                  reasons are those of the condition `Degraded`, or delays such as `DisruptionBudget`.
+                  Up to eight blocked steps, starting with those that need your action. Each has
+                  a `Degraded` reason or a delay such as `DisruptionBudget`.
                 items:
                   description: Step that is not done yet, and why. The texts stay the same while the facts do.
                   properties:
                     message:
-                      description: What the operator waits for, or what would make the step possible.
+                      description: What would let the step proceed.
                       type: string
                     reason:
-                      description: The reason, as one CamelCase word.
+                      description: Machine-readable reason.
                       type: string
                     shard:
-                      description: |-
-                        The index of the shard concerned. The field is absent if the entry is not about a single
-                        shard.
+                      description: Index of the affected shard, if there is just one.
                       format: int32
                       nullable: true
                       type: integer
@@ -4138,56 +3890,46 @@ spec:
                 x-kubernetes-list-type: atomic
               replicas:
                 default: 0
-                description: The number of Pods of the cluster, primaries included.
+                description: Number of Pods, including primaries.
                 format: int32
                 type: integer
               restore:
-                description: >-
-                  The shards that are closed to users until their data is loaded. The field is
-                  absent while all are open.
+                description: Shards that are closed to clients while their data loads.
                 nullable: true
                 properties:
                   import:
-                    description: >-
-                      The state of an import that follows its source. The field is absent for any
-                      other load.
+                    description: State of an import that follows its source.
                     nullable: true
                     properties:
                       cutOverRefused:
                         description: >-
-                          Why the cut-over does not happen although `spec.restore.server.follow` is
-                          false. The import keeps following, and cuts over once the checks pass.
+                          Why a requested cutover is blocked. The import keeps following until the checks
+                          pass.
                         nullable: true
                         type: string
                       lastRestart:
-                        description: >-
-                          Why the present Pod last had to copy the source again. The field is absent if
-                          it never had to.
+                        description: Why the current Pod last had to repeat the full sync.
                         nullable: true
                         type: string
                       readiness:
-                        description: >-
-                          The writes at the source that would fail on a cluster, since the import began
-                          to follow.
+                        description: Writes seen while following the source that would fail on a cluster.
                         properties:
                           crossSlotCommands:
-                            description: The number of commands with keys in different slots.
+                            description: Commands with keys in different slots.
                             format: int64
                             type: integer
                           crossSlotTransactions:
-                            description: The number of transactions and scripts that wrote to different slots.
+                            description: Transactions and scripts that wrote to different slots.
                             format: int64
                             type: integer
                           examples:
-                            description: >-
-                              The first example of each kind, at most 10. They have the names of commands and
-                              keys, but no values.
+                            description: First example of each kind (up to 10), with command and key names but no values.
                             items:
                               type: string
                             type: array
                             x-kubernetes-list-type: atomic
                           unsupportedCommands:
-                            description: The number of commands that Valkey lacks, or that have an option that it lacks.
+                            description: Commands that Valkey does not support, or with unsupported options.
                             format: int64
                             type: integer
                         required:
@@ -4196,7 +3938,7 @@ spec:
                         - unsupportedCommands
                         type: object
                       sourceProblem:
-                        description: "Why the import may lack the newest data: the source does not reply, has become a replica, or has lost a replica. The field is absent if there is no such problem."
+                        description: "Why recent data may be missing: the source is unresponsive, was demoted or lost a replica."
                         nullable: true
                         type: string
                       sourceReplicas:
@@ -4205,44 +3947,41 @@ spec:
                           format: int32
                           type: integer
                         description: >-
-                          The highest number of replicas that a standalone source has had, by its
-                          address. The cut-over is refused while it has fewer.
+                          Highest replica count seen on a standalone source, by address. Cutover is
+                          blocked while it has fewer.
                         type: object
                     required:
                     - readiness
                     type: object
                   lagBytes:
-                    description: >-
-                      The bytes of writes to the imported server that are not applied yet. The field
-                      is present only while an import follows and its source replies.
+                    description: Replication lag, while an import follows a responsive source.
                     format: int64
                     nullable: true
                     type: integer
                   lastError:
-                    description: Why the last run has failed. The field is absent if it has not.
+                    description: Why the last attempt failed.
                     nullable: true
                     type: string
                   lastRun:
-                    description: How the last run has ended. The field is absent during the first one.
+                    description: Outcome of the last attempt.
                     nullable: true
                     properties:
                       endedAt:
-                        description: The time at which the operator has seen its end.
+                        description: When the operator saw the run finish.
                         format: date-time
                         type: string
                       failures:
                         description: >-
-                          The number of runs that have failed in a row. The next one starts 10 s after
-                          the first failure, and then after twice the time, up to 10 min. A changed spec is
-                          tried at once.
+                          Consecutive failures. Retries back off exponentially from 10 s to 10 min. A
+                          spec change retries immediately.
                         format: int64
                         type: integer
                       generation:
-                        description: The generation of the spec that it was started for.
+                        description: Spec generation that the run used.
                         format: int64
                         type: integer
                       podUid:
-                        description: The UID of its Pod. The field is absent if the Pod could not be created.
+                        description: The Pod's UID, if it could be created.
                         type: string
                     required:
                     - endedAt
@@ -4250,19 +3989,16 @@ spec:
                     - generation
                     type: object
                   layout:
-                    description: >-
-                      The slot layout that was chosen from the sizes of the data. The shards are
-                      loaded after their slots have moved. The field is absent if they keep the slots that
-                      they have.
+                    description: New slot layout based on data size, applied before loading.
                     items:
                       description: Slots that a closed shard is to have.
                       properties:
                         shard:
-                          description: The index of the shard.
+                          description: Shard index.
                           format: int32
                           type: integer
                         slots:
-                          description: Its slots, such as `0-5460 6000`.
+                          description: Slots as inclusive ranges, such as `0-100 200`.
                           type: string
                       required:
                       - shard
@@ -4271,28 +4007,24 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   progress:
-                    description: >-
-                      How far the Pod is, such as `Copying 12000/50000 keys`. The field is absent
-                      while none runs.
+                    description: The running Pod's progress, such as `Copying 12000/50000 keys`.
                     nullable: true
                     type: string
                   reason:
-                    description: >-
-                      Why the shards are closed. `Create` is a new cluster with `spec.restore`, and
-                      `ShardLost` a refill after the loss of all copies.
+                    description: "`Create` for a new cluster, or `ShardLost` for a refill."
                     enum:
                     - Create
                     - ShardLost
                     type: string
                   shards:
-                    description: The indexes of the closed shards.
+                    description: Indexes of the closed shards.
                     items:
                       format: int32
                       type: integer
                     type: array
                     x-kubernetes-list-type: atomic
                   since:
-                    description: The time at which the first of them was closed.
+                    description: When the first shard was closed.
                     format: date-time
                     type: string
                 required:
@@ -4301,22 +4033,18 @@ spec:
                 - since
                 type: object
               selector:
-                description: >-
-                  The label selector of the Pods that run a primary. It matches one Pod for each
-                  shard, as autoscalers need it.
+                description: Label selector for the primary Pods, used by autoscalers.
                 nullable: true
                 type: string
               shape:
                 description: >-
-                  The number of shards and the revision of the Pods for which the data is
-                  distributed, such as `3/0f3a5b7c9d1e`. The operator updates it when a change of the spec
-                  is complete. With `spec.purgeKeysOnRebalance`, it does so as soon as the keys
-                  are deleted, so that one change deletes them only once.
+                  Shard count and Pod revision, such as `3/0f3a5b7c9d1e`. Updated when a spec
+                  change completes, or as soon as it has purged the keys.
                 nullable: true
                 type: string
               shards:
                 default: 0
-                description: The number of shards that own slots.
+                description: Number of shards that own slots.
                 format: int32
                 type: integer
               state:
@@ -4331,38 +4059,37 @@ spec:
                 type: string
               topology:
                 description: >-
-                  The shards, each with its slots and with the Pods and workers that serve them.
-                  The workers are left out if their names add up to more than 384 KiB, which takes
-                  over 1,500 Pods.
+                  Each shard's slots, Pods and workers. Workers are omitted if their names exceed
+                  384 KiB (over 1,500 Pods).
                 items:
                   description: Current state of one shard.
                   properties:
                     primary:
-                      description: The member that serves the slots. The field is absent if there is none.
+                      description: The member that serves the slots.
                       nullable: true
                       properties:
                         pod:
-                          description: The name of the Pod.
+                          description: Pod name.
                           type: string
                         worker:
-                          description: The worker (Kubernetes node) on which the Pod runs.
+                          description: The Pod's worker node.
                           type: string
                       required:
                       - pod
                       type: object
                     replicas:
-                      description: The replicas of the primary.
+                      description: The primary's replicas.
                       items:
                         description: Pod of a replica, its worker, and whether it could take over.
                         properties:
                           inSync:
-                            description: Whether the replica has the data of the primary and follows it.
+                            description: Whether it has the primary's data and is replicating.
                             type: boolean
                           pod:
-                            description: The name of the Pod.
+                            description: Pod name.
                             type: string
                           worker:
-                            description: The worker (Kubernetes node) on which the Pod runs.
+                            description: The Pod's worker node.
                             type: string
                         required:
                         - inSync
@@ -4371,15 +4098,11 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     shard:
-                      description: >-
-                        The index of the shard, from 0. Its Pods have it in the label
-                        `valkey.io/shard-index`.
+                      description: Zero-based index, matching the `valkey.io/shard-index` Pod label.
                       format: int32
                       type: integer
                     slots:
-                      description: |-
-                        The hash slots of the shard, as ranges that include both ends, such as `0-5460` or
-                        `0-100 200`. The field is absent if the shard has none.
+                      description: Slots as inclusive ranges, such as `0-100 200`.
                       type: string
                   required:
                   - shard
@@ -4388,22 +4111,19 @@ spec:
                 x-kubernetes-list-type: atomic
               waiting:
                 description: >-
-                  What the operator waits for before it continues. The list has at most eight
-                  entries, and the next one comes first. Their reasons are the stages of
-                  `status.operation.stage`.
+                  Up to eight things the operator is waiting for, in order. The reasons are
+                  operation stages.
                 items:
                   description: Step that is not done yet, and why. The texts stay the same while the facts do.
                   properties:
                     message:
-                      description: What the operator waits for, or what would make the step possible.
+                      description: What would let the step proceed.
                       type: string
                     reason:
-                      description: The reason, as one CamelCase word.
+                      description: Machine-readable reason.
                       type: string
                     shard:
-                      description: |-
-                        The index of the shard concerned. The field is absent if the entry is not about a single
-                        shard.
+                      description: Index of the affected shard, if there is just one.
                       format: int32
                       nullable: true
                       type: integer

@@ -15,59 +15,56 @@ use crate::model::transfer::{BackupSettings, Consistency, PodSettings, Retention
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSpec {
-    /// Where the backups are kept. A backup is made at once when this is new or changes, which
-    /// tests it. Backups in a former storage stay there.
+    /// Backup destination: exactly one of `s3`, `gcs`, `azure` and `persistentVolumeClaim`. Setting
+    /// or changing it triggers a backup. Existing backups are not moved.
     pub storage: StorageSpec,
 
-    /// When backups are made, in UTC and in the notation of a CronJob, such as `0 */6 * * *` or `@daily`.
-    /// Without it, they are made only on request: by `kubectl valkey backup now`, or by a new value
-    /// of the annotation `valkey.io/backup`. Times that were missed give one backup.
+    /// Cron schedule in UTC, such as `0 */6 * * *`, `@daily` or `@every 90m`. Missed runs trigger a
+    /// single catch-up backup. If unset, backups only run on demand (`valkey.io/backup`
+    /// annotation).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub schedule: Option<String>,
 
-    /// Which backups stay. After each backup, those beyond both limits are deleted, unless they are
-    /// pinned or held. A cluster deletes only backups that it has made itself, not those of an earlier
-    /// cluster of its name.
+    /// Retention policy. After each backup, those outside both limits are deleted, unless they are
+    /// pinned, held or from an earlier cluster of the same name.
     #[serde(default)]
     pub keep: KeepSpec,
 
-    /// With `Shard`, the default, each shard is saved as of a moment of its own. With `Cluster`,
-    /// all shards are saved as of one moment, for which writes pause for some milliseconds.
+    /// `Shard` (default) snapshots each shard independently. `Cluster` pauses writes for a few
+    /// milliseconds to snapshot all shards at the same instant.
     #[serde(default)]
     pub consistency: ConsistencySpec,
 
-    /// Also stores every write between the backups, in a journal. A lost shard or a lost cluster then
-    /// comes back with everything up to the last stored write, a new cluster can be restored to any
-    /// point in time, and `WAITAOF 0 1 TIMEOUT` waits until a write is stored. It needs Valkey 8.1 or
-    /// newer. The default is false.
+    /// Also records every write in a journal, for point-in-time recovery. `WAITAOF 0 1 TIMEOUT`
+    /// then waits until a write is stored. Requires Valkey 8.1 or newer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub continuous: bool,
 
-    /// The seconds for which the journal collects writes before it stores them as one object, from 1 to
-    /// 60. That many seconds of writes can be lost, except for those that `WAITAOF` has confirmed. The
-    /// default is 1.
+    /// How often the journal is stored (default 1). Writes in this interval can be lost unless
+    /// `WAITAOF` confirmed them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60))]
     pub continuous_interval_seconds: Option<i32>,
 
-    /// What happens to a shard that has lost all its copies. With `StartEmpty`, it serves again at once,
-    /// without keys. With `Refill`, it is closed to users until it is loaded from the newest intact backup
-    /// of this cluster and from the journal. Without a journal, its later writes are lost, and keys that
-    /// were deleted since then return. The default is `Refill` with `continuous`, and otherwise `StartEmpty`.
+    /// How a shard recovers from losing all copies. `StartEmpty` serves immediately, without keys.
+    /// `Refill` first loads the latest intact backup and any journal; later writes and deletions
+    /// are lost. Defaults to `Refill` with `continuous`, otherwise `StartEmpty`. `Refill` is
+    /// incompatible with `purgeKeysOnRebalance`. An existing `StartEmpty` must be changed when you
+    /// enable `continuous`.
     #[serde(default, skip_serializing_if = "ShardLossSpec::is_unset")]
     pub on_shard_loss: ShardLossSpec,
 
-    /// The ServiceAccount of the Pods of backups and of the journal. Use it instead of the `secretName` of a
-    /// bucket for IAM roles for service accounts, EKS Pod Identity, or the workload identity of GKE or
-    /// AKS.
+    /// ServiceAccount for backup and journal Pods, to use IRSA, EKS Pod Identity, or GKE or AKS
+    /// workload identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// The CPU and memory of those Pods. By default each requests 100m of CPU and 128Mi of memory, and its
-    /// memory limit is 1Gi. The journal buffers writes in a quarter of that. A backup needs 64Mi, and 24Mi for each shard that it reads at a time: at most
-    /// eight, or all with `consistency: Cluster`. With 64Mi for each, it uploads four parts at once.
+    /// Resources for backup and journal Pods. By default they request 100m CPU and 128Mi, with a
+    /// 1Gi limit (minimum 32Mi), a quarter of which buffers the journal. A backup needs 64Mi plus
+    /// 24Mi per shard read in parallel (up to eight, or all with `consistency: Cluster`). 64Mi per
+    /// shard allows four parallel uploads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
     pub resources: Option<ResourceRequirements>,
@@ -77,24 +74,23 @@ pub struct BackupSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KeepSpec {
-    /// The number of the newest backups that stay, from 1 to 10000. The default is 7.
+    /// Number of recent backups to keep (default 7).
     #[serde(default = "default_last")]
     #[schemars(range(min = 1, max = 10000))]
     pub last: i32,
 
-    /// The age in days up to which all backups stay, from 0 to 36500. The default is 0.
+    /// Keeps all backups up to this age (default 0).
     #[serde(default)]
     #[schemars(range(min = 0, max = 36500))]
     pub days: i32,
 
-    /// The names of backups that are never deleted, as `kubectl valkey backup pin` sets them.
+    /// Names of backups that are never deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(max = 64)), extend("x-kubernetes-list-type" = "set"))]
     pub pinned: Vec<String>,
 
-    /// The names of backups in `status.backup.held` that you no longer need, as
-    /// `kubectl valkey backup release` sets them. A new backup records that in the storage. From then
-    /// on the limits apply to them, and a restore of `latest` ignores them.
+    /// Names from `status.backup.held` that you no longer need. Once a new backup records this,
+    /// retention applies to them and `latest` ignores them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(max = 64)), extend("x-kubernetes-list-type" = "set"))]
     pub released: Vec<String>,

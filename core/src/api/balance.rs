@@ -10,29 +10,22 @@ use crate::model::balance::{BalanceSettings, Measure};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BalanceSpec {
-    /// What counts as the load of a shard. `CPU` is the time of the main thread of its primary,
-    /// `Traffic` the bytes from and to the clients of its primary, and `Memory` the size of its
-    /// data. Whatever it is, slots move only to a shard that has room for them.
-    ///
-    /// For `CPU` and `Traffic` the operator sets `cluster-slot-stats-enabled`, which takes up to a
-    /// tenth of the time of a node. They need Valkey 8.0.3, 8.1.1 or newer, and `CPU` with
-    /// `io-threads` needs 9.1.
+    /// Load metric: the primary's main-thread time, client traffic or data size. Slots only move
+    /// where they fit. `CPU` and `Traffic` enable `cluster-slot-stats-enabled` (up to 10% overhead)
+    /// and require Valkey 8.0.3, 8.1.1 or newer; `CPU` with `io-threads` requires 9.1.
     pub by: MeasureSpec,
 
-    /// With `Automatic`, the default, the operator moves slots away from a shard that stays above
-    /// the tolerance. With `Report` it starts no such round, and only shows it.
+    /// `Automatic` (default) moves slots off overloaded shards. `Report` only proposes the moves.
     #[serde(default)]
     pub mode: BalanceMode,
 
-    /// How far the load of a shard may be above the mean, in percent, from 15 to 100. The default
-    /// is 25.
+    /// How far a shard's load may exceed the mean (default 25).
     #[serde(default = "default_tolerance")]
     #[schemars(range(min = 15, max = 100))]
     pub tolerance_percent: i32,
 
-    /// The seconds for which a shard must be above the tolerance, from 10 to 86400. The default is
-    /// 300. The operator looks at the load five times in a window, and starts no round for twelve
-    /// windows after slots have moved.
+    /// How long a shard must exceed the tolerance (default 300). Load is sampled five times per
+    /// window, with a cooldown of twelve windows after slots move.
     #[serde(default = "default_window")]
     #[schemars(range(min = 10, max = 86400))]
     pub window_seconds: i32,
@@ -73,18 +66,17 @@ pub enum BalanceMode {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct BalanceStatus {
-    /// The slots that each shard is to own, beginning with shard 0. The operator writes them before
-    /// it moves the first slot.
+    /// Target slots per shard, starting with shard 0. Recorded before any slot moves.
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub layout: Vec<String>,
 
-    /// Why the layout was made: `Load` for a round, or `Scaling` for another number of shards.
+    /// Why the layout was planned.
     pub planned_for: PlannedFor,
 
-    /// The time at which it was made.
+    /// When it was planned.
     pub planned_at: Time,
 
-    /// The time at which its last slot had moved. The field is absent until then.
+    /// When its last slot finished moving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached_at: Option<Time>,
 }

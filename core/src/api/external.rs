@@ -17,36 +17,33 @@ const LONGEST_DOMAIN: usize = 189;
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ExternalSpec {
-    /// The way of clients to a node. With `SNI`, a gateway of yours passes TLS through by the
-    /// server name. With `NodePort`, each node has a port on the workers, which needs Valkey 9.0.
-    /// With `LoadBalancer`, each node has a load balancer.
+    /// `SNI` uses your TLS passthrough gateway and requires `tls`. `NodePort` (Valkey 9.0 or newer)
+    /// gives each node a port, and `LoadBalancer` its own load balancer.
     pub mode: ExternalModeSpec,
 
-    /// The DNS domain of the nodes, without a dot at its end. Each node announces
-    /// `valkey-NAME-SHARD-INDEX.DOMAIN`. You provide the DNS records. With TLS, the certificate
-    /// needs the DNS name `*.DOMAIN` beside that for `Hostname`.
+    /// Lower-case DNS domain, without a trailing dot. Nodes announce
+    /// `valkey-NAME-SHARD-INDEX.DOMAIN`; you provide the DNS records. A TLS certificate must also
+    /// cover `*.DOMAIN`.
     #[schemars(length(max = LONGEST_DOMAIN))]
     pub domain: String,
 
-    /// The port of the gateway, for the mode `SNI`. The default is 6379, and any other port needs
-    /// Valkey 9.0.
+    /// Gateway port, for `SNI` only. Defaults to 6379; other ports require Valkey 9.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: Option<i32>,
 
-    /// Annotations of the Services, for the modes `NodePort` and `LoadBalancer`.
+    /// Service annotations, for `NodePort` and `LoadBalancer` only.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "annotations_schema")]
     pub service_annotations: BTreeMap<String, String>,
 
-    /// The networks that may connect, such as `192.0.2.0/24`, for the mode `LoadBalancer`. By
-    /// default all may.
+    /// CIDRs allowed to connect, for `LoadBalancer` only. Defaults to all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "source_ranges_schema")]
     pub load_balancer_source_ranges: Vec<String>,
 
-    /// The implementation of the load balancers, such as `service.k8s.aws/nlb`, for the mode
-    /// `LoadBalancer`. Kubernetes cannot change it on an existing load balancer.
+    /// Implementation to use, for `LoadBalancer` only. To change it, remove `external`, wait for
+    /// Ready and add it again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,

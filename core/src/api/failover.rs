@@ -21,24 +21,17 @@ pub(super) const SAFE_NODE_TIMEOUT: (&str, &str) = (
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct FailoverSpec {
-    /// When a replica takes over from a primary whose worker is lost or cut off. With `Fast`, the
-    /// default, it does after about a second. A primary that is only cut off then accepts writes for
-    /// up to 3 s more, which are lost.
-    ///
-    /// With `Safe` it waits until that primary refuses writes, which takes 5 to 8 s with the default
-    /// node timeout. Two nodes then never accept writes for one slot, and a shorter cut loses
-    /// nothing. It needs a `cluster-node-timeout` of 5000 or more. A crashed primary is replaced at
-    /// once in both modes.
+    /// When an unreachable primary is replaced. `Fast` (default) takes about a second, but a
+    /// partitioned primary accepts writes for up to 3 s more, which are lost. `Safe` prevents split
+    /// brain by waiting until it rejects writes (5 to 8 s by default), and requires a
+    /// `cluster-node-timeout` of at least 5000. A crashed primary is always replaced immediately.
     #[serde(default)]
     pub mode: FailoverMode,
 
-    /// The seconds after which a shard starts again WITHOUT its keys if none of its copies can be
-    /// reached, from 1 to 86400. The node timeout is the least that counts. With
-    /// `spec.backup.onShardLoss: Refill`, the shard is loaded from the newest backup.
-    ///
-    /// Use this for caches. Without this field the operator waits until a copy returns, or until you
-    /// declare its worker dead. If no primary at all responds, it also waits until Kubernetes
-    /// reports the worker as NotReady.
+    /// For caches: time (at least the node timeout) after which a shard with no reachable copy
+    /// restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`. If no
+    /// primary responds, the worker must also be NotReady. If unset, the operator waits until a
+    /// copy returns or you declare its worker dead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 86400))]
     pub give_up_shard_after_seconds: Option<i32>,

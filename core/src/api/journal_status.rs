@@ -14,35 +14,34 @@ pub const CONTINUOUS_BACKUP_READY: &str = "ContinuousBackupReady";
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct ContinuousStatus {
-    /// The name of the Pod that records the journal. The field is absent if there is none.
+    /// Name of the journal Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,
 
-    /// The earliest time for `spec.restore.backup.pointInTime`.
+    /// Earliest valid `pointInTime` for a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_restorable_time: Option<Time>,
 
-    /// The latest time that is known to be restorable. While the journal works, it is updated only every
-    /// 30 s, and later times can be restored as well.
+    /// Latest time known to be restorable. Lags a healthy journal by up to 30 s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_restorable_time: Option<Time>,
 
-    /// The periods between those two times that cannot be restored, the oldest first.
+    /// Periods that cannot be restored, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub gaps: Vec<Period>,
 
-    /// The last calls of `FLUSHALL` and `FLUSHDB` that a restore can undo, at most 32 and the oldest first.
+    /// Up to 32 recent flushes that a restore can undo, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub flushes: Vec<Flush>,
 
-    /// Why the last Pod has failed. The field is absent once another one works.
+    /// Why the last Pod failed. Cleared on recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 
-    /// How that Pod has ended. The next one starts at once after the first failure, and later after 5 s to
-    /// 1 min.
+    /// The failed Pod's outcome. The first retry is immediate; later ones back off from 5 s to 1
+    /// min.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_run: Option<TransferRun>,
 }
@@ -51,10 +50,10 @@ pub struct ContinuousStatus {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(inline)]
 pub struct Period {
-    /// The last restorable time before it.
+    /// Last restorable time before the gap.
     pub from: Time,
 
-    /// The first restorable time after it.
+    /// First restorable time after the gap.
     pub until: Time,
 }
 
@@ -65,7 +64,7 @@ pub struct Flush {
     /// `FLUSHALL` or `FLUSHDB`.
     pub command: String,
 
-    /// The value for `spec.restore.backup.pointInTime` that gives the data from just before it.
+    /// The `pointInTime` just before the flush.
     pub before: String,
 }
 

@@ -12,12 +12,12 @@ const MOST_MODULES: u32 = 16;
 /// A module of Valkey.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ModuleSpec {
-    /// The absolute path of the file in `spec.image`, such as `/usr/lib/valkey/libjson.so`.
+    /// Absolute path in the image, such as `/usr/lib/valkey/libjson.so`. Must be unique.
     #[schemars(length(max = 256), pattern(r"^/[^\x00-\x1f\x7f]+$"))]
     pub path: String,
 
-    /// The arguments of the module, at most 32, such as `[--use-coordinator]`. Put numbers into
-    /// quotes. Everyone who may read the ValkeyCluster or its Pods can read them.
+    /// Module arguments, visible to anyone who can read the ValkeyCluster or its Pods. Quote
+    /// numbers. `--use-coordinator` is incompatible with external access.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "arguments_schema")]
     pub args: Vec<String>,

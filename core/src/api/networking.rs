@@ -19,41 +19,29 @@ use crate::model::addresses::Addresses;
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkingSpec {
-    /// Switches on TLS for clients, replication and the cluster bus, and closes the port for plain
-    /// text. Without this field, the cluster uses plain text. You can add or remove it on a running
-    /// cluster: the operator then replaces the Pods, and switches all nodes at one moment.
+    /// Enables TLS for clients, replication and the cluster bus, and closes the plaintext port.
+    /// Adding or removing it triggers a rolling update, and is rejected while `external` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSpec>,
 
-    /// The peers that may connect as clients, as in a NetworkPolicy (`namespaceSelector`,
-    /// `podSelector`, `ipBlock`). Without this field all may connect, unless the operator was
-    /// installed with another default. The field has an effect only on a network that enforces
-    /// NetworkPolicies. A change is applied live.
-    ///
-    /// The Pods of the cluster and of the operator may always connect. If the operator runs outside
-    /// the Kubernetes cluster, list its `ipBlock` here.
+    /// Peers allowed to connect, if NetworkPolicies are enforced. Defaults to all, unless the
+    /// installation overrides this. Cluster and operator Pods are always allowed; an operator
+    /// outside Kubernetes needs an `ipBlock`. Applied live.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "peers_schema")]
     pub allowed_clients: Vec<NetworkPolicyPeer>,
 
-    /// The connections that the Pods may open. Use it in a namespace whose NetworkPolicies deny
-    /// egress by default. Without it, the operator's policies neither allow nor deny any. A change
-    /// is applied live.
+    /// Egress rules for default-deny namespaces. If unset, egress is unaffected. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub egress: Option<EgressSpec>,
 
-    /// Which addresses the nodes give to clients. With `Service`, they are the cluster IPs of
-    /// Services, and stay the same when Pods are replaced. That takes `replicas` + 2 Services for
-    /// each shard. Choose `Pod` if a quota forbids them, or if clients reach only Pods.
-    ///
-    /// Without this field, a new cluster uses `Service`, and an existing one keeps what
-    /// `status.addresses` shows. A change is applied live.
+    /// Addresses announced to clients. The CRD takes its description from the enum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<AddressesSpec>,
 
-    /// For how many seconds a node must have announced the address of its Service before it gets
-    /// slots or a planned failover. Raise it for load balancers whose health checks take long to
-    /// pass. The default is 1, which kube-proxy may need. A crashed primary is replaced at once.
+    /// How long a node must announce its Service address before it receives slots or a planned
+    /// failover. Defaults to 1; raise it for slow load balancer health checks. Does not delay crash
+    /// failover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = LONGEST_REACHABLE_SECONDS))]
     pub min_reachable_seconds: Option<i32>,
@@ -62,23 +50,21 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub discovery: Option<DiscoverySpec>,
 
-    /// The DNS domain of the Kubernetes cluster, without a dot at its end. The host names of the
-    /// nodes end with it. The default is `cluster.local`. A change is applied live.
+    /// Kubernetes DNS domain, without a trailing dot. Defaults to `cluster.local`. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub cluster_domain: Option<String>,
 
-    /// With `addresses: Pod`, creates a Service of the type `ClusterIP` for each Pod, with the name
-    /// of the Pod. Write it as `perNodeServices: {}`. The Services exist ahead for the indexes from
-    /// 0 to `replicas` + 1, so that routes of a gateway can name them. With `addresses: Service`,
-    /// they exist in any case. A change is applied live.
+    /// Set to `{}` to get a `ClusterIP` Service named after each Pod even with `addresses: Pod`.
+    /// Indexes 0 to `replicas` + 1 are created in advance. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_node_services: Option<PerNodeServicesSpec>,
 
-    /// Lets clients outside Kubernetes connect. All clients, also those inside, are then referred
-    /// to the outside names. It needs `Hostname` in `discovery`, and either passwords for all users
-    /// or required client certificates. A change is applied live, and `status.endpoints` shows what
-    /// to give to a client.
+    /// Access from outside Kubernetes. Applied live.
+    ///
+    /// Requires `Hostname` discovery, and either mutual TLS or passwords for all enabled users,
+    /// including `default`. Internal clients are also redirected to the external hostnames. Connect
+    /// to `status.endpoints`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalSpec>,
 }
@@ -86,7 +72,10 @@ pub struct NetworkingSpec {
 /// The highest `minReachableSeconds`.
 pub(super) const LONGEST_REACHABLE_SECONDS: u16 = 120;
 
-/// Which addresses the nodes give to clients.
+/// Addresses announced to clients. `Service` IPs survive Pod replacement, but each shard needs two
+/// more Services than it has replicas. Use `Pod` if a quota prevents that or clients can only reach
+/// Pods. If unset in the spec, new clusters use `Service` and existing ones keep the value in their
+/// status. Applied live.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressesSpec {
     /// The addresses of Services, which outlive the Pods.
@@ -117,18 +106,15 @@ impl From<Addresses> for AddressesSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct EgressSpec {
-    /// Whether the operator's policies have rules for egress. They allow connections to the members
-    /// and to the DNS of Kubernetes. All others are then denied, unless `members`, `transfers` or
-    /// another policy allows them.
+    /// Allows egress to the members and Kubernetes DNS, and denies anything no other rule allows.
     pub enabled: bool,
 
-    /// More rules for the members, such as for a sidecar.
+    /// Extra rules for Valkey Pods, such as for a sidecar.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "egress_rules_schema")]
     pub members: Vec<NetworkPolicyEgressRule>,
 
-    /// More rules for the Pods of backups and restores, which need one for a bucket and for an
-    /// imported server.
+    /// Extra rules for backup and restore Pods, to reach a bucket or import source.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "egress_rules_schema")]
     pub transfers: Vec<NetworkPolicyEgressRule>,
@@ -148,13 +134,9 @@ pub(super) fn desired_egress(given: Option<EgressSpec>) -> Option<Egress> {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct DiscoverySpec {
-    /// What redirects and `CLUSTER SLOTS` tell clients to connect to. `IP`, the default, is the
-    /// address of each node. `Hostname` is its host name, which TLS clients can verify. With TLS and
-    /// `Hostname`, the certificate needs the DNS name
-    /// `*.internal-NAME-nodes.NAMESPACE.svc.cluster.local`.
-    ///
-    /// A change is applied live, but Pods that an earlier release of the operator has created are
-    /// replaced first.
+    /// What redirects and `CLUSTER SLOTS` return (default `IP`). With TLS, `Hostname` requires a
+    /// certificate for `*.internal-NAME-nodes.NAMESPACE.svc.cluster.local`. Applied live, after
+    /// replacing any Pods from an earlier operator release.
     #[serde(default)]
     pub preferred_endpoint_type: EndpointTypeSpec,
 }
@@ -175,16 +157,11 @@ pub enum EndpointTypeSpec {
 #[serde(from = "WrittenTls", into = "WrittenTls")]
 #[schemars(!from, !into, rename_all = "camelCase")]
 pub struct TlsSpec {
-    /// Where the certificates come from.
+    /// Certificate sources.
     pub certificates: CertificatesSpec,
 
-    /// Whether clients present a certificate that a CA in `ca.crt` has signed. With `Optional`, the
-    /// default, they may. With `Required` they must, which is mutual TLS. With `Disabled` they are
-    /// not asked for one. Nodes always present their certificates to each other. A change is
-    /// applied live.
-    ///
-    /// Instead of the word, you can write an object. It can also log clients in by their
-    /// certificates, and name more CAs for them.
+    /// Whether client certificates signed by `ca.crt` are `Optional` (default), `Required` (mutual
+    /// TLS) or `Disabled`. Nodes always authenticate each other. Applied live.
     #[schemars(default, schema_with = "super::valkey_io::client_auth_schema")]
     pub client_auth: ClientAuthSpec,
 
@@ -224,9 +201,7 @@ impl From<TlsSpec> for WrittenTls {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificatesSpec {
-    /// The certificate of all nodes. When the Secret or its name changes, every node loads the new
-    /// certificate live. All nodes trust a new CA before any of them uses its certificate, and the
-    /// old CA is removed last.
+    /// Certificate shared by all nodes. Changes, including CA rotation, are applied live.
     pub server: CertificateRef,
 }
 
@@ -234,8 +209,8 @@ pub struct CertificatesSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateRef {
-    /// The name of a Secret of this namespace with the keys `tls.crt`, `tls.key` and `ca.crt`, as
-    /// cert-manager writes them. The certificate needs the usages server auth and client auth.
+    /// Secret with `tls.crt`, `tls.key` and `ca.crt`. The certificate must allow both server auth
+    /// and client auth.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }

@@ -1,8 +1,6 @@
 //! Parts of the Pods besides Valkey: labels, annotations, the exporter and additional containers.
 //! Plain data, no decisions.
 
-#![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
-
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -18,9 +16,8 @@ use crate::model::{Exporter, Metadata};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct MetadataSpec {
-    /// The labels to add. Keys that begin with `valkey.io/` or `app.kubernetes.io/` belong to the
-    /// operator and are refused. The exception is `app.kubernetes.io/version`, which replaces the
-    /// operator's value, the tag of the image.
+    /// Labels to add. The `valkey.io/` and `app.kubernetes.io/` prefixes are reserved, except for
+    /// `app.kubernetes.io/version` (by default the image tag).
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
@@ -29,8 +26,7 @@ pub struct MetadataSpec {
     #[schemars(schema_with = "labels_schema")]
     pub labels: BTreeMap<String, String>,
 
-    /// The annotations to add. Keys that begin with `valkey.io/` belong to the operator and are
-    /// refused.
+    /// Annotations to add. The `valkey.io/` prefix is reserved.
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
@@ -44,38 +40,30 @@ pub struct MetadataSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ExporterSpec {
-    /// Whether each Pod has the container `metrics-exporter`, which serves all metrics of its node
-    /// on port 9121, named `metrics`. The default is false. With true, a new Pod does not start
-    /// while the image of the exporter cannot be pulled.
+    /// Adds the `metrics-exporter` sidecar, which listens on port 9121 (`metrics`).
     #[serde(default)]
     pub enabled: bool,
 
-    /// The image of the exporter. By default it is the image of the operator that creates the Pod,
-    /// so a private registry needs `spec.imagePullSecrets`.
-    ///
-    /// The default is `docker.io/oliver006/redis_exporter:v1.80.0` instead if the spec gives the
-    /// exporter arguments or variables, or if the operator runs outside a Pod. Clusters that the
-    /// first release has created have that image in their spec. To change between these two images,
-    /// also run `kubectl valkey restart`.
+    /// Defaults to the operator's image, which may require `spec.imagePullSecrets`. With custom
+    /// arguments or variables, or an operator outside a Pod, the default is
+    /// `docker.io/oliver006/redis_exporter:v1.80.0`. Clusters from the first release specify that
+    /// image. To switch between the two, also run `kubectl valkey restart`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 512))]
     pub image: String,
 
-    /// The arguments of the exporter. Its user may not run `CONFIG GET`, so give redis_exporter the
-    /// argument `--config-command=-`.
+    /// Exporter arguments. `CONFIG GET` is denied, so pass `--config-command=-` to `redis_exporter`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "args_schema")]
     pub args: Vec<String>,
 
-    /// The CPU and memory of the exporter, as in a Pod. By default it has no requests and no
-    /// limits.
+    /// Exporter CPU and memory. Unset by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
     pub resources: Option<ResourceRequirements>,
 
-    /// The security context of the exporter. Each field that you give replaces the default of that
-    /// field. By default the exporter cannot escalate its privileges, has no capabilities, and has
-    /// a read-only root file system.
+    /// Overrides the defaults field by field: no privilege escalation, no capabilities and a
+    /// read-only root filesystem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "open_object")]
     pub security_context: Option<serde_json::Value>,

@@ -17,40 +17,37 @@ use crate::model::{ClusterKey, Moment};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreSpec {
-    /// Loads a backup. The cluster may have any number of shards and replicas, and the same or a
-    /// newer version of Valkey.
+    /// Restores a backup into any number of shards, on the same or a newer Valkey version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<RestoreBackupSpec>,
 
-    /// Loads RDB files of Valkey or Redis, such as a `dump.rdb` or the export of a managed service, into any
-    /// number of shards.
+    /// Loads Valkey or Redis RDB files into any number of shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rdb: Option<RdbSpec>,
 
-    /// Imports a running Valkey or Redis (6.2 or newer): standalone, behind Sentinel, or a cluster. It is only
-    /// read, as by a replica.
+    /// Imports a running Valkey or Redis 6.2+ (standalone, Sentinel or cluster) without modifying
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<ServerSpec>,
 
-    /// Patterns of keys that are not loaded from `rdb` or `server`, with the syntax of `KEYS`, such as `cache:*`.
+    /// `KEYS` patterns to skip, such as `cache:*`. For `rdb` and `server` only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "atomic"))]
     pub exclude_keys: Vec<String>,
 
-    /// The only databases that are loaded from `rdb` or `server`. Their keys go into database 0, and a key that is
-    /// in two of them is an error. An import that follows takes only one. By default all databases are loaded, and
-    /// keep their numbers.
+    /// Databases to load from `rdb` or `server` into database 0; duplicate keys are an error. Only
+    /// one is allowed with `follow`. By default, all are loaded and keep their numbers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(range(min = 0)), extend("x-kubernetes-list-type" = "atomic"))]
     pub source_databases: Vec<i32>,
 
-    /// The ServiceAccount of the Pod that loads the data. The default is that of `spec.backup`.
+    /// ServiceAccount for the restore Pod. Inherited from `spec.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// The CPU and memory of that Pod. The default is that of `spec.backup`, or else requests of
-    /// 100m of CPU and 128Mi of memory, and a memory limit of 1Gi. It needs 256Mi and room for the largest value.
+    /// Resources for the restore Pod, which needs 256Mi plus the largest value. Inherited from
+    /// `spec.backup`, with the same defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
     pub resources: Option<ResourceRequirements>,
@@ -60,28 +57,25 @@ pub struct RestoreSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreBackupSpec {
-    /// The name of the backup, as in `status.backup.recent`. The default is `latest`, the newest one
-    /// in the folder. If that may be a backup of a loss or of another cluster, `latest` stops and names
-    /// the candidates.
+    /// Backup to restore. If `latest` (default) might postdate a data loss or belong to another
+    /// cluster, the restore stops and lists the candidates.
     #[serde(default = "default_name")]
     #[schemars(length(min = 1, max = 64))]
     pub name: String,
 
-    /// The time whose data is restored, such as `2026-12-27T13:05:00Z`. It has to be in one of the windows
-    /// of a continuous backup. Without it, `latest` goes up to the last stored write, and a named backup is
-    /// loaded without its journal.
+    /// Recovery target covered by the journal, such as `2026-12-27T13:05:00Z`. If unset, `latest`
+    /// replays the entire journal and a named backup replays none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), extend("format" = "date-time"))]
     pub point_in_time: Option<String>,
 
-    /// What happens if the folder has no backup at all. With `Fail`, the default, the cluster stays
-    /// closed. With `StartEmpty` it opens without keys, so that one manifest serves for the first
-    /// start and after a disaster. A storage or backup that cannot be read always keeps it closed.
+    /// If no backup exists, `Fail` (default) keeps the cluster closed and `StartEmpty` opens it
+    /// without keys. Read errors always keep it closed.
     #[serde(default)]
     pub if_missing: IfMissingSpec,
 
-    /// Where the backup is. The default is `spec.backup.storage`. Set `path` to read the backups of
-    /// a cluster with another name.
+    /// Defaults to `spec.backup.storage`; one of the two is required. Set `path` to restore another
+    /// cluster's backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageSpec>,
 }
@@ -104,13 +98,12 @@ pub enum IfMissingSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RdbSpec {
-    /// The names of the files below `storage.path`, such as `dump.rdb` or `export/shop-*.rdb`. The part after the
-    /// last slash may be a pattern, and each entry has to match a file. Files may be compressed with gzip. A key
-    /// that is in two files is an error.
+    /// Plain or gzipped files under `storage.path`. File names may be patterns, such as
+    /// `export/shop-*.rdb`. Unmatched entries and duplicate keys are errors.
     #[schemars(length(min = 1, max = 500), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "atomic"))]
     pub files: Vec<String>,
 
-    /// The bucket or volume that has them. It is only read.
+    /// Where to read the files. `encryption` is not supported.
     pub storage: StorageSpec,
 }
 
@@ -118,43 +111,38 @@ pub struct RdbSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerSpec {
-    /// The host and port of the primary, such as `redis-master.old:6379`, of any node of a
-    /// cluster, or of a Sentinel.
+    /// `HOST:PORT` of the primary, any cluster node or a Sentinel.
     #[schemars(length(min = 1, max = 260))]
     pub address: String,
 
-    /// The name under which the Sentinel in `address` monitors the primary, such as `mymaster`. It is needed only
-    /// if that Sentinel monitors several.
+    /// The primary's name in Sentinel, if it monitors several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub master_name: Option<String>,
 
-    /// The names under which the primaries offer `PSYNC`, if it was renamed. Each primary is sent the first one
-    /// that it knows.
+    /// Names of a renamed `PSYNC`. Each primary is sent the first one it recognises.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 500), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "atomic"))]
     pub psync_commands: Vec<String>,
 
-    /// A Secret of this namespace with the key `password`, and `username` unless that is `default`. A Sentinel
-    /// with another login gets `sentinel-password` and `sentinel-username`. The user needs the commands `PSYNC`,
-    /// `REPLCONF`, `INFO` and, in a cluster, `CLUSTER NODES`. The cut-over compares values only if it may also read keys.
+    /// Secret with `password`, and optionally `username`, `sentinel-password` and
+    /// `sentinel-username`. The user needs `PSYNC`, `REPLCONF`, `INFO` and, in a cluster,
+    /// `CLUSTER NODES`. Comparing values at cutover requires read access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// Connects with TLS. Each node needs a certificate for the host in `address`.
+    /// Enables TLS. Every node's certificate must cover the host in `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ServerTlsSpec>,
 
-    /// While this is true, later writes to the server are applied as well, and the cluster stays
-    /// closed. For the cut-over, stop the writers and set it to false, as `kubectl valkey import cut`
-    /// does. The cluster then opens once the source is idle, is still the primary, and has the same data. It
-    /// needs Valkey 8.1 or newer in `spec.image`. The default is false, which imports one snapshot.
+    /// Keeps replicating after the snapshot, with the cluster closed. To cut over, stop the writers
+    /// and set it to false. The cluster opens once the source is idle, still primary and has the
+    /// same data. Requires a Valkey 8.1 or newer image.
     #[serde(default)]
     pub follow: bool,
 
-    /// Opens the cluster at the end of `follow` even if the checks of the cut-over fail, so that writes may be
-    /// left behind. `kubectl valkey import cut --force` sets it.
+    /// Cuts over even if the cutover checks fail, which may lose writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force_cut_over: bool,
 }
@@ -163,8 +151,8 @@ pub struct ServerSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerTlsSpec {
-    /// A Secret of this namespace whose key `ca.crt` has the CA of the server. With `tls.crt` and
-    /// `tls.key`, it also gives the client certificate. By default the public CAs are trusted.
+    /// Secret with `ca.crt`, and optionally a client certificate (`tls.crt`, `tls.key`). Defaults
+    /// to the public CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,

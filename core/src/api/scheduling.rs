@@ -17,8 +17,7 @@ use crate::model::{self, Scheduling, Zone};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct SchedulingSpec {
-    /// The labels that a worker (a Kubernetes node) must have. A worker without them gets no new
-    /// Pod, but Pods that already run there stay until it is drained. A change replaces the Pods.
+    /// Labels a worker node must have to receive new Pods. Triggers a rolling update.
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
@@ -27,40 +26,34 @@ pub struct SchedulingSpec {
     #[schemars(schema_with = "node_selector_schema")]
     pub node_selector: BTreeMap<String, String>,
 
-    /// The taints that the Pods tolerate, as in a Pod. Members still leave a worker that is
-    /// cordoned, or that an autoscaler has tainted for removal. A change replaces the Pods.
+    /// Pod tolerations. Members still leave workers that are cordoned or tainted for removal by an
+    /// autoscaler. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "tolerations_schema")]
     pub tolerations: Vec<Toleration>,
 
-    /// The affinity of the Pods, as in a Pod. The operator adds its own terms. A change replaces
-    /// the Pods.
-    ///
-    /// To keep the copies of a shard on different workers, set
-    /// `spec.scheduling.node.spread.shard.mode` to `Required`. Do not use a required Pod
-    /// anti-affinity for this: with only as many workers as copies, it leaves no room for a
-    /// replacement.
+    /// Merged with the operator's terms. To separate a shard's copies, use `node.spread.shard`:
+    /// required anti-affinity can leave no worker for a replacement Pod. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "as_in_a_pod")]
     pub affinity: Option<serde_json::Value>,
 
-    /// The topology spread constraints of the Pods, as in a Pod. A change replaces the Pods.
+    /// Pod spread constraints. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "spread_constraints")]
     pub topology_spread_constraints: Vec<serde_json::Value>,
 
-    /// The name of the PriorityClass of the Pods. By default they have none. A change replaces the
-    /// Pods.
+    /// The Pods' PriorityClass. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
 
-    /// How the cluster is spread over workers.
+    /// Placement across workers. Applied live: after a change or when a worker joins, at most one
+    /// misplaced Pod is moved per minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeSpec>,
 
-    /// How the cluster is spread over zones. The zone of a worker is its label
-    /// `topology.kubernetes.io/zone`.
+    /// Placement across zones (`topology.kubernetes.io/zone`). Applied live, like `node`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<ZoneSpec>,
 }
@@ -69,8 +62,7 @@ pub struct SchedulingSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeSpec {
-    /// What is spread over workers, and how strictly. A change is applied live. After a change, and
-    /// when a worker joins, the operator moves misplaced Pods, at most one a minute.
+    /// What to spread across workers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<SpreadSpec>,
 }
@@ -79,15 +71,12 @@ pub struct NodeSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ZoneSpec {
-    /// What is spread over zones, and how strictly. A change is applied live. After a change, and
-    /// when a worker joins, the operator moves misplaced Pods, at most one a minute.
+    /// What to spread across zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<SpreadSpec>,
 
-    /// Assigns a zone to each copy of a shard. Beside this field,
-    /// `spec.scheduling.zone.spread.shard` and `spec.scheduling.zone.spread.pods` must be absent or
-    /// have the mode `Disabled`. A change is applied live. After a change, and when a worker joins,
-    /// the operator moves misplaced Pods, at most one a minute.
+    /// Pins each copy of a shard to a zone. `spread.shard` and `spread.pods` must be unset or
+    /// `Disabled`, and `nodeSelector` must not select a zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinning: Option<PinningSpec>,
 }
@@ -96,9 +85,8 @@ pub struct ZoneSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct PinningSpec {
-    /// The names of the zones. The copies of shard 0 get these zones in the order of their Pods,
-    /// and each further shard starts one zone later. With more copies than zones, the order starts
-    /// again. A Pod that finds no room in its zone stays Pending.
+    /// Unique zone names, assigned round-robin to a shard's Pods. Each shard starts one zone later.
+    /// A Pod stays Pending if its zone is full.
     #[schemars(schema_with = "zones_schema")]
     pub zones: Vec<String>,
 }
@@ -107,20 +95,18 @@ pub struct PinningSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SpreadSpec {
-    /// Keeps the copies of each shard apart. With the mode `Required`, no two copies share a
-    /// worker, and the numbers of copies in the zones differ by at most 1. A Pod that finds no room
-    /// under this rule stays Pending.
+    /// Keeps a shard's copies apart. If `Required`, they never share a worker and zone counts
+    /// differ by at most 1, even if a Pod stays Pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<SpreadRule>,
 
-    /// Spreads the primaries of all shards by hand-overs, until their numbers differ by at most 1
-    /// between the workers or zones that have Pods. If the mode is `Required` and no hand-over can
-    /// achieve this, the cluster serves but is not Ready, with the reason `PrimariesUneven`.
+    /// Uses planned failovers until primary counts differ by at most 1 among workers or zones with
+    /// Pods. If `Required` but impossible, the cluster serves but is not Ready (`PrimariesUneven`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primaries: Option<SpreadRule>,
 
-    /// Spreads all Pods of the cluster evenly. With the mode `Required`, a new Pod starts only on a
-    /// worker, or in a zone, that has no more Pods than any other.
+    /// Spreads all Pods evenly. If `Required`, new Pods only start on a worker or zone with the
+    /// fewest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pods: Option<SpreadRule>,
 }
@@ -129,13 +115,12 @@ pub struct SpreadSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SpreadRule {
-    /// How strict the rule is. `Preferred`, the default, follows the rule as far as possible.
-    /// `Required` insists on it, and `Disabled` switches it off.
+    /// How strict the rule is. The CRD takes its description from the enum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<SpreadMode>,
 }
 
-/// How earnestly something is spread.
+/// How strictly the rule is enforced. Defaults to `Preferred` (best effort).
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpreadMode {
     /// No spread.

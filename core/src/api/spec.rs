@@ -52,253 +52,222 @@ pub struct ValkeyClusterSpec {
     #[serde(skip)]
     pub unreadable: Option<String>,
 
-    /// The number of shards, from 1 to 1000. The 16384 hash slots are distributed over them
-    /// evenly, or as `spec.balance` asks.
-    ///
-    /// A change is applied live. `kubectl scale` and autoscalers set this field, not
-    /// `spec.replicas`.
+    /// Number of shards. The 16384 hash slots are distributed evenly, or according to
+    /// `spec.balance`. `kubectl scale` and autoscalers set this field, not `spec.replicas`. Applied
+    /// live.
     #[schemars(range(min = 1, max = 1000))]
     pub shards: i32,
 
-    /// The number of replicas that each shard has besides its primary, from 0 to 5. The default is
-    /// 0, with which a crash loses the keys of the Pod. With 1 or more, a replica takes over from a
-    /// lost primary within milliseconds to seconds. A change is applied live.
+    /// Replicas per shard, not counting the primary. With 0 (default), a crash loses the Pod's
+    /// keys. Otherwise a replica takes over within milliseconds to seconds. Applied live.
     #[serde(default)]
     #[schemars(range(min = 0, max = 5))]
     pub replicas: i32,
 
-    /// Another name for `spec.replicas`, which the valkey-io operator uses. Set only one of the
-    /// two.
+    /// Alias for `spec.replicas`. Set only one of the two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "valkey_io::replicas_schema")]
     pub replicas_per_shard: Option<i32>,
 
-    /// The image of Valkey, version 8.0 or newer. It must have `valkey-server`, `sh` and `sleep` on
-    /// its path. A worker pulls it only if it does not have it yet (`IfNotPresent`). A change
-    /// replaces the Pods.
+    /// Valkey image, version 8.0 or newer. Triggers a rolling update.
     ///
-    /// The entry point of the image does not run. So `valkey-bundle` loads only the modules of
-    /// `spec.modules`, and `VALKEY_EXTRA_FLAGS` has no effect.
+    /// The image must have `valkey-server`, `sh` and `sleep` on its path. The pull policy is
+    /// `IfNotPresent`. The entrypoint is not run, so `valkey-bundle` loads only `spec.modules` and
+    /// `VALKEY_EXTRA_FLAGS` is ignored.
     ///
-    /// The default is `docker.io/valkey/valkey:9.1.4`, unless the chart value `defaultImage` sets
-    /// another. The default is stored when the cluster is created, so an upgrade of the operator
-    /// does not change it.
+    /// Defaults to `docker.io/valkey/valkey:9.1.4` or the `defaultImage` chart value. The default
+    /// is stored at creation, so operator upgrades do not change it.
     #[serde(default = "default_image")]
     #[schemars(length(min = 1, max = 512))]
     pub image: String,
 
-    /// The Secrets of this namespace that hold the credentials for pulling images, as in a Pod:
-    /// `[{name: registry}]`. A change replaces the Pods.
+    /// Registry credentials, such as `[{name: registry}]`. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "pull_secrets_schema")]
     pub image_pull_secrets: Vec<LocalObjectReference>,
 
-    /// The modules that every node loads from the image, in this order, at most 16. By default there
-    /// are none. A change replaces the Pods. Clients may use a new module once the cluster is Ready.
+    /// Modules that every node loads, in order. Triggers a rolling update.
     ///
-    /// If you remove a module whose keys exist, new Pods cannot copy the data. The old ones stay, and
-    /// the cluster reports `ModuleMissing`. With modules, slots always move key by key.
+    /// Clients can use a new module once the cluster is Ready. If you remove a module that still
+    /// has keys, new Pods cannot sync: the old ones keep running and the cluster reports
+    /// `ModuleMissing`. With modules, slots always migrate key by key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "super::modules::modules_schema")]
     pub modules: Vec<ModuleSpec>,
 
-    /// Settings of Valkey by their names in `valkey.conf`, such as `maxmemory-policy: allkeys-lru`.
-    /// A value is a text or a number. Put `yes` and `no` into quotes, because YAML reads them as
-    /// booleans. The settings for ports, membership, persistence, users, the process and TLS belong
-    /// to the operator and are refused. Settings of modules have a dot in their names, such as
-    /// `json.max-document-size`, and are only applied live.
+    /// `valkey.conf` settings, such as `maxmemory-policy: allkeys-lru`. Applied live where
+    /// possible.
     ///
-    /// A setting that a running node accepts is applied live, and it returns to its earlier value
-    /// when you remove it from the spec. A change of a setting that Valkey reads only at its start
-    /// replaces the Pods. Examples are `tcp-backlog`, `cluster-databases`, and `io-threads` before
-    /// Valkey 9.0. Two spellings of one value, such as `100mb` and `104857600`, are no change.
+    /// Names are lower case. Values are numbers or single lines of up to 1024 characters. Quote
+    /// `yes` and `no`, which YAML reads as booleans. Port, membership, persistence, user, process
+    /// and TLS settings are rejected. Module settings, such as `json.max-document-size`, are only
+    /// applied live.
     ///
-    /// If Valkey rejects a setting, that setting keeps its value, the others are applied, and the
-    /// cluster stays Ready. The reason `SettingRefused` shows the error and, for common
-    /// misspellings, the right value (`100Mi` is `100mb` in Valkey). If no node of the image runs
-    /// yet, the first Pod ends instead, and `CrashLoop` shows the last lines of its log.
+    /// Removing a setting reverts it. Settings that Valkey reads only at startup, such as
+    /// `io-threads` before 9.0, trigger a rolling update. Equivalent values (`100mb`, `104857600`)
+    /// do not count as a change.
     ///
-    /// Five defaults differ from those of Valkey. `cluster-node-timeout` is 6000 ms, and more for
-    /// large nodes and clusters; you may set 500 to 60000. `cluster-ping-interval` is 250 ms, and
-    /// more for large clusters. `cluster-require-full-coverage` and `rdbcompression` are `no`, and
+    /// If Valkey rejects a setting, it keeps its previous value, the others are applied, and the
+    /// cluster stays Ready and reports `SettingRefused`. If no node is running the image yet, the
+    /// first Pod exits with `CrashLoop` instead.
+    ///
+    /// Five defaults differ from Valkey's. `cluster-node-timeout` (500 to 60000) is 6000 ms, or
+    /// more for large nodes and clusters. `cluster-ping-interval` is 250 ms, or more for large
+    /// clusters. `cluster-require-full-coverage` and `rdbcompression` are `no`, and
     /// `repl-diskless-sync-delay` is 0.
     ///
-    /// The memory limit in `spec.resources` decides the defaults of `maxmemory` (65 % of the
-    /// limit), `maxmemory-clients`, `repl-backlog-size` and the output buffer of replicas. A
-    /// `maxmemory` above the limit is refused, and 0 means that the data has no limit.
+    /// The memory limit determines the defaults for `maxmemory` (65% of the limit),
+    /// `maxmemory-clients`, `repl-backlog-size` and the replica output buffer. `maxmemory` cannot
+    /// exceed the limit; 0 means unlimited.
     ///
-    /// Three settings are accepted, but give way to the safety of a full sync. `repl-diskless-load`
-    /// is `swapdb`, unless a module needs `on-empty-db`. Under a memory limit,
-    /// `repl-diskless-sync-delay` has no effect, and `rdbcompression` is off during a copy.
+    /// Three settings are overridden to keep full syncs safe. `repl-diskless-load` is `swapdb`
+    /// unless a module requires `on-empty-db`; other values are rejected. With a memory limit,
+    /// `repl-diskless-sync-delay` is ignored and `rdbcompression` is off during a sync.
     ///
-    /// The setting `databases` has no effect, because a cluster uses `cluster-databases` (Valkey
-    /// 9.0 and newer). The operator lowers `cluster-databases` only when the databases that would
-    /// disappear are empty, and reports `SettingRefused` until then.
+    /// `databases` is ignored; use `cluster-databases` (Valkey 9.0 or newer). Lowering it reports
+    /// `SettingRefused` until the databases being removed are empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "deserialize_settings")]
     #[schemars(schema_with = "config_schema")]
     pub config: BTreeMap<String, String>,
 
-    /// The users of the cluster, besides those of the operator. A change reaches the running nodes
-    /// within seconds, without a new Pod. The operator removes users that are not listed.
+    /// ACL users, in addition to the operator's own. Applied live.
     ///
-    /// The user `default` is the exception: without an entry here, it is open to all clients. Add
-    /// `{name: default, enabled: false}` once the clients have users of their own.
+    /// Unlisted users are removed, except `default`, which is open to all clients unless you list
+    /// it. Add `{name: default, enabled: false}` once clients have their own users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "super::users::users_schema")]
     pub users: Vec<UserSpec>,
 
-    /// The users in the notation of the valkey-io operator. Use either this field or `spec.users`.
-    /// With this field, the user `default` is closed unless it is listed.
+    /// Alternative to `spec.users`; use only one of the two. With this field, the `default` user is
+    /// disabled unless listed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "valkey_io::acl_schema")]
     pub acl: Option<AclSpec>,
 
-    /// The CPU and memory of the container `server`, as in a Pod. By default it has no requests and
-    /// no limits. A change replaces the Pods.
+    /// CPU and memory for the `server` container. Triggers a rolling update.
     ///
-    /// All data is in memory, so set `limits.memory`. It must be at least 32Mi, and a third of it
-    /// is needed for replication buffers and for copies during a sync. The operator does not apply
-    /// a limit that is below the data of a shard, and reports `WouldNotFit`.
+    /// The `server` container has no defaults. It keeps all data in memory, so set `limits.memory`
+    /// (at least 32Mi). A third of that is needed for replication buffers and full syncs. A limit
+    /// too small for a shard's data is blocked with `WouldNotFit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "resources_schema")]
     pub resources: Option<ResourceRequirements>,
 
-    /// The security context of the Pods. Each field that you give replaces the default of that
-    /// field. By default `runAsNonRoot` is true, `seccompProfile` is `RuntimeDefault`, and
-    /// `runAsUser`, `runAsGroup` and `fsGroup` are 999. On OpenShift, the ids are those of the
-    /// namespace. A change replaces the Pods.
+    /// Overrides the defaults field by field: `runAsNonRoot`, the `RuntimeDefault` seccomp profile,
+    /// and 999 for `runAsUser`, `runAsGroup` and `fsGroup` (the namespace's IDs on OpenShift).
+    /// Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_security_context: Option<PodSecurityContext>,
 
-    /// The ServiceAccount of the Pods, which decides whether they get a token. Without this field,
-    /// they use the ServiceAccount `default` and get no token. A change replaces the Pods.
+    /// The Pods' ServiceAccount, which determines whether they get a token. If unset, they use
+    /// `default` without a token. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// The number of shards in which a member may be replaced at the same time, as in an upgrade, a
-    /// resize or the drain of a worker. Write a number, or a percentage of the shards such as
-    /// `25%`, which is rounded down to at least 1. The default is 1.
-    ///
-    /// A shard that lacks a copy for any other reason counts, too. Repairs never wait for this
-    /// limit. A change is applied live.
+    /// How many shards (default 1) may have a member replaced at the same time. A percentage such
+    /// as `25%` is rounded down, to at least 1. Shards already missing a copy count too. Repairs
+    /// ignore the limit. Applied live.
     #[serde(default = "default_disrupted")]
     #[schemars(schema_with = "number_or_percent")]
     pub max_disrupted_shards: IntOrString,
 
-    /// Any text, such as the time `2026-01-31T12:00:00Z`. When it changes, the operator replaces
-    /// all Pods as in an upgrade. `kubectl valkey restart` sets this field.
+    /// Any change to this value triggers a rolling restart. Set by `kubectl valkey restart`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub restarted_at: Option<String>,
 
-    /// The PodDisruptionBudgets that the operator keeps, one per shard. You can write the mode
-    /// alone instead of an object; `Managed` then means `Cluster`. A change is applied live.
+    /// Per-shard PodDisruptionBudgets. Also accepts the mode as a string, where `Managed` means
+    /// `Cluster`. Applied live.
     #[serde(default, deserialize_with = "valkey_io::deserialize_budget")]
     #[schemars(schema_with = "valkey_io::budget_schema")]
     pub pod_disruption_budget: DisruptionBudgetSpec,
 
-    /// What the loss of a worker may cost: whether a failover puts speed or safety first, and whether
-    /// a shard without a reachable copy is given up. A change is applied live.
+    /// Trade-off between availability and data safety when a worker node is lost. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover_policy: Option<FailoverSpec>,
 
-    /// Which workers may run the Pods, and how the Pods are spread. By default any worker may run
-    /// them. As far as possible, the copies of a shard are then on different workers and in
-    /// different zones, and Pods and primaries are spread evenly over both.
+    /// Pod placement. By default, a shard's copies are kept on separate workers and zones where
+    /// possible, and Pods and primaries are spread evenly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingSpec>,
 
-    /// How nodes, clients and the operator connect to each other.
+    /// TLS, addressing, network policies and external access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub networking: Option<NetworkingSpec>,
-    /// More labels and annotations for the Pods. A change is applied live.
+    /// Extra Pod labels and annotations. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_metadata: Option<MetadataSpec>,
 
-    /// More labels and annotations for the Service `valkey-NAME`, and for no other. A change is applied
-    /// live.
+    /// Extra labels and annotations for the `valkey-NAME` Service only. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_metadata: Option<MetadataSpec>,
 
-    /// An exporter of metrics in each Pod. You need it only to scrape each Pod by itself, because
-    /// the operator serves the metrics of all nodes. The exporter starts before the container
-    /// `server` and ends after it. A change replaces the Pods.
+    /// Metrics sidecar. Only needed to scrape Pods individually, since the operator serves all node
+    /// metrics. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exporter: Option<ExporterSpec>,
 
-    /// Changes to the containers of the operator, and more containers. For the names `server` and
-    /// `metrics-exporter`, you can set `env`, `envFrom`, `imagePullPolicy` and `securityContext`.
-    /// Each field of the security context replaces that of the operator. A change replaces the
-    /// Pods.
+    /// Sidecars, and overrides for the built-in containers. Triggers a rolling update.
     ///
-    /// Any other name adds a container, which needs an `image` and cannot have volumes. It starts
-    /// before `server`, is restarted whenever it ends, and is stopped after `server`. A new Pod
-    /// does not start while the image of such a container cannot be pulled.
+    /// For `server` and an enabled `metrics-exporter`, you can set `env`, `envFrom`,
+    /// `imagePullPolicy` and individual `securityContext` fields. `POD_IP`, `POD_NAME` and
+    /// `POD_UID` are reserved in `server`.
+    ///
+    /// Any other name adds a sidecar, which requires an `image` and cannot mount volumes. Sidecars,
+    /// including the exporter, start before `server`, always restart and stop after it. A Pod
+    /// cannot start until their images are pulled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "super::pod_template::containers_schema")]
     pub containers: Vec<Value>,
 
-    /// The seconds that a terminating Pod may take before it is killed. The default is 300. A Pod
-    /// that is deleted or evicted keeps serving until its replacement is in sync, but at most until
-    /// 15 s before the end of this period.
-    ///
-    /// Allow at least the time to copy the data of a node, which is 5 to 25 s for each GB. A value
-    /// below 30 counts as 30, because the only copy of a key could otherwise be lost before there
-    /// is another. A change replaces the Pods.
+    /// Time before a terminating Pod is killed (default 300). It keeps serving until its
+    /// replacement is in sync or 15 s remain. Allow 5 to 25 s per GB of data. Values below 30 count
+    /// as 30. Triggers a rolling update.
     #[serde(default = "default_grace")]
     #[schemars(range(min = 1, max = 86400))]
     pub termination_grace_period_seconds: i64,
 
-    /// Use this for caches only. If it is true, the operator deletes ALL keys once whenever
-    /// `spec.shards` changes, or a field that replaces the Pods, such as `spec.image`. It then
-    /// changes all shards together, and the cluster serves meanwhile. No data is moved or copied,
-    /// so the change takes little longer than new Pods need to start. The Warning event
-    /// `KeysPurged` reports the deletion. The default is false.
+    /// For caches only: deletes ALL keys whenever `spec.shards` changes or a rolling update is
+    /// triggered. Applied live.
     ///
-    /// Failures, evictions and drains never delete keys, and nothing is deleted while `spec.paused`
-    /// is true. The change waits while a shard has no primary, because that primary could return
-    /// with old keys. `status.shape` records the change, so that it deletes only once. If the
-    /// operator dies before it has written that field, it deletes the keys again.
+    /// With no data to move, all shards change in parallel while the cluster keeps serving. A
+    /// `KeysPurged` event reports the deletion. Toggling the field during a change affects the rest
+    /// of that change.
     ///
-    /// This field itself is applied live. If you set it to true during a change, it applies to the
-    /// rest of that change. If you set it to false, the rest moves with its data.
+    /// Failures, evictions and drains never trigger a purge. It waits while the cluster is paused
+    /// or a shard has no primary. Keys are deleted once per change, unless the operator crashes
+    /// before updating `status.shape`.
     #[serde(default)]
     pub purge_keys_on_rebalance: bool,
 
-    /// Measures the load of each shard and slot, and moves slots from busy shards to idle ones.
-    /// Without this field all shards have the same number of slots, and they return to that when
-    /// you remove it. A change is applied live.
+    /// Moves slots from busy shards to idle ones. If unset or removed, slots are distributed
+    /// evenly. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance: Option<BalanceSpec>,
 
-    /// Backups to a bucket or a volume, on a schedule and on request. A Pod with the image of the
-    /// operator reads the data from replicas, so that the members stay without disks. Users and
-    /// settings are not part of a backup. A change is applied live.
+    /// Scheduled and on-demand backups, which a separate Pod reads from replicas. Users and
+    /// settings are not included. Applied live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
 
-    /// Where the data of a new cluster comes from. The cluster is not Ready, and its users get
-    /// `NOPERM` for every key, until all data is loaded. If you remove the field before, the
-    /// cluster opens with the keys that it has.
+    /// Initial data for a new cluster. Only takes effect at creation, so it can safely stay in the
+    /// manifest.
     ///
-    /// The field counts only when the cluster is created, and may stay in the manifest afterwards.
-    /// It never overwrites the data of a running cluster.
+    /// Set exactly one of `backup`, `rdb` and `server`. Until the data is loaded, the cluster is
+    /// not Ready and users get `NOPERM`. Removing the field early opens the cluster with the keys
+    /// loaded so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreSpec>,
 
-    /// If this is true, the API server refuses to delete the ValkeyCluster. The default is false.
-    /// It needs Kubernetes 1.30 or newer, and the ValidatingAdmissionPolicy that is installed with
-    /// the operator. It does not protect against the deletion of the namespace or of the CRD.
+    /// Rejects deletion of the ValkeyCluster, but not of its namespace or the CRD. Requires
+    /// Kubernetes 1.30 or newer and the operator's ValidatingAdmissionPolicy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_protection: Option<bool>,
 
-    /// If this is true, the operator observes and reports, but changes nothing. The default is
-    /// false. `kubectl valkey pause` and `kubectl valkey resume` set this field, and the annotation
-    /// `valkey.io/pause-reconciliation: "true"` has the same effect.
-    ///
-    /// A pause also stops repairs. A Pod that is deleted meanwhile is not replaced, and without
-    /// replicas its data is lost when it ends.
+    /// Suspends all changes, including repairs; the status is still updated. A deleted Pod is not
+    /// replaced, so without replicas its data is lost. Equivalent to the
+    /// `valkey.io/pause-reconciliation: "true"` annotation.
     #[serde(default)]
     pub paused: bool,
 }

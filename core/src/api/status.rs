@@ -19,145 +19,122 @@ use super::transfer_status::{BackupStatus, LastRestore, LastVerification, Restor
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ValkeyClusterStatus {
-    /// The generation of the spec that this status describes. It is -1 until the operator has seen
-    /// the cluster.
+    /// Spec generation that this status describes, or -1 until the operator sees the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// The health of the cluster. It is `Initializing` while the cluster is first created, and
-    /// `Reconciling` while a change is under way. It is `Ready` exactly while the condition `Ready`
-    /// is True: the cluster serves and is as the spec says. `Degraded` means that the cluster
-    /// serves only in part, or with fewer copies than the spec asks for. `Failed` means that the
-    /// spec cannot be used.
+    /// Overall health. `Ready` mirrors the `Ready` condition, `Degraded` means partial availability
+    /// or missing copies, and `Failed` means an unusable spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<State>,
 
-    /// The reason for the state, as one CamelCase word. It is the reason of the condition
-    /// `Degraded` if there is one, else that of `Ready`, else that of `Progressing`. While the
-    /// cluster is paused, it is `Paused`.
-    ///
-    /// A cluster can be Ready and still show a mistake here that harms no client, such as
-    /// `SettingRefused`.
+    /// `Paused`, or the reason from `Degraded`, `Ready` or `Progressing`, in that order. A Ready
+    /// cluster can still show a mistake such as `SettingRefused`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
 
-    /// What the reason means for this cluster, and what to do, if anything.
+    /// What the reason means for this cluster, and what to do.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
 
-    /// The number of shards that own slots.
+    /// Number of shards that own slots.
     #[serde(default)]
     pub shards: i32,
 
-    /// The number of shards that have a serving primary and every wanted replica in sync.
+    /// Number of shards with a serving primary and all replicas in sync.
     #[serde(default)]
     pub ready_shards: i32,
 
-    /// The number of Pods of the cluster, primaries included.
+    /// Number of Pods, including primaries.
     #[serde(default)]
     pub replicas: i32,
 
-    /// The label selector of the Pods that run a primary. It matches one Pod for each shard, as
-    /// autoscalers need it.
+    /// Label selector for the primary Pods, used by autoscalers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
 
-    /// Which addresses the nodes are to give to clients: `spec.networking.addresses`, or what the
-    /// cluster uses without that field.
+    /// Effective value of `spec.networking.addresses`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<AddressesSpec>,
 
-    /// What to give to a client outside Kubernetes, as `HOST:PORT`. The field appears when all
-    /// nodes can be reached as `spec.networking.external` says, and is absent without that field.
+    /// `HOST:PORT` endpoints for external clients. Set once all nodes are exposed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub endpoints: Vec<String>,
 
-    /// Whether slots have ever been assigned. It never returns to false: from then on the operator
-    /// repairs the cluster, and does not form it again.
+    /// Whether slots have ever been assigned. From then on, the cluster is only repaired, never
+    /// formed again.
     #[serde(default)]
     pub formed: bool,
 
-    /// The number of shards and the revision of the Pods for which the data is distributed, such as
-    /// `3/0f3a5b7c9d1e`. The operator updates it when a change of the spec is complete. With
-    /// `spec.purgeKeysOnRebalance`, it does so as soon as the keys are deleted, so that one change
-    /// deletes them only once.
+    /// Shard count and Pod revision, such as `3/0f3a5b7c9d1e`. Updated when a spec change
+    /// completes, or as soon as it has purged the keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<String>,
 
-    /// The conditions of the cluster. `Ready`, `Progressing`, `ClusterFormed` and `SlotsAssigned`
-    /// are listed whether they are True or not, and so are `UsersReady` with `spec.users`, `BackupReady`
-    /// with `spec.backup`, and `ContinuousBackupReady` with `spec.backup.continuous`. The others exist only while they are True. Among them are
-    /// `Degraded`, `Paused`, and notices such as `KnownFault`.
+    /// `Ready`, `Progressing`, `ClusterFormed` and `SlotsAssigned` are always listed, as are
+    /// `UsersReady`, `BackupReady` and `ContinuousBackupReady` if the feature is in use. Others
+    /// appear only while True.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "conditions_schema")]
     pub conditions: Vec<Condition>,
 
-    /// The change that is under way. The field is absent if there is none.
+    /// The change in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
 
-    /// What the operator waits for before it continues. The list has at most eight entries, and the
-    /// next one comes first. Their reasons are the stages of `status.operation.stage`.
+    /// Up to eight things the operator is waiting for, in order. The reasons are operation stages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub waiting: Vec<DelayedStep>,
 
-    /// The steps that are necessary, but that the operator does not take now. The list has at most
-    /// eight entries, and those that need your action come first. Their reasons are those of the
-    /// condition `Degraded`, or delays such as `DisruptionBudget`.
+    /// Up to eight blocked steps, starting with those that need your action. Each has a `Degraded`
+    /// reason or a delay such as `DisruptionBudget`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub refused: Vec<DelayedStep>,
 
-    /// The last loss of data. It stays until the next one, also when the cluster is Ready again.
-    /// The field is absent if there was none.
+    /// Most recent data loss. Kept after the cluster recovers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_loss: Option<DataLoss>,
 
-    /// The wanted owners of the slots. The field is absent without `spec.balance`, and until that
-    /// has first moved slots.
+    /// Target slot layout, once `spec.balance` has moved slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance: Option<BalanceStatus>,
 
-    /// The state of the backups. The field is absent without `spec.backup`.
+    /// Backup state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
 
-    /// The shards that are closed to users until their data is loaded. The field is absent while
-    /// all are open.
+    /// Shards that are closed to clients while their data loads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreStatus>,
 
-    /// The end of the last restore, import or refill. The field is absent if there was none.
+    /// Result of the last restore, import or refill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_restore: Option<LastRestore>,
 
-    /// The result of the last verification that the annotation `valkey.io/verify-backup` has
-    /// requested. The field is absent if there was none.
+    /// Result of the last `valkey.io/verify-backup` request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_verification: Option<LastVerification>,
 
-    /// The result of the hand-over that the annotation `valkey.io/hand-over` requests. The field is
-    /// absent without that annotation.
+    /// Result of the planned failover requested by the `valkey.io/hand-over` annotation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hand_over: Option<HandOver>,
 
-    /// The result for each node id that the annotation `valkey.io/gone` declares dead. The field is
-    /// absent without that annotation.
+    /// Result for each node that the `valkey.io/gone` annotation declares dead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["node"]))]
     pub gone: Vec<GoneNode>,
 
-    /// The function libraries that all primaries have. It maps the name of each to the first 16
-    /// hexadecimal digits of the SHA-256 of its text. A change on some primaries reaches the others
-    /// within a minute.
+    /// Function libraries present on all primaries, each with the first 16 hex digits of its
+    /// SHA-256. Changes propagate within a minute.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "functions_schema")]
     pub functions: BTreeMap<String, String>,
 
-    /// The shards, each with its slots and with the Pods and workers that serve them. The workers
-    /// are left out if their names add up to more than 384 KiB, which takes over 1,500 Pods.
+    /// Each shard's slots, Pods and workers. Workers are omitted if their names exceed 384 KiB
+    /// (over 1,500 Pods).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub topology: Vec<ShardTopology>,
@@ -179,15 +156,14 @@ fn functions_schema(_: &mut SchemaGenerator) -> Schema {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct DelayedStep {
-    /// The index of the shard concerned. The field is absent if the entry is not about a single
-    /// shard.
+    /// Index of the affected shard, if there is just one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<i32>,
 
-    /// The reason, as one CamelCase word.
+    /// Machine-readable reason.
     pub reason: String,
 
-    /// What the operator waits for, or what would make the step possible.
+    /// What would let the step proceed.
     pub message: String,
 }
 
@@ -196,23 +172,20 @@ pub struct DelayedStep {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct DataLoss {
-    /// The time at which the slots were served again without the lost data, or at which a former
-    /// primary returned with it.
+    /// When the slots were served again without the data, or a previous primary returned with it.
     pub time: Time,
 
-    /// The kind of loss. `ShardLost` means that all keys of the slots are gone, and `WritesLost`
-    /// that their last writes are. `KeysPurged` means that the keys were deleted as
-    /// `spec.purgeKeysOnRebalance` requests. Losses of the same kind within a minute count as one.
+    /// `ShardLost` (all keys in the slots), `WritesLost` (their latest writes) or `KeysPurged`.
+    /// Losses of the same kind within a minute are merged.
     pub reason: String,
 
-    /// The hash slots concerned, as ranges that include both ends, such as `0-5460`.
+    /// Affected slots as inclusive ranges, such as `0-5460`.
     pub slots: String,
 
-    /// What has happened.
+    /// What happened.
     pub message: String,
 
-    /// The newest backup from before the loss. It is not deleted until you release it. The field is
-    /// absent if the cluster had no backup.
+    /// Last backup before the loss. Kept until you release it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
 }
@@ -222,19 +195,17 @@ pub struct DataLoss {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct HandOver {
-    /// The value of the annotation. The operator carries out each request once. To repeat one,
-    /// remove the annotation first.
+    /// Annotation value. To repeat a request, remove the annotation first.
     pub request: String,
 
-    /// The state of the request. It is `Pending` until the hand-over is `Done`. `Refused` means
-    /// that it is impossible, and that you have to correct the annotation.
+    /// Request state. If `Refused`, fix the annotation.
     pub state: HandOverState,
 
     /// The Pod that was the primary when the request was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
 
-    /// What the request waits for, or why it was refused.
+    /// Why the request is pending or was rejected.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
@@ -244,15 +215,14 @@ pub struct HandOver {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct GoneNode {
-    /// The id of the node.
+    /// Node ID.
     pub node: String,
 
-    /// The result of the declaration. With `Believed`, the operator treats the node as dead.
-    /// `Refused` means that the node responds, that other nodes reach it, or that its Pod exists.
-    /// `Unknown` means that no node lists the id, which is already forgotten or misspelled.
+    /// `Believed`: the node is treated as dead. `Refused`: it is reachable or its Pod exists.
+    /// `Unknown`: the ID is already forgotten or misspelled.
     pub state: GoneState,
 
-    /// Why the declaration was refused, or what an unknown id may be.
+    /// Explains a rejected or unknown ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
@@ -308,66 +278,36 @@ impl fmt::Display for State {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct Operation {
-    /// The kind of change.
-    ///
-    /// `Forming` turns new Pods into a serving cluster. `ScalingOut` adds shards or replicas, and
-    /// `ScalingIn` removes them. `Upgrading` replaces Pods for a new image or new settings.
-    /// `Evacuating` moves members away from a worker, and `Repairing` replaces lost members.
-    /// `Rebalancing` spreads slots, load or primaries evenly. `Purging` deletes all keys, as
-    /// `spec.purgeKeysOnRebalance` requests.
-    ///
-    /// `RotatingCertificates` loads new certificates on the nodes. `SwitchingTls` switches from
-    /// plain text to TLS or back, and `SwitchingEndpoints` between addresses, host names and
-    /// outside names.
-    ///
-    /// `Restoring` loads a backup or imports a server. `BackingUp` is shown while a backup or
-    /// its verification is all that happens, and the cluster stays Ready during it.
+    /// Type of change. `Upgrading` is any rolling update, `Evacuating` moves members off a worker,
+    /// and `Restoring` includes imports. `BackingUp` includes verification, appears only if nothing
+    /// else is happening, and leaves the cluster Ready.
     pub kind: OperationKind,
 
-    /// The current stage of the change.
-    ///
-    /// Members arrive in three stages: Pods are created and started (`AddingPods`), their nodes
-    /// join the cluster (`JoiningNodes`), and replicas copy their primaries (`Syncing`). They leave
-    /// in two: a replica takes over from a primary (`HandingOver`), and members are removed
-    /// (`RemovingPods`).
-    ///
-    /// Slots get an owner in `AssigningSlots`, and migrate between shards in `MovingSlots`. In
-    /// `DroppingKeys`, all keys are deleted. In `Agreeing`, the nodes converge to the same view of
-    /// the cluster. In `Electing`, a shard has no primary and elects one.
-    ///
-    /// The nodes load certificates in `LoadingCertificates`, change between plain text and TLS in
-    /// `SwitchingTls`, and change between addresses and host names in `SwitchingEndpoints`. The
-    /// stage is `Paused` while the cluster is paused.
-    ///
-    /// A backup or restore is `Preparing` until its Pod has connected. A whole backup is read
-    /// once to check it in `Verifying`. Keys are read or loaded in `Copying`, the segments of a journal
-    /// are applied in `Replaying`, and an import applies later
-    /// writes in `Following`.
+    /// Current stage, such as `AddingPods`, `Syncing` or `MovingSlots`. The manual lists all stages
+    /// under "Conditions and events".
     pub stage: String,
 
-    /// The units that are complete in this stage. The number decreases only when a backup or
-    /// restore begins again.
+    /// Units completed in this stage. Only decreases if a backup or restore restarts.
     pub done: i64,
 
-    /// The units of this stage in total.
+    /// Total units in this stage.
     pub total: i64,
 
     /// What `done` and `total` count, such as `pods`, `shards` or `slots`.
     pub unit: String,
 
-    /// The stage and its counter as text, such as `MovingSlots 2048/4096, 384/768 MiB, 96 MiB/s`.
+    /// Summary such as `MovingSlots 2048/4096, 384/768 MiB, 96 MiB/s`.
     pub progress: String,
 
-    /// The time at which the change began.
+    /// When the change started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
 
-    /// The time at which this stage began.
+    /// When this stage started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage_since: Option<Time>,
 
-    /// The amount of data in the slots that move, estimated from the average size of a slot in each
-    /// shard. The field is present only while slots move.
+    /// Size of a slot migration, estimated from each shard's average slot size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<OperationBytes>,
 }
@@ -377,13 +317,13 @@ pub struct Operation {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct OperationBytes {
-    /// The bytes that have moved so far.
+    /// Bytes moved so far.
     pub done: i64,
 
-    /// The bytes to move in total.
+    /// Total bytes to move.
     pub total: i64,
 
-    /// The bytes moved per second, on average since the stage began.
+    /// Average rate in this stage.
     pub per_second: i64,
 }
 
@@ -458,19 +398,18 @@ impl fmt::Display for OperationKind {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct ShardTopology {
-    /// The index of the shard, from 0. Its Pods have it in the label `valkey.io/shard-index`.
+    /// Zero-based index, matching the `valkey.io/shard-index` Pod label.
     pub shard: i32,
 
-    /// The hash slots of the shard, as ranges that include both ends, such as `0-5460` or
-    /// `0-100 200`. The field is absent if the shard has none.
+    /// Slots as inclusive ranges, such as `0-100 200`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub slots: String,
 
-    /// The member that serves the slots. The field is absent if there is none.
+    /// The member that serves the slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primary: Option<MemberRef>,
 
-    /// The replicas of the primary.
+    /// The primary's replicas.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub replicas: Vec<ReplicaRef>,
@@ -481,10 +420,10 @@ pub struct ShardTopology {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct MemberRef {
-    /// The name of the Pod.
+    /// Pod name.
     pub pod: String,
 
-    /// The worker (Kubernetes node) on which the Pod runs.
+    /// The Pod's worker node.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub worker: String,
 }
@@ -494,14 +433,14 @@ pub struct MemberRef {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct ReplicaRef {
-    /// The name of the Pod.
+    /// Pod name.
     pub pod: String,
 
-    /// The worker (Kubernetes node) on which the Pod runs.
+    /// The Pod's worker node.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub worker: String,
 
-    /// Whether the replica has the data of the primary and follows it.
+    /// Whether it has the primary's data and is replicating.
     pub in_sync: bool,
 }
 

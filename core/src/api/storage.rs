@@ -1,7 +1,5 @@
 //! `storage` of `spec.backup` and `spec.restore`: a bucket or a volume, and how to reach it.
 
-#![expect(clippy::doc_markdown, reason = "these docstrings are what kubectl explain prints")]
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,33 +12,33 @@ use crate::model::transfer::{
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
-    /// A bucket of Amazon S3 or of a compatible storage.
+    /// Amazon S3 or S3-compatible storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Spec>,
 
-    /// A bucket of Google Cloud Storage.
+    /// Google Cloud Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gcs: Option<GcsSpec>,
 
-    /// A container of Azure Blob Storage.
+    /// Azure Blob Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub azure: Option<AzureSpec>,
 
-    /// A volume of this namespace. Only the Pod of a backup or restore mounts it.
+    /// A volume, mounted only by backup and restore Pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ClaimSpec>,
 
-    /// The folder in the bucket or on the volume, such as `prod/demo`. The default is
-    /// `NAMESPACE/NAME` of this cluster for backups, and the top level for RDB files.
+    /// Path in the bucket or volume, such as `prod/demo`: letters, digits and `-_./`, with no slash
+    /// at either end. Defaults to `NAMESPACE/NAME` for backups and the root for RDB files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub path: Option<String>,
 
-    /// Encrypts the data before it leaves the Pod. Without this field, it is only compressed.
+    /// Client-side encryption. If unset, data is only compressed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<EncryptionSpec>,
 
-    /// An HTTP proxy for all requests to the storage and to its token service.
+    /// HTTP proxy for the storage and its token service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxySpec>,
 }
@@ -49,46 +47,42 @@ pub struct StorageSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct S3Spec {
-    /// The name of the bucket, which must exist.
+    /// Name of an existing bucket.
     #[schemars(length(min = 1, max = 253))]
     pub bucket: String,
 
-    /// The region of the bucket. The default is `us-east-1`.
+    /// Bucket region. Defaults to `us-east-1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
 
-    /// The URL of the storage, without the bucket, such as `https://s3.example`. The default is
-    /// Amazon S3. Plain HTTP is used only if this begins with `http://`.
+    /// `https://` or `http://` URL, without bucket or credentials. Defaults to Amazon S3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub endpoint: Option<String>,
 
-    /// A Secret of this namespace with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`,
-    /// and `AWS_SESSION_TOKEN` if you need one. Without it, set `serviceAccountName`. The identity
-    /// of the worker is never used.
+    /// Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally `AWS_SESSION_TOKEN`.
+    /// Required unless `serviceAccountName` is set. The worker's identity is never used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of a proxy. It is
-    /// trusted besides the public CAs.
+    /// Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
 
-    /// With `Path`, the default, the bucket is part of the path of each request. With
-    /// `VirtualHosted`, it is put in front of the host name, as Alibaba OSS and Tencent COS require.
+    /// How requests address the bucket. The CRD takes its description from the enum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addressing_style: Option<AddressingStyleSpec>,
 
-    /// Requests server-side encryption with each upload, as a bucket policy may require. The default
-    /// encryption of a bucket works without this field.
+    /// Requests encryption on each upload. Not needed for a bucket's default encryption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_side_encryption: Option<ServerSideEncryptionSpec>,
 }
 
-/// Where a request names the bucket.
+/// Whether the bucket goes in the URL path (default) or the hostname, as Alibaba OSS and Tencent
+/// COS require.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressingStyleSpec {
     /// In the path.
@@ -101,11 +95,11 @@ pub enum AddressingStyleSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerSideEncryptionSpec {
-    /// `aws:kms`, the default, for SSE-KMS, or `AES256` for SSE-S3.
+    /// SSE-KMS (default) or SSE-S3.
     #[serde(default)]
     pub algorithm: SseAlgorithmSpec,
 
-    /// The id, alias or ARN of the KMS key. The default is the key that AWS manages for S3.
+    /// Key ID, alias or ARN, for `aws:kms` only. Defaults to the AWS-managed key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub kms_key_id: Option<String>,
@@ -127,28 +121,26 @@ pub enum SseAlgorithmSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct GcsSpec {
-    /// The name of the bucket, which must exist.
+    /// Name of an existing bucket.
     #[schemars(length(min = 1, max = 222))]
     pub bucket: String,
 
-    /// The URL of the storage, without the bucket. The default is Google's public endpoint.
+    /// URL without the bucket. Defaults to Google's public endpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub endpoint: Option<String>,
 
-    /// A Secret of this namespace whose key `key.json` has the key file of a Google service account.
+    /// Secret with a service account key in `key.json`. Set either this or `workloadIdentity`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// Uses Workload Identity Federation for GKE instead of a Secret, with the ServiceAccount in
-    /// `serviceAccountName`. On a node pool without that feature, the Pod gets the identity of its
-    /// worker.
+    /// Uses GKE Workload Identity Federation with `serviceAccountName`. On node pools without it,
+    /// the Pod gets the worker's identity.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub workload_identity: bool,
 
-    /// A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of a proxy. It is
-    /// trusted besides the public CAs.
+    /// Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
@@ -158,29 +150,27 @@ pub struct GcsSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct AzureSpec {
-    /// The name of the storage account.
+    /// Storage account name: 3 to 24 lower-case letters and digits.
     #[schemars(length(min = 1, max = 64))]
     pub account: String,
 
-    /// The name of the container, which must exist.
+    /// Name of an existing container.
     #[schemars(length(min = 1, max = 63))]
     pub container: String,
 
-    /// The URL of the account, without the container. The default is
-    /// `https://ACCOUNT.blob.core.windows.net`.
+    /// Account URL. Defaults to `https://ACCOUNT.blob.core.windows.net`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub endpoint: Option<String>,
 
-    /// A Secret of this namespace with the key `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`.
-    /// Without it, set `serviceAccountName` for Microsoft Entra Workload ID. The identity of the
-    /// worker is never used.
+    /// Secret with `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`. Required unless
+    /// `serviceAccountName` is set for Microsoft Entra Workload ID. The worker's identity is never
+    /// used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// A Secret of this namespace whose key `ca.crt` has the CA of the endpoint or of a proxy. It is
-    /// trusted besides the public CAs.
+    /// Secret with an additional CA (`ca.crt`) for the endpoint or proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
@@ -190,11 +180,11 @@ pub struct AzureSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ProxySpec {
-    /// The URL of the proxy, such as `http://proxy.example:3128`.
+    /// URL without credentials, such as `http://proxy.example:3128`.
     #[schemars(length(min = 1, max = 512))]
     pub url: String,
 
-    /// A Secret of this namespace with the keys `username` and `password`, if the proxy needs a login.
+    /// Secret with the proxy's `username` and `password`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
@@ -204,7 +194,7 @@ pub struct ProxySpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimSpec {
-    /// The name of the PersistentVolumeClaim.
+    /// Name of the claim.
     #[schemars(length(min = 1, max = 253))]
     pub claim_name: String,
 }
@@ -213,9 +203,9 @@ pub struct ClaimSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct EncryptionSpec {
-    /// A Secret of this namespace whose entry `key` has at least 32 random characters. New backups
-    /// are encrypted with it. Its other entries are former keys, which a restore tries as well.
-    /// Keep a copy outside of Kubernetes: nobody can read a backup without its key.
+    /// Secret whose `key` entry (at least 32 random characters) encrypts new backups. Restores also
+    /// try its other entries. Store the key outside Kubernetes too: backups are unreadable without
+    /// it.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }

@@ -9,17 +9,17 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct TransferRun {
-    /// The UID of its Pod. The field is absent if the Pod could not be created.
+    /// The Pod's UID, if it could be created.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub pod_uid: String,
 
-    /// The time at which the operator has seen its end.
+    /// When the operator saw the run finish.
     pub ended_at: Time,
 
-    /// The number of runs that have failed in a row. The next one starts 10 s after the first
-    /// failure, and then after twice the time, up to 10 min. A changed spec is tried at once.
+    /// Consecutive failures. Retries back off exponentially from 10 s to 10 min. A spec change
+    /// retries immediately.
     pub failures: i64,
 
-    /// The generation of the spec that it was started for.
+    /// Spec generation that the run used.
     pub generation: i64,
 }

@@ -13,60 +13,57 @@ pub use super::transfer_run::TransferRun;
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct BackupStatus {
-    /// The name of the Pod that makes a backup now. The field is absent if there is none.
+    /// Name of the running backup Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<String>,
 
-    /// The newest backups in the storage as of the last successful one, at most 20 and the newest
-    /// first.
+    /// Up to 20 stored backups as of the last success, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub recent: Vec<RecentBackup>,
 
-    /// The lineage of the newest backup: the name of the first backup since the last loss, restore or
+    /// The latest backup's lineage: the name of the first backup since the last loss, restore or
     /// empty start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<String>,
 
-    /// The last backups of other lineages in the folder, the newest first. They are not deleted, and a
-    /// restore of `latest` stops, until `spec.backup.keep.released` names them.
+    /// Last backup of every other lineage, newest first. These are kept, and block restoring
+    /// `latest`, until listed in `spec.backup.keep.released`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub held: Vec<HeldBackup>,
 
-    /// What else the last successful backup has found in the folder, such as a name from the future.
+    /// Anomalies the last successful backup found in the storage, such as a future-dated name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub warnings: Vec<String>,
 
-    /// The state of the journal. The field is absent without `spec.backup.continuous`.
+    /// Journal state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continuous: Option<ContinuousStatus>,
 
-    /// The time at which the next backup is due, by the schedule or after a failure. The field is
-    /// absent if backups are made only on request.
+    /// When the next scheduled backup or retry is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_at: Option<Time>,
 
-    /// Why the last backup has failed. The field is absent after a success.
+    /// Why the last backup failed. Cleared on success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 
-    /// The value of the annotation `valkey.io/backup` when the last backup that has ended was
-    /// started.
+    /// Value of the `valkey.io/backup` annotation when the last finished backup started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
 
-    /// The time at which that backup was started, unless the journal has asked for it. It stands for all
-    /// earlier times of the schedule.
+    /// When the last finished backup started, unless the journal requested it. Covers all earlier
+    /// scheduled runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_scheduled: Option<Time>,
 
-    /// A hash of its storage, by which the operator notices another one.
+    /// Hash of the storage settings, used to detect changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<String>,
 
-    /// How that backup has ended.
+    /// Outcome of the last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_run: Option<TransferRun>,
 }
@@ -76,20 +73,19 @@ pub struct BackupStatus {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct RecentBackup {
-    /// The name of the backup, for `spec.restore.backup.name`.
+    /// Backup name.
     pub name: String,
 
-    /// The time at which it was complete.
+    /// Completion time.
     pub finished_at: Time,
 
-    /// The number of its keys.
+    /// Number of keys.
     pub keys: i64,
 
-    /// Its size in the storage, in bytes.
+    /// Stored size.
     pub bytes: i64,
 
-    /// `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
-    /// namespace and name.
+    /// `NAMESPACE/NAME` of the backed-up cluster, if different.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
 }
@@ -99,29 +95,28 @@ pub struct RecentBackup {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct HeldBackup {
-    /// The name of the backup, for `spec.restore.backup.name`.
+    /// Backup name.
     pub name: String,
 
-    /// The time at which it was complete.
+    /// Completion time.
     pub finished_at: Time,
 
-    /// The number of its keys.
+    /// Number of keys.
     pub keys: i64,
 
-    /// Its size in the storage, in bytes.
+    /// Stored size.
     pub bytes: i64,
 
-    /// `NAMESPACE/NAME` of the cluster that has made it. The field is absent if this cluster has that
-    /// namespace and name.
+    /// `NAMESPACE/NAME` of the backed-up cluster, if different.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
 
-    /// What came after it: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`, `Restored`,
-    /// `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means that another cluster
-    /// shares the folder.
+    /// What followed the backup: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`,
+    /// `Restored`, `RestoreIncomplete`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
+    /// cluster shares the path.
     pub reason: String,
 
-    /// The reason as a sentence.
+    /// Human-readable reason.
     pub message: String,
 }
 
@@ -133,19 +128,19 @@ pub const OTHER_CLUSTER: &str = "OtherCluster";
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct LastVerification {
-    /// The value of the annotation.
+    /// Annotation value.
     pub request: String,
 
-    /// The name of the backup.
+    /// Backup name.
     pub backup: String,
 
-    /// `Intact`, `Damaged`, or `Failed` if the backup could not be checked.
+    /// `Failed` means the backup could not be checked.
     pub result: VerificationResult,
 
-    /// The result as a sentence.
+    /// Human-readable result.
     pub message: String,
 
-    /// How its Pod has ended. A verification is not repeated.
+    /// The Pod's outcome. Verifications are not retried.
     pub run: TransferRun,
 }
 
@@ -166,41 +161,38 @@ pub enum VerificationResult {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct RestoreStatus {
-    /// Why the shards are closed. `Create` is a new cluster with `spec.restore`, and `ShardLost` a
-    /// refill after the loss of all copies.
+    /// `Create` for a new cluster, or `ShardLost` for a refill.
     pub reason: RestoreCause,
 
-    /// The indexes of the closed shards.
+    /// Indexes of the closed shards.
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub shards: Vec<i32>,
 
-    /// The time at which the first of them was closed.
+    /// When the first shard was closed.
     pub since: Time,
 
-    /// How far the Pod is, such as `Copying 12000/50000 keys`. The field is absent while none runs.
+    /// The running Pod's progress, such as `Copying 12000/50000 keys`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<String>,
 
-    /// The bytes of writes to the imported server that are not applied yet. The field is present
-    /// only while an import follows and its source replies.
+    /// Replication lag, while an import follows a responsive source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_bytes: Option<i64>,
 
-    /// The state of an import that follows its source. The field is absent for any other load.
+    /// State of an import that follows its source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<ImportStatus>,
 
-    /// The slot layout that was chosen from the sizes of the data. The shards are loaded after their
-    /// slots have moved. The field is absent if they keep the slots that they have.
+    /// New slot layout based on data size, applied before loading.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub layout: Vec<ShardSlots>,
 
-    /// Why the last run has failed. The field is absent if it has not.
+    /// Why the last attempt failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 
-    /// How the last run has ended. The field is absent during the first one.
+    /// Outcome of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_run: Option<TransferRun>,
 }
@@ -209,10 +201,10 @@ pub struct RestoreStatus {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(inline)]
 pub struct ShardSlots {
-    /// The index of the shard.
+    /// Shard index.
     pub shard: i32,
 
-    /// Its slots, such as `0-5460 6000`.
+    /// Slots as inclusive ranges, such as `0-100 200`.
     pub slots: String,
 }
 
@@ -231,48 +223,45 @@ pub enum RestoreCause {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 pub struct LastRestore {
-    /// The time at which the shards were opened.
+    /// When the shards opened.
     pub finished_at: Time,
 
-    /// The name of the backup, the RDB files, or the address of the server. The field is absent if nothing was
-    /// loaded to the end.
+    /// Backup name, RDB files or server address. Omitted if no load completed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
 
-    /// The time up to which a journal was replayed after that backup. The field is absent if there was none.
+    /// Time up to which the journal was replayed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point_in_time: Option<String>,
 
-    /// The number of keys that were loaded.
+    /// Number of keys loaded.
     pub keys: i64,
 
-    /// The number of keys in the snapshots that `excludeKeys` and `sourceDatabases` have left out. The field is
-    /// absent if there were none.
+    /// Number of snapshot keys skipped by `excludeKeys` and `sourceDatabases`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub excluded_keys: Option<i64>,
 
-    /// The result of comparing key counts and a sample of values with the source at the cut-over of an import.
+    /// Result of comparing key counts and sampled values with the source at cutover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparison: Option<String>,
 
-    /// The writes that would fail on a cluster, as an import has seen them while it followed its source.
+    /// Writes seen while following the source that would fail on a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readiness: Option<ReadinessReport>,
 
-    /// Why the shards may have fewer or older keys than you expect. The field is absent otherwise.
+    /// Why keys may be missing or out of date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 
-    /// True if all data of the source was loaded although there is a warning.
+    /// True if all data was loaded despite a warning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub complete: bool,
 
-    /// True if `spec.restore` was removed before the cluster was loaded.
+    /// True if `spec.restore` was removed before loading finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
 
-    /// `NAMESPACE/NAME` of the cluster that has made the backup. The field is absent if this cluster
-    /// has that namespace and name.
+    /// `NAMESPACE/NAME` of the backed-up cluster, if different.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
 }

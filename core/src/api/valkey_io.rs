@@ -26,8 +26,9 @@ use crate::model::certificates::{AuthoritySource, CertificateLogin, ClientCertif
 /// Users in the notation of the valkey-io operator.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct AclSpec {
-    /// The users of the cluster. They are written as in `spec.users`, except for the fields
-    /// `password` and `state`.
+    /// Same as `spec.users`, except that `state` (`Enabled` or `Disabled`) replaces `enabled`,
+    /// `password.secret` replaces `passwordSecret`, and `password.type` is `Secret` (default),
+    /// `Any` (`nopass`) or `Disabled` (`resetpass`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "acl_users")]
     pub users: Vec<AclUserSpec>,

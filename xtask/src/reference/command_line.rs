@@ -11,20 +11,20 @@ use valkey_cluster_operator::cli::Flags;
 use super::page::{Page, code, enumeration};
 
 const FLAGS: &str = "\
-The program `valkey-cluster-operator` takes each setting from a flag, or else from an environment variable. The Helm
-chart has [values](chart-values.md) for the common settings. For the others, put the variable into its value `extraEnv`.";
+`valkey-cluster-operator` reads each setting from a flag, falling back to an environment variable. The Helm chart has
+[values](chart-values.md) for the common settings. For the others, add the variable to `extraEnv`.";
 
 const PLUGIN: &str = "\
-This plugin of kubectl shows what a Valkey cluster does and waits for, and what a change would cost. Install it from the
-sources with `cargo install --path cli`. A command that requests a change follows it to its end, unless you add
-`--no-wait`.
+This kubectl plugin shows what a Valkey cluster is doing, what it is waiting for and what impact a change would have.
+Install it from source with `cargo install --path cli`. Commands that request a change wait for it to complete unless you
+pass `--no-wait`.
 
-Each section names the rights that its command needs. Some commands do more with more rights:
-`kubectl valkey rights` prints a Role in which those are comments.";
+Each section lists the RBAC permissions the command requires. Some commands can do more with additional permissions,
+which `kubectl valkey rights` includes as comments in the Role it prints.";
 
 pub(super) fn flags_page() -> Page {
     let program = built(Flags::command());
-    let mut page = Page::new("flags.md", "Flags of the operator", "src/cli.rs");
+    let mut page = Page::new("flags.md", "Operator flags", "src/cli.rs");
     page.text(FLAGS);
     page.heading(2, "Flags");
     add_flags(&mut page, &program);
@@ -42,17 +42,18 @@ pub(super) fn plugin_page() -> Result<Page> {
     let mut page = Page::new("kubectl-valkey.md", "kubectl valkey", "cli/src/args.rs");
     page.text(PLUGIN);
     let commands = runnable_commands(&program);
-    page.list(
-        commands.iter().map(|(name, _, command)| format!("`{name}`: {}", sentence(command.get_about()))),
+    page.table(
+        ["Command", "Description"],
+        commands.iter().map(|(name, _, command)| [code(name), sentence(command.get_about())]),
     );
-    page.heading(2, "Options of all commands");
-    page.list(arguments(&program).map(option_item));
+    page.heading(2, "Global options");
+    add_options(&mut page, arguments(&program));
     for (name, group, command) in commands {
         page.name(2, &name);
         page.code_block("text", command.clone().render_usage().to_string().trim_start_matches("Usage: "));
         page.text(&command_description(command));
-        page.list(arguments(command).filter(|argument| !argument.is_global_set()).map(option_item));
-        add_rights(&mut page, group)?;
+        add_options(&mut page, arguments(command).filter(|argument| !argument.is_global_set()));
+        add_permissions(&mut page, group)?;
     }
     add_exit_codes(&mut page, &program);
     Ok(page)
@@ -100,17 +101,20 @@ fn add_flags(page: &mut Page, command: &Command) {
     }
 }
 
-/// Returns an item such as "`-o, --output <OUTPUT>`: The format of the output. It is …".
-fn option_item(argument: &Arg) -> String {
+fn add_options<'a>(page: &mut Page, options: impl Iterator<Item = &'a Arg>) {
+    page.table(["Option", "Default", "Description"], options.map(option_row));
+}
+
+fn option_row(argument: &Arg) -> [String; 3] {
     let short = argument.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
     let values = argument.get_possible_values();
     let names = enumeration(values.iter().map(clap::builder::PossibleValue::get_name), "or");
-    let sentences = [
-        Some(argument_description(argument)),
-        (!values.is_empty()).then(|| format!("It is {names}.")),
-        default_value(argument).map(|value| format!("The default is {value}.")),
-    ];
-    format!("`{short}{argument}`: {}", sentences.into_iter().flatten().collect::<Vec<_>>().join(" "))
+    let choices = if values.is_empty() { String::new() } else { format!(" Accepts {names}.") };
+    [
+        format!("`{short}{argument}`"),
+        default_value(argument).unwrap_or_default(),
+        argument_description(argument) + &choices,
+    ]
 }
 
 fn default_value(argument: &Arg) -> Option<String> {
@@ -131,17 +135,17 @@ fn sentence(help: Option<&StyledStr>) -> String {
     help.map(|help| format!("{}.", help.to_string().trim_end_matches('.'))).unwrap_or_default()
 }
 
-/// Adds the rights that a command needs, if it reads a cluster.
-fn add_rights(page: &mut Page, command: &str) -> Result<()> {
+/// Adds the permissions that a command requires, if it reads a cluster.
+fn add_permissions(page: &mut Page, command: &str) -> Result<()> {
     if COMMANDS.iter().any(|rights| rights.command == command) {
         let role: Role = serde_saphyr::from_str(&role_manifest(Some(command), "any"))?;
-        let rights: Vec<String> = role.rules.iter().flatten().map(right_in_words).collect();
-        page.text(&format!("**Rights:** {}.", rights.join("; ")));
+        let rights: Vec<String> = role.rules.iter().flatten().map(rule_in_words).collect();
+        page.text(&format!("**Permissions:** {}.", rights.join("; ")));
     }
     Ok(())
 }
 
-fn right_in_words(rule: &PolicyRule) -> String {
+fn rule_in_words(rule: &PolicyRule) -> String {
     format!("{} on {}", enumeration(&rule.verbs, "and"), enumeration(rule.resources.iter().flatten(), "and"))
 }
 

@@ -21,6 +21,13 @@ pub(super) struct Family {
     pub(super) labels: BTreeSet<String>,
 }
 
+impl Family {
+    /// Returns the field of `INFO` or `CLUSTER INFO` that the help text refers to.
+    pub(super) fn info_field(&self) -> Option<&'static str> {
+        field_names().find(|field| self.help.split([' ', '.', '`']).any(|word| word == *field))
+    }
+}
+
 /// Returns the families of `/metrics` by name.
 pub(super) fn operator_families() -> Result<BTreeMap<String, Family>> {
     let mut families = BTreeMap::new();

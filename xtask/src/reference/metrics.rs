@@ -1,42 +1,51 @@
-//! The page of the metrics of the operator and of the Valkey nodes.
+//! The page of operator and Valkey node metrics.
+
+use std::collections::BTreeMap;
 
 use anyhow::Result;
 use valkey_cluster_core::model::{Reason, StepKind};
 use valkey_cluster_core::protocol::node_metrics::Detail;
 
 use super::families::{Family, exporter_families, node_families, operator_families};
-use super::page::{Page, enumeration};
+use super::page::{Page, code, enumeration};
 
 const INTRODUCTION: &str = "\
-Every Pod of the operator serves its metrics on port 8080, without a password. They show no keys, no passwords and no
-addresses of clients. [Monitoring](../production/monitoring.md) shows how to scrape them.";
+Every operator Pod serves metrics on port 8080, without authentication. They contain no keys, passwords or client
+addresses. [Monitoring](../production/monitoring.md) shows how to scrape them.";
 
 const PATHS: [&str; 5] = [
-    "`/metrics` has the [metrics of the operator and its clusters](#metrics-of-the-operator).",
-    "`/metrics/nodes` has the [metrics of the Valkey nodes](#metrics-of-valkey-nodes) of all clusters. Only the leader
-     fills this page, so you can scrape every Pod of the operator and still get each node once.",
-    "`/metrics/nodes/NAMESPACE/NAME` has the metrics of the nodes of one cluster. Any Pod of the operator serves it.",
-    "`/metrics/targets` lists one target for each cluster, for the HTTP service discovery of Prometheus.",
-    "`/metrics/load/NAMESPACE/NAME` has the load and size of each slot of a cluster with `spec.balance`, as JSON for
+    "`/metrics` serves the [operator metrics](#operator-metrics) and [cluster metrics](#cluster-metrics).",
+    "`/metrics/nodes` serves the [node metrics](#node-metrics) of all clusters. Only the leader returns data, so you can
+     scrape every operator Pod without getting duplicates.",
+    "`/metrics/nodes/NAMESPACE/NAME` serves one cluster's node metrics, from any operator Pod.",
+    "`/metrics/targets` lists one target per cluster, for Prometheus HTTP service discovery.",
+    "`/metrics/load/NAMESPACE/NAME` returns each slot's load and size for a cluster with `spec.balance`, as JSON for
      `kubectl valkey`. Only the leader serves it, and its fields may change between releases.",
 ];
 
-const OPERATOR: &str = "\
-A metric with the labels `valkey_namespace` and `valkey_cluster` is about one ValkeyCluster, and the leader reports it.
-The labels `namespace` and `cluster` have the same values, but
+/// The labels that identify a ValkeyCluster.
+const CLUSTER_LABELS: [&str; 4] = ["valkey_namespace", "valkey_cluster", "namespace", "cluster"];
+
+const CLUSTERS: &str = "\
+The leader reports these metrics for each ValkeyCluster. In addition to the labels shown, they have `valkey_namespace` and
+`valkey_cluster`. The `namespace` and `cluster` labels carry the same values, but
 [some installations overwrite them](../production/monitoring.md#thanos-and-openshift).";
 
 const NODES: &str = "\
-The operator asks the nodes at the moment of the scrape. A node that does not reply within 1 s has `redis_up` 0. A scrape
-takes at most 2 s, and leaves out the nodes that it had no time to ask. With many nodes, scrape each cluster by itself.
+The operator queries the nodes at scrape time. `redis_up` is 0 for a node that does not reply within 1 s. A scrape takes
+at most 2 s and omits any nodes it had no time to query, so scrape each cluster separately if you have many nodes.
 
-The names and types are those of redis_exporter, so its dashboards work without an exporter in the Pods. Besides the
-labels below, each metric has `valkey_namespace`, `valkey_cluster`, `valkey_pod`, `shard`, `worker` and `role`. The
-labels `namespace`, `cluster` and `pod` repeat the first three. The role is `master` or `slave`, as the node reports it.";
+Names and types match redis_exporter, so its dashboards work without a sidecar. In addition to the labels shown, each
+metric has `valkey_namespace`, `valkey_cluster`, `valkey_pod`, `shard`, `worker` and `role`. The `namespace`, `cluster`
+and `pod` labels duplicate the first three. The role is `master` or `slave`, as reported by the node.";
 
-const MORE: &str = "\
-The operator adds these metrics if `--node-metrics` is `all`. The container of `spec.exporter` always serves them. A
-metric is absent if the node does not report its field, which depends on its version and its modules.";
+const ADDITIONAL: &str = "\
+The operator adds these metrics if `--node-metrics` is `all`, and the `spec.exporter` sidecar always serves them. Which
+ones a node reports depends on its version and modules.";
+
+const INFO_FIELDS: &str = "\
+Each remaining metric exposes one field of [`INFO`](https://valkey.io/commands/info/) or `CLUSTER INFO`. The field is
+shown in parentheses unless it is part of the metric name.";
 
 pub(super) fn metrics_page() -> Result<Page> {
     let mut page = Page::new("metrics.md", "Metrics", "the help texts of the metrics");
@@ -49,56 +58,66 @@ pub(super) fn metrics_page() -> Result<Page> {
 }
 
 fn add_operator_metrics(page: &mut Page) -> Result<()> {
-    let (process, own): (Vec<_>, Vec<_>) =
-        operator_families()?.into_iter().partition(|(name, _)| name.starts_with("process_"));
-    page.heading(2, "Metrics of the operator");
-    page.text(OPERATOR);
-    for (name, family) in own {
-        page.name(3, &name);
-        page.text(&summary(&family));
-        page.text(&family.help);
+    let is_per_cluster = |family: &Family| CLUSTER_LABELS.iter().all(|label| family.labels.contains(*label));
+    let (mut per_cluster, global): (Vec<_>, Vec<_>) =
+        operator_families()?.into_iter().partition(|(_, family)| is_per_cluster(family));
+    for (_, family) in &mut per_cluster {
+        family.labels.retain(|label| !CLUSTER_LABELS.contains(&label.as_str()));
     }
-    page.heading(2, "Metrics of the process");
-    page.text("The operator also has the usual metrics of a Prometheus client.");
-    page.list(process.into_iter().map(list_item));
+    page.heading(2, "Operator metrics");
+    add_table(page, global);
+    page.heading(2, "Cluster metrics");
+    page.text(CLUSTERS);
+    add_table(page, per_cluster);
     Ok(())
 }
 
 fn add_step_labels(page: &mut Page) {
     page.heading(2, "Step kinds");
-    page.text("The label `step` of `valkey_operator_steps_total`, and the field `step` in the log, have these values.");
+    page.text("These values appear in the `step` label of `valkey_operator_steps_total` and in the log.");
     let mut kinds = StepKind::ALL.to_vec();
     kinds.sort_by_key(|kind| kind.label());
     page.list(kinds.iter().map(|kind| format!("`{}`: {}.", kind.label(), kind.words())));
     page.heading(2, "Step reasons");
-    page.text("The label `why` of `valkey_operator_steps_total` says why the operator wanted a step.");
+    page.text("The `why` label of `valkey_operator_steps_total` shows why a step was planned.");
     page.list(Reason::ALL.iter().map(|reason| format!("`{reason}`: {}.", reason.words())));
 }
 
 fn add_node_metrics(page: &mut Page) {
     let basic = node_families(Detail::Basic);
-    let mut more = node_families(Detail::All);
-    more.retain(|name, _| !basic.contains_key(name));
-    page.heading(2, "Metrics of Valkey nodes");
+    let additional = node_families(Detail::All).into_iter().filter(|(name, _)| !basic.contains_key(name));
+    let (plain, described): (Vec<_>, Vec<_>) =
+        additional.partition(|(_, family)| family.labels.is_empty() && family.info_field().is_some());
+    page.heading(2, "Node metrics");
     page.text(NODES);
-    page.list(basic.into_iter().map(list_item));
-    page.heading(2, "More metrics of Valkey nodes");
-    page.text(MORE);
-    page.list(more.into_iter().map(list_item));
-    page.text("Only the container of `spec.exporter` has this one:");
-    page.list(exporter_families().into_iter().map(list_item));
+    add_table(page, basic);
+    page.heading(2, "Additional node metrics");
+    page.text(ADDITIONAL);
+    add_table(page, described);
+    add_info_fields(page, &plain);
+    page.text("Only the `spec.exporter` sidecar serves this metric:");
+    add_table(page, exporter_families());
 }
 
-fn summary(family: &Family) -> String {
-    if family.labels.is_empty() {
-        return format!("**Type:** {}.", family.kind);
+fn add_table(page: &mut Page, families: impl IntoIterator<Item = (String, Family)>) {
+    let mut rows = Vec::new();
+    for (name, family) in families {
+        page.link_here(&name);
+        rows.push([code(name), family.kind, enumeration(family.labels, "and"), family.help]);
     }
-    format!("**Type:** {}. **Labels:** {}.", family.kind, enumeration(&family.labels, "and"))
+    page.table(["Metric", "Type", "Labels", "Description"], rows);
 }
 
-fn list_item((name, family): (String, Family)) -> String {
-    let by = if family.labels.is_empty() { "" } else { " by " };
-    format!("`{name}` ({}{by}{}): {}", family.kind, enumeration(&family.labels, "and"), family.help)
+/// Lists the metrics that need no description, grouped by type.
+fn add_info_fields(page: &mut Page, families: &[(String, Family)]) {
+    let mut by_kind: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (name, family) in families {
+        let field = family.info_field().filter(|field| !name.contains(field));
+        let entry = field.map_or_else(|| code(name), |field| format!("`{name}` (`{field}`)"));
+        by_kind.entry(&family.kind).or_default().push(entry);
+    }
+    page.text(INFO_FIELDS);
+    page.list(by_kind.iter().map(|(kind, entries)| format!("**{kind}:** {}.", entries.join(", "))));
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A page in Markdown. Rendering wraps its lines, and links each name that has a section.
+//! A page in Markdown. Rendering wraps its lines, and links each name to its section.
 
 use std::collections::BTreeMap;
 
@@ -12,39 +12,42 @@ pub(super) struct Page {
     /// Where to change its text.
     source: &'static str,
     blocks: Vec<Block>,
+    /// The heading under which each name is described.
+    sections: BTreeMap<String, String>,
 }
 
 enum Block {
-    Heading {
-        level: usize,
-        text: String,
-    },
-    /// A heading that consists of a name, such as the path of a field.
-    Name {
-        level: usize,
-        name: String,
-    },
+    Heading { level: usize, text: String },
     Paragraph(String),
     List(Vec<String>),
     Table(Vec<Vec<String>>),
-    Code {
-        language: &'static str,
-        text: String,
-    },
+    Code { language: &'static str, text: String },
 }
 
 impl Page {
     pub(super) fn new(file: &'static str, title: &str, source: &'static str) -> Self {
-        Self { file, source, blocks: vec![Block::Heading { level: 1, text: title.to_owned() }] }
+        Self {
+            file,
+            source,
+            blocks: vec![Block::Heading { level: 1, text: title.to_owned() }],
+            sections: BTreeMap::new(),
+        }
     }
 
     pub(super) fn heading(&mut self, level: usize, text: &str) {
         self.blocks.push(Block::Heading { level, text: text.to_owned() });
     }
 
-    /// Begins the section of a name. Mentions of the name in backticks become links to it.
+    /// Starts the section of a name. Mentions of the name in backticks become links to it.
     pub(super) fn name(&mut self, level: usize, name: &str) {
-        self.blocks.push(Block::Name { level, name: name.to_owned() });
+        self.heading(level, &code(name));
+        self.link_here(name);
+    }
+
+    /// Makes mentions of a name in backticks link to the current section.
+    pub(super) fn link_here(&mut self, name: &str) {
+        let heading = self.blocks.iter().rev().find_map(Block::heading).unwrap_or_default();
+        self.sections.insert(name.to_owned(), heading.to_owned());
     }
 
     /// Adds paragraphs, which are separated by empty lines.
@@ -61,13 +64,27 @@ impl Page {
         }
     }
 
+    /// Adds a table without its empty columns, unless it has no rows.
     pub(super) fn table<const N: usize>(
         &mut self,
         header: [&str; N],
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
+        let rows: Vec<[String; N]> = rows.into_iter().collect();
+        if rows.is_empty() {
+            return;
+        }
+        let is_used =
+            |column: usize| rows.iter().filter_map(|row| row.get(column)).any(|cell| !cell.is_empty());
+        let used_cells = |row: &[String; N]| {
+            row.iter()
+                .enumerate()
+                .filter(|(column, _)| is_used(*column))
+                .map(|(_, cell)| cell.clone())
+                .collect()
+        };
         let head = [header, ["---"; N]].map(|row| row.map(str::to_owned));
-        self.blocks.push(Block::Table(head.into_iter().chain(rows).map(Vec::from).collect()));
+        self.blocks.push(Block::Table(head.iter().chain(&rows).map(used_cells).collect()));
     }
 
     pub(super) fn code_block(&mut self, language: &'static str, text: &str) {
@@ -79,11 +96,7 @@ impl Page {
         let mut parts = vec![format!("<!-- Written by `cargo xtask generate` from {}. -->", self.source)];
         let mut section = "";
         for block in &self.blocks {
-            section = match block {
-                Block::Name { name, .. } => name,
-                Block::Heading { .. } => "",
-                _ => section,
-            };
+            section = block.heading().unwrap_or(section);
             parts.push(block.render(|text| links.insert_into(text, self.file, section)));
         }
         parts.join("\n\n") + "\n"
@@ -91,59 +104,59 @@ impl Page {
 }
 
 impl Block {
+    fn heading(&self) -> Option<&str> {
+        if let Self::Heading { text, .. } = self { Some(text) } else { None }
+    }
+
     fn render(&self, with_links: impl Fn(&str) -> String) -> String {
         match self {
             Self::Heading { level, text } => format!("{} {text}", "#".repeat(*level)),
-            Self::Name { level, name } => format!("{} `{name}`", "#".repeat(*level)),
             Self::Paragraph(text) => wrap(&with_links(text), ""),
             Self::List(items) => lines(items.iter().map(|item| wrap(&with_links(item), "* "))),
-            Self::Table(rows) => {
-                lines(rows.iter().map(|row| with_links(&format!("| {} |", row.join(" | ")))))
-            }
+            Self::Table(rows) => lines(rows.iter().map(|row| with_links(&table_row(row)))),
             Self::Code { language, text } => format!("```{language}\n{text}\n```"),
         }
     }
 }
 
-/// The file in which each name has its section.
-pub(super) struct Links(BTreeMap<String, &'static str>);
+/// Returns a row as one line, with the pipes in its cells escaped.
+fn table_row(cells: &[String]) -> String {
+    let cells: Vec<String> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
+    format!("| {} |", cells.join(" | ")).split_whitespace().collect::<Vec<_>>().join(" ")
+}
 
-impl Links {
-    pub(super) fn to_names_of(pages: &[Page]) -> Self {
+/// The file and heading under which each name is described.
+pub(super) struct Links<'a>(BTreeMap<&'a str, (&'a str, &'a str)>);
+
+impl<'a> Links<'a> {
+    pub(super) fn to_names_of(pages: &'a [Page]) -> Self {
         let names = pages.iter().flat_map(|page| {
-            page.blocks.iter().filter_map(|block| match block {
-                Block::Name { name, .. } => Some((name.clone(), page.file)),
-                _ => None,
-            })
+            page.sections.iter().map(|(name, heading)| (name.as_str(), (page.file, heading.as_str())))
         });
         Self(names.collect())
     }
 
-    /// Turns the names in backticks into links, except for the name of the section itself.
+    /// Turns the names in backticks into links, unless they are described in this section.
     fn insert_into(&self, text: &str, file: &str, section: &str) -> String {
         let parts = text.split('`').enumerate().map(|(at, part)| match self.0.get(part) {
             _ if at % 2 == 0 => part.to_owned(),
-            Some(target) if part != section => link(part, if *target == file { "" } else { target }),
+            Some(&(target, heading)) if target != file => link(&code(part), target, heading),
+            Some(&(_, heading)) if heading != section => link(&code(part), "", heading),
             _ => code(part),
         });
         parts.collect()
     }
 }
 
-/// Returns a link to the section of a name, with the anchor that GitHub gives its heading.
-fn link(name: &str, file: &str) -> String {
-    let anchor = name.to_lowercase().replace(' ', "-");
+/// Returns a link to a heading, using GitHub's anchor for it. `file` is empty within a page.
+pub(super) fn link(text: &str, file: &str, heading: &str) -> String {
+    let anchor = heading.to_lowercase().replace(' ', "-");
     let anchor = anchor.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "");
-    format!("[`{name}`]({file}#{anchor})")
+    format!("[{text}]({file}#{anchor})")
 }
 
 pub(super) fn code(text: impl AsRef<str>) -> String {
     format!("`{}`", text.as_ref())
-}
-
-/// Returns plain text as Markdown that shows the same characters.
-pub(super) fn escape(text: &str) -> String {
-    text.replace('<', "&lt;").replace('*', "\\*").replace('_', "\\_")
 }
 
 /// Returns "`a`, `b` and `c`", with another word for "and" if wanted.
@@ -200,10 +213,18 @@ mod tests {
         other.list(["Set `spec.users[].name`.".to_owned()]);
         let pages = [fields, other];
         let links = Links::to_names_of(&pages);
-        let [fields, other] = pages.map(|page| page.render(&links));
+        let [fields, other] = pages.each_ref().map(|page| page.render(&links));
         assert!(fields.contains("See [`spec.users[].name`](#specusersname), not `name`."), "{fields}");
         assert!(fields.ends_with("## `spec.users[].name`\n\nSet `spec.users[].name`.\n"), "{fields}");
         assert!(other.ends_with("* Set [`spec.users[].name`](a.md#specusersname).\n"), "{other}");
+    }
+
+    #[test]
+    fn a_table_drops_empty_columns_and_keeps_each_row_on_one_line() {
+        let mut page = Page::new("a.md", "A", "a test");
+        page.table(["A", "B", "C"], [["`a|b`", "", "c\nd"].map(str::to_owned)]);
+        let text = page.render(&Links::to_names_of(&[]));
+        assert!(text.ends_with("| A | C |\n| --- | --- |\n| `a\\|b` | c d |\n"), "{text}");
     }
 
     #[test]

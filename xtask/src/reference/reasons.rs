@@ -5,37 +5,37 @@ use valkey_cluster_core::api::{Severity, StatusReason};
 use super::page::Page;
 
 const INTRODUCTION: &str = "\
-These are the reasons in the [status](status.md) and in the Warning events of a cluster. The message beside a reason
-names the Pods, shards or fields concerned. `kubectl valkey status` prints the remedy with the name of your cluster.";
+These reasons appear in a cluster's [status](status.md) and Warning events. The accompanying message identifies the
+affected Pods, shards or fields. `kubectl valkey status` prints the fix with your cluster's name filled in.";
 
 /// The severities with their headings and explanations.
 const SECTIONS: [(Severity, &str, &str); 6] = [
     (
         Severity::Failure,
         "Failures",
-        "The cluster is not Ready. Each of these is a reason of the condition `Degraded` and a Warning event. Reasons
-         that are not listed here are those of Kubernetes for a Pod that does not start, such as `FailedMount`.",
+        "The cluster is not Ready. Failures appear in the `Degraded` condition and as Warning events. Any reason not
+         listed here comes from Kubernetes and explains why a Pod cannot start, such as `FailedMount`.",
     ),
     (
         Severity::Mistake,
         "Mistakes",
-        "These are reasons of `Degraded`, too, but they harm no client. The cluster stays Ready.",
+        "Mistakes also appear in `Degraded`, but do not affect clients. The cluster stays Ready.",
     ),
     (
         Severity::Notice,
         "Notices",
-        "Each of these has a condition of the same name while it lasts, and a Warning event.",
+        "A notice raises a Warning event, and sets a condition of the same name while it applies.",
     ),
     (
         Severity::Loss,
         "Losses",
-        "Each of these is a Warning event, and the last one stays in `status.lastLoss`.",
+        "Data loss raises a Warning event. The most recent loss is kept in `status.lastLoss`.",
     ),
-    (Severity::Incident, "Incidents", "These are only Warning events."),
+    (Severity::Incident, "Incidents", "Incidents are reported only as Warning events."),
     (
         Severity::Delay,
         "Delays",
-        "These are listed in `status.refused`, in the log and in the metric `valkey_operator_blocked`.",
+        "Delays appear in `status.refused`, the log and the `valkey_operator_blocked` metric.",
     ),
 ];
 
@@ -49,7 +49,7 @@ pub(super) fn reasons_page() -> Page {
             page.name(3, reason.as_str());
             page.text(reason.meaning());
             if let Some(remedy) = reason.remedy() {
-                page.text(&format!("**Remedy:** {remedy}."));
+                page.text(&format!("**What to do:** {remedy}."));
             }
         }
     }

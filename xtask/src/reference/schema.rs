@@ -1,21 +1,19 @@
-//! The schema of the CRD as a tree of fields, with their types and limits in words.
-
-use std::sync::LazyLock;
+//! The CRD schema as a tree of fields, with their types and limits in words.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinitionVersion, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use serde_json::Value;
-use valkey_cluster_core::api::validation::{self, Placed};
 use valkey_cluster_core::api::{self, unsupported_fields};
 
 use super::page::{code, enumeration};
 
-/// Fields whose value, or each entry, is a type of Kubernetes. Kubernetes documents its fields.
-const KUBERNETES_TYPES: [(&str, &str); 10] = [
+/// Fields whose value, or each entry, is a Kubernetes type. These are not expanded.
+const KUBERNETES_TYPES: [(&str, &str); 11] = [
     ("spec.containers", "Container"),
     ("spec.exporter.securityContext", "SecurityContext"),
+    ("spec.imagePullSecrets", "LocalObjectReference"),
     ("spec.networking.allowedClients", "NetworkPolicyPeer"),
     ("spec.networking.egress.members", "NetworkPolicyEgressRule"),
     ("spec.networking.egress.transfers", "NetworkPolicyEgressRule"),
@@ -40,11 +38,14 @@ const FIRST: [&str; 10] = [
     "status.conditions",
 ];
 
-/// Fields that only repeat others in the notation of the valkey-io operator.
-const LAST: [&str; 2] = ["spec.acl", "spec.replicasPerShard"];
+/// Fields that duplicate others in the valkey-io operator's notation.
+const ALIASES: [&str; 2] = ["spec.acl", "spec.replicasPerShard"];
 
-/// Begins the description of a field that exists only to be refused.
-const ALWAYS_REFUSED: &str = "Always refused: ";
+/// Starts the description of a field that exists only to be rejected.
+const ALWAYS_REJECTED: &str = "Always refused: ";
+
+/// Maximum length of a Kubernetes object name, which is not worth repeating for every reference.
+const OBJECT_NAME_LENGTH: i64 = 253;
 
 /// A field of the custom resource.
 pub(super) struct Field {
@@ -83,18 +84,18 @@ impl Field {
         Self { path, is_required, schema: schema.clone(), children }
     }
 
-    fn reading_order(&self) -> (usize, bool, bool) {
+    fn reading_order(&self) -> (usize, bool) {
         let place = FIRST.iter().position(|path| *path == self.path).unwrap_or(FIRST.len());
-        (place, LAST.contains(&self.path.as_str()), !self.is_required)
+        (place, !self.is_required)
     }
 
     pub(super) fn child(&self, path: &str) -> Result<&Self> {
         self.children.iter().find(|child| child.path == path).with_context(|| format!("no field {path}"))
     }
 
-    /// Returns the fields directly below this one that get a section of their own.
+    /// Returns the fields directly below this one that get a table row.
     pub(super) fn documented_children(&self) -> impl Iterator<Item = &Self> {
-        self.children.iter().filter(|child| self.kubernetes_type().is_none() && child.refusal().is_none())
+        self.children.iter().filter(|child| self.kubernetes_type().is_none() && !child.is_rejected())
     }
 
     /// Returns all fields below this one, each before its own fields.
@@ -102,62 +103,86 @@ impl Field {
         self.children.iter().flat_map(|child| [vec![child], child.descendants()].concat()).collect()
     }
 
-    pub(super) fn description(&self) -> &str {
+    /// Returns the path relative to an enclosing field.
+    pub(super) fn path_within(&self, ancestor: &Self) -> &str {
+        self.path.trim_start_matches(ancestor.path.as_str()).trim_start_matches(['[', ']', '.'])
+    }
+
+    fn description(&self) -> &str {
         self.schema.description.as_deref().unwrap_or_default()
     }
 
-    /// Returns what to write instead, if the field exists only to be refused.
-    pub(super) fn refusal(&self) -> Option<&str> {
-        // One of these fields is accepted with a value that has no effect.
-        let is_unsupported = unsupported_fields::FIELDS.iter().any(|field| field.path() == self.path);
-        self.description().strip_prefix(ALWAYS_REFUSED).or(is_unsupported.then(|| self.description()))
+    /// Returns the first paragraph of the description.
+    pub(super) fn summary(&self) -> &str {
+        self.description().split("\n\n").next().unwrap_or_default()
     }
 
-    /// Returns the messages of the validation rules, without those that refuse a single field.
-    pub(super) fn rule_messages(&self) -> Vec<&str> {
-        static RULES: LazyLock<Vec<Placed>> = LazyLock::new(validation::all);
-        let rules =
-            RULES.iter().filter(|placed| placed.path.join(".") == self.path).map(|placed| &placed.rule);
-        rules.filter(|rule| rule.field_path.is_none()).filter_map(|rule| rule.message.as_deref()).collect()
+    /// Returns the remaining paragraphs of the description.
+    pub(super) fn details(&self) -> Option<&str> {
+        self.description().split_once("\n\n").map(|(_, details)| details)
+    }
+
+    pub(super) fn is_alias(&self) -> bool {
+        ALIASES.contains(&self.path.as_str())
+    }
+
+    /// Whether the field exists only to be rejected.
+    pub(super) fn is_rejected(&self) -> bool {
+        unsupported_fields::FIELDS.iter().any(|field| field.path() == self.path)
+            || self.description().starts_with(ALWAYS_REJECTED)
+    }
+
+    pub(super) fn has_fields(&self) -> bool {
+        self.documented_children().next().is_some()
+    }
+
+    /// Whether both objects have the same fields with the same descriptions, at every depth.
+    pub(super) fn has_same_fields(&self, other: &Self) -> bool {
+        let mut pairs = self.documented_children().zip(other.documented_children());
+        self.documented_children().count() == other.documented_children().count()
+            && pairs.all(|(ours, theirs)| {
+                ours.path_within(self) == theirs.path_within(other)
+                    && ours.description() == theirs.description()
+                    && ours.has_same_fields(theirs)
+            })
     }
 
     fn kubernetes_type(&self) -> Option<&'static str> {
         KUBERNETES_TYPES.iter().find(|(path, _)| *path == self.path).map(|(_, name)| *name)
     }
 
-    /// Returns the type, such as "list of strings".
+    /// Returns the type, such as "string list", or the values of an enum.
     pub(super) fn type_name(&self) -> String {
-        let (entry, value) = (list_entry(&self.schema), map_value(&self.schema));
-        match (self.kubernetes_type(), entry, value) {
-            (Some(name), Some(_), _) => format!("list of `{name}` of Kubernetes"),
-            (Some(name), None, _) => format!("`{name}` of Kubernetes"),
-            (None, Some(entry), _) => format!("list of {}", plural_type(entry)),
-            (None, None, Some(value)) => format!("map of {}", plural_type(value)),
-            (None, None, None) => simple_type(&self.schema).to_owned(),
+        if let Some(values) = &self.schema.enum_ {
+            let values = values.iter().filter(|value| !value.0.is_null());
+            return enumeration(values.map(|value| plain_value(&value.0)), "or");
+        }
+        let name = |schema| self.kubernetes_type().unwrap_or(simple_type(schema));
+        match (list_entry(&self.schema), map_value(&self.schema)) {
+            (Some(entry), _) => format!("{} list", name(entry)),
+            (None, Some(_)) => "map".to_owned(),
+            (None, None) => name(&self.schema).to_owned(),
         }
     }
 
-    /// Returns the default that the API server stores, or says that the field is required.
+    /// Returns the range of a number, or the size of a string, list or map.
+    pub(super) fn limits(&self) -> Option<String> {
+        let schema = &self.schema;
+        // An object with known fields has this bound only so that unknown ones are rejected.
+        let most_keys = schema.max_properties.filter(|_| schema.properties.is_none());
+        let longest =
+            schema.max_length.filter(|length| *length != OBJECT_NAME_LENGTH && schema.format.is_none());
+        range(schema.minimum, schema.maximum)
+            .or(range(schema.min_items, schema.max_items.or(most_keys).or(longest)))
+    }
+
+    /// Returns the default that the API server stores, or "required". An object's defaults are
+    /// shown on its fields.
     pub(super) fn default_or_required(&self) -> Option<String> {
-        self.default_value().or(self.is_required.then(|| "required".to_owned()))
-    }
-
-    fn default_value(&self) -> Option<String> {
-        self.schema.default.as_ref().map(|default| code(plain_value(&default.0)))
-    }
-
-    /// Returns the type, the default and the limits as one line.
-    pub(super) fn summary(&self) -> String {
-        let member = list_entry(&self.schema).or(map_value(&self.schema));
-        let facts = [
-            ("Type", Some(self.type_name())),
-            ("Required", self.is_required.then(|| "yes".to_owned())),
-            ("Default", self.default_value()),
-            ("Allowed", limits(&self.schema)),
-            ("Each value", member.and_then(limits)),
-        ];
-        let known = facts.into_iter().filter_map(|(name, fact)| Some(format!("**{name}:** {}.", fact?)));
-        known.collect::<Vec<_>>().join(" ")
+        let default = self.schema.default.as_ref().filter(|default| !default.0.is_object());
+        default
+            .map(|default| code(plain_value(&default.0)))
+            .or(self.is_required.then(|| "required".to_owned()))
     }
 }
 
@@ -184,33 +209,11 @@ fn simple_type(schema: &JSONSchemaProps) -> &str {
     }
 }
 
-fn plural_type(schema: &JSONSchemaProps) -> String {
-    simple_type(schema).replace(" or ", "s or ") + "s"
-}
-
-/// Returns the allowed values, the range, the size and the pattern, as far as there are any.
-fn limits(schema: &JSONSchemaProps) -> Option<String> {
-    let values = schema.enum_.iter().flatten().filter(|value| !value.0.is_null());
-    let values = Some(enumeration(values.map(|value| plain_value(&value.0)), "or"));
-    // An object with known fields has this bound only so that unknown ones are refused.
-    let most_keys = schema.max_properties.filter(|_| schema.properties.is_none());
-    let limits = [
-        values.filter(|values| !values.is_empty()),
-        range(schema.minimum, schema.maximum, ""),
-        range(schema.min_length, schema.max_length, " characters"),
-        range(schema.min_items, schema.max_items, " entries"),
-        range(None, most_keys, " entries"),
-        schema.pattern.as_ref().map(|pattern| format!("text that matches `{pattern}`")),
-    ];
-    let limits: Vec<String> = limits.into_iter().flatten().collect();
-    (!limits.is_empty()).then(|| limits.join(", "))
-}
-
-fn range<T: std::fmt::Display>(least: Option<T>, most: Option<T>, unit: &str) -> Option<String> {
+fn range<T: std::fmt::Display>(least: Option<T>, most: Option<T>) -> Option<String> {
     match (least, most) {
-        (Some(least), Some(most)) => Some(format!("{least} to {most}{unit}")),
-        (Some(least), None) => Some(format!("at least {least}{unit}")),
-        (None, Some(most)) => Some(format!("at most {most}{unit}")),
+        (Some(least), Some(most)) => Some(format!("{least} to {most}")),
+        (Some(least), None) => Some(format!("≥{least}")),
+        (None, Some(most)) => Some(format!("≤{most}")),
         (None, None) => None,
     }
 }
@@ -238,11 +241,11 @@ mod tests {
     }
 
     #[test]
-    fn refused_fields_are_found_at_any_depth() {
+    fn rejected_fields_are_found_at_any_depth() {
         let root = root_field().unwrap();
         for path in ["spec.workloadType", "spec.users[].password", "spec.containers[].volumeMounts"] {
-            assert!(field(&root, path).refusal().is_some(), "{path}");
+            assert!(field(&root, path).is_rejected(), "{path}");
         }
-        assert_eq!(field(&root, "spec.acl.users[].password").refusal(), None);
+        assert!(!field(&root, "spec.acl.users[].password").is_rejected());
     }
 }
