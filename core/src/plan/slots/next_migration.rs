@@ -100,7 +100,13 @@ pub(crate) fn propose_migrations(
         // The next attempt is under way.
         Some(_) if is_exporting_to(node, &to) && failures.len() < REPEATED => 0,
         Some(last) => {
-            plan.blocked.push(failed_migration_problem(last, failures.len(), there, &on, &to));
+            plan.blocked.push(failed_migration_problem(
+                last,
+                failures.len(),
+                &there.slot_migrations,
+                &on,
+                &to,
+            ));
             let doublings = u32::try_from(failures.len() - 1).unwrap_or(u32::MAX);
             let pause_ms = doubled_delay(PAUSE_MS, doublings, LONGEST_PAUSE_MS);
             let leaves_backup_alone = is_backing_up && failures.len() >= REPEATED;
@@ -185,21 +191,22 @@ fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target, is_backing_up: bool)
 fn failed_migration_problem(
     last: &SlotMigration,
     times: usize,
-    target: &NodeReport,
+    on_target: &[SlotMigration],
     on: &Target,
     to: &Target,
 ) -> Blocked {
     let words = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
     let is_same =
         |j: &&SlotMigration| j.incoming && j.state == MigrationState::Failed && j.slots == last.slots;
-    let theirs = target.slot_migrations.iter().find(is_same).map(|j| j.message.trim());
+    let theirs = on_target.iter().find(is_same).map(|j| j.message.trim());
     let theirs = theirs.filter(|theirs| !theirs.is_empty() && *theirs != words);
     let theirs = theirs.map(|theirs| format!(" (the target says: {theirs})")).unwrap_or_default();
-    let message = format!("Slot migration from {} to {} failed: {words}{theirs}", on.pod, to.pod);
+    let errors = format!("{words}{theirs}");
+    let message = format!("Slot migration from {} to {} failed: {errors}", on.pod, to.pod);
     if times < REPEATED {
         return Blocked::new(BlockReason::MigrationFailed, Some(on.shard), message);
     }
-    let remedy = if message.contains("OOM") || message.contains("memory") {
+    let remedy = if errors.contains("OOM") || errors.contains("memory") {
         "raise the memory limits, or delete keys".to_owned()
     } else {
         format!(
@@ -209,4 +216,33 @@ fn failed_migration_problem(
         )
     };
     Blocked::new(BlockReason::SlotsStuck, Some(on.shard), format!("{message}; {remedy}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{NodeId, PodName, PodUid, Shard, Slots};
+
+    #[test]
+    fn the_advice_depends_on_the_error_and_not_on_the_cluster_name() {
+        let node = Target {
+            pod: PodName::new("valkey-memory-cache-0-0"),
+            uid: PodUid::new("uid"),
+            shard: Shard(0),
+            node: NodeId::new("a".repeat(40)),
+            ip: [10, 0, 0, 1].into(),
+        };
+        for (error, suggests_network) in [("Connection timed out", true), ("OOM", false)] {
+            let failed = SlotMigration {
+                incoming: false,
+                slots: Slots::all(),
+                other: None,
+                state: MigrationState::Failed,
+                message: error.to_owned(),
+                age_ms: 0,
+            };
+            let problem = failed_migration_problem(&failed, REPEATED, &[], &node, &node);
+            assert_eq!(problem.message.contains("NetworkPolicy"), suggests_network, "{}", problem.message);
+        }
+    }
 }
