@@ -4,7 +4,8 @@
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyPort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
-use valkey_cluster_core::resources::needs::{Advice, NeededPod};
+use valkey_cluster_core::model::advice::Advice;
+use valkey_cluster_core::resources::needs::NeededPod;
 use valkey_cluster_core::resources::network_policy::{is_dns_port, is_own_peer};
 
 use crate::destination::Destination;

@@ -13,9 +13,9 @@ use kube::{Api, CustomResourceExt as _, ResourceExt as _};
 use valkey_cluster_core::api::transfer_status::RestoreCause;
 use valkey_cluster_core::api::{ShardTopology, State, ValkeyCluster, ValkeyClusterStatus};
 use valkey_cluster_core::installation::rbac;
+use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::{Desired, Memory, Moment, Slots};
 use valkey_cluster_core::resources::labels;
-use valkey_cluster_core::resources::needs::Advice;
 use valkey_cluster_core::resources::tls::certificates;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 

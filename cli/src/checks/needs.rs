@@ -1,7 +1,8 @@
 //! Judges whether the namespace has what the members and a restore need. Pure.
 
+use valkey_cluster_core::model::advice::Advice;
+
 use kube::ResourceExt as _;
-use valkey_cluster_core::resources::needs::Advice;
 
 use super::facts::ClusterFacts;
 use super::{Finding, Level};

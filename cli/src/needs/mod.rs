@@ -17,10 +17,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::addresses::Addresses;
+use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::transfer::next_scheduled;
 use valkey_cluster_core::model::{Desired, Moment};
 use valkey_cluster_core::resources::labels;
-use valkey_cluster_core::resources::needs::{Advice, NeededPod, Needs, Purpose, ReferenceKind};
+use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
 
 use self::references::{secret_written_at, try_reference};
 use self::source_service::try_source_service;
@@ -92,9 +93,7 @@ pub async fn try_backup(cache: &NamespaceCache, desired: &Desired, needs: &Needs
     if let Some(Err(why)) =
         schedule.map(|text| next_scheduled(text, Moment(Timestamp::now().as_millisecond())))
     {
-        // `next_scheduled` returns the problem and its fix as one sentence.
-        let (problem, next) = why.rsplit_once("; ").unwrap_or((&why, ""));
-        all.push(Trial::Refused(Advice::new(problem, next)));
+        all.push(Trial::Refused(why));
     }
     all
 }

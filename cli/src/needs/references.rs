@@ -8,7 +8,8 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, Servi
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
-use valkey_cluster_core::resources::needs::{Advice, Reference, ReferenceKind};
+use valkey_cluster_core::model::advice::Advice;
+use valkey_cluster_core::resources::needs::{Reference, ReferenceKind};
 
 use crate::connection::{Connection, describe_error};
 use crate::namespace_cache::NamespaceCache;

@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::core::v1::{Service, ServiceSpec};
 use kube::Api;
-use valkey_cluster_core::resources::needs::{Advice, NeededPod};
+use valkey_cluster_core::model::advice::Advice;
+use valkey_cluster_core::resources::needs::NeededPod;
 
 use crate::connection::{Connection, known};
 use crate::destination::{Destination, ServiceName};

@@ -13,6 +13,7 @@ use valkey_cluster_core::api::{
     ValkeyClusterStatus, valkey_io,
 };
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::external::ServiceTarget;
 use valkey_cluster_core::resources::node_services::service_name;
 
@@ -23,7 +24,7 @@ use super::text::{
     Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
 };
 use super::{Style, Tone};
-use crate::advice::{Advice, spec_advice};
+use crate::advice::spec_advice;
 use crate::layouts::is_in_round;
 use crate::network_policies::clients_of_spec;
 

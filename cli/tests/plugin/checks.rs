@@ -15,7 +15,7 @@ use kubectl_valkey::trials::{EvictionTrial, Trial, WriteTrial};
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{State, crd};
 use valkey_cluster_core::model::Memory;
-use valkey_cluster_core::resources::needs::Advice;
+use valkey_cluster_core::model::advice::Advice;
 
 const NOW: i64 = 1_000_000;
 

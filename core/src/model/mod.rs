@@ -3,6 +3,7 @@
 
 pub mod acl;
 pub mod addresses;
+pub mod advice;
 pub mod ambient_mesh;
 pub mod announcement;
 pub mod backoff;

@@ -34,7 +34,8 @@ pub(super) fn all_rules() -> impl Iterator<Item = &'static Rule> {
 
 /// Applies the objects that Pods depend on, and keeps the running nodes serving.
 ///
-/// This comes first because clients may be waiting for it, so no slow or failing step may delay it.
+/// This comes first because clients may be waiting for it, so it must not queue behind the other steps
+/// of its shard.
 const ESSENTIALS: &[Rule] = &[
     ("Kubernetes objects", configuration::objects::apply_objects),
     ("fences", failover::fences::order_fences),
@@ -75,9 +76,9 @@ const TOPOLOGY: &[Rule] = &[
 
 /// Deals with what has failed or is stopping: primaries first, then slots, then Pods.
 ///
-/// This precedes every planned change because it cannot wait. In particular, a terminating primary must
-/// get the one planned failover that is allowed at a time. A forced failover does not even wait for
-/// the groups above, since it runs in the urgent lane.
+/// This precedes planned changes to slots and members because it cannot wait. In particular, a terminating
+/// primary must get the one planned failover that is allowed at a time. A forced failover does not even
+/// wait for the groups above, since it runs in the urgent lane.
 const REPAIRS: &[Rule] = &[
     ("forced failover", failover::forced_failover::force_failovers),
     ("outrank replicas behind a cut", topology::outrank_replicas::outrank_cut_off_replicas),
@@ -93,7 +94,8 @@ const REPAIRS: &[Rule] = &[
 
 /// Decides which shards keep slots and keys, and empties the others.
 ///
-/// This precedes the members because data must leave a shard before its Pods do.
+/// This precedes the members in the order of a scale-in, which empties a shard and then removes its Pods.
+/// Safety does not rest on that order: a deletion checks its own preconditions.
 const SLOT_LAYOUT: &[Rule] = &[
     ("purge keys", slots::purge_keys::purge_keys),
     ("merge duplicate slot owners", slots::duplicate_owners::merge_duplicate_owners),
@@ -117,7 +119,7 @@ const MEMBERS: &[Rule] = &[
 
 /// Distributes slots evenly over the shards, and primaries over the workers.
 ///
-/// This precedes the Pod metadata like every other change to the cluster, for the reason given there.
+/// This precedes the Pod metadata because it changes the cluster, whereas metadata only describes it.
 const OPTIMISATIONS: &[Rule] = &[
     ("rebalance slots", slots::rebalance::rebalance_slots),
     ("spread primaries", failover::spread_primaries::spread_primaries),
@@ -125,8 +127,8 @@ const OPTIMISATIONS: &[Rule] = &[
 
 /// Publishes the state of each member on its Pod.
 ///
-/// These are many API requests in a large cluster, and a pass may only make a limited number. Coming last in
-/// their shard's lane, they neither delay its other steps nor use up their requests.
+/// This comes last in a shard's lane, so that these API requests do not delay the shard's other steps.
+/// The transfers that follow have their own lane.
 const POD_METADATA: &[Rule] = &[
     ("readiness gate", members::readiness_gate::set_readiness_gates),
     ("role label", members::pod_labels::set_role_labels),

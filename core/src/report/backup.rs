@@ -136,7 +136,9 @@ fn missing_secret(s: &Snapshot) -> Option<String> {
 }
 
 fn schedule_error(s: &Snapshot) -> Option<String> {
-    next_scheduled(s.desired.backup.as_ref()?.schedule.as_ref()?, s.now).err()
+    next_scheduled(s.desired.backup.as_ref()?.schedule.as_ref()?, s.now)
+        .err()
+        .map(|advice| advice.to_string())
 }
 
 fn describe_backup(backup: &RecentBackup) -> String {

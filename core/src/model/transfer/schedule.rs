@@ -10,6 +10,7 @@ use chrono::DateTime;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::SignedDuration;
 
+use crate::model::advice::Advice;
 use crate::model::ids::Moment;
 
 /// The values of one field, and the names of the first ones.
@@ -35,17 +36,17 @@ const FIELDS: [Field; 5] = [
 /// Returns the first time of a schedule after this moment, in UTC. `@every` counts from the moment.
 ///
 /// # Errors
-/// A sentence for users, if the schedule is no cron expression with five fields, or has no such
+/// If the schedule is not a cron expression with five fields, or has no such
 /// time.
-pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, String> {
+pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, Advice> {
     let next = match schedule.strip_prefix("@every ") {
         Some(interval) => interval_ms(interval).map(|ms| after.plus_ms(ms)),
         None => next_occurrence(&with_plain_lists(schedule), after),
     };
     next.map_err(|error| {
-        format!(
-            "spec.backup.schedule {schedule:?} cannot be used ({error}); write minute, hour, day, month and weekday, \
-             such as \"0 */6 * * *\""
+        Advice::new(
+            format!("spec.backup.schedule {schedule:?} cannot be used ({error})"),
+            "write minute, hour, day, month and weekday, such as \"0 */6 * * *\"",
         )
     })
 }
@@ -164,7 +165,7 @@ mod tests {
             "@every day",
             "soon",
         ] {
-            let error = next_scheduled(wrong, Moment(0)).unwrap_err();
+            let error = next_scheduled(wrong, Moment(0)).unwrap_err().to_string();
             assert!(error.contains(wrong) && error.contains("write minute, hour"), "{error}");
         }
     }

@@ -157,21 +157,6 @@ pub struct SecretNeed<'a> {
 }
 
 impl SecretNeed<'_> {
-    /// Returns the sentence for users if the Secret does not exist.
-    pub fn absence(&self) -> String {
-        let name = self.name;
-        if self.purpose == SecretUse::Encryption {
-            return format!(
-                "the Secret {name} does not exist, and no encrypted backup can be made or read without its key; \
-                 create it from your copy of the key"
-            );
-        }
-        let keys = self.describe_keys();
-        format!(
-            "the Secret {name} does not exist, and the storage cannot be used without it; create it with {keys}"
-        )
-    }
-
     /// Returns all keys that it needs, such as `the keys username and password`.
     pub fn describe_keys(&self) -> String {
         let all: Vec<String> = self.keys.iter().map(|alternatives| alternatives.join(" or ")).collect();

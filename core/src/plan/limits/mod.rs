@@ -45,7 +45,7 @@ const LIMITS: &[Limit] = &[
     certificates::require_certificate,
     backoff::delay_failed_steps,
     prerequisites::wait_for_failed_prerequisites,
-    // Steps that compete with each other. Only those that have passed so far may use up a budget.
+    // Steps that compete with each other. These come late, so that a rejected step takes nobody's turn.
     disruption_budget::limit_disrupted_shards,
     balance::postpone_round,
     hand_overs::allow_one_at_a_time,

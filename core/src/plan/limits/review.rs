@@ -93,7 +93,7 @@ impl<'a> Review<'a> {
         self.backoff.held_back(step, self.now).is_some()
     }
 
-    /// Whether a repair or a change is in progress, which optional work must wait for.
+    /// Whether anything is in progress that optional work must wait for.
     pub(super) fn is_busy(&self) -> bool {
         !self.plan.waiting.is_empty() || !self.all_proposals().all(is_background_work)
     }
@@ -105,7 +105,7 @@ fn is_reported(step: &Step) -> bool {
     !step.is_for_backup() && !step.is_prestart()
 }
 
-/// Whether the step is neither a repair nor a change of the members or the slots.
+/// Whether optional work can run alongside this step.
 fn is_background_work(proposal: &Proposal) -> bool {
     let step = &proposal.step;
     proposal.why == Reason::SpreadPrimaries

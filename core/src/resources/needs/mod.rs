@@ -5,7 +5,6 @@
 //! built Pods. `kubectl valkey check` and `plan` therefore learn of a new volume, variable or Service
 //! without a change of their own.
 
-mod advice;
 mod references;
 mod usage;
 
@@ -14,7 +13,6 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 
-pub use self::advice::Advice;
 pub(crate) use self::references::missing_storage_secret;
 pub use self::references::{Reference, ReferenceKind};
 use self::references::{read_by_operator, references_of_pod, with_keys_of_transfer};

@@ -4,9 +4,9 @@ use std::fmt;
 
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 
-use super::advice::Advice;
 use crate::model::Desired;
 use crate::model::acl::Passwords;
+use crate::model::advice::Advice;
 use crate::model::transfer::{SecretNeed, SecretUse, Work};
 use crate::resources::labels;
 
