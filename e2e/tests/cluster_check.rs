@@ -136,7 +136,6 @@ async fn one_shard_without_replicas_is_a_whole_cluster_too() {
 fn a_shape_numbers_primaries_first_and_shares_out_all_slots() {
     let shape = Shape { shards: 3, replicas: 2 };
     assert_eq!(shape.nodes(), 9);
-    assert_eq!((0..9).map(|n| shape.primary_of(n)).collect::<Vec<_>>(), [0, 1, 2, 0, 0, 1, 1, 2, 2]);
     assert_eq!(shape.replica(1, 1), 6);
     assert_eq!(
         (0..3).map(|n| shape.slots(n)).collect::<Vec<_>>(),

@@ -15,11 +15,6 @@ impl Shape {
         self.shards * (1 + self.replicas)
     }
 
-    /// Returns the number of the primary in the shard of node `number`.
-    pub(crate) fn primary_of(self, number: usize) -> usize {
-        if number < self.shards { number } else { (number - self.shards) / self.replicas.max(1) }
-    }
-
     /// Returns the node number of replica `index` of a shard.
     pub(crate) fn replica(self, shard: usize, index: usize) -> usize {
         self.shards + shard * self.replicas + index

@@ -2,6 +2,7 @@
 //! it looks like a Pod to the others.
 
 mod config;
+mod formation;
 mod module;
 mod server;
 mod subnet;
@@ -12,6 +13,7 @@ use std::process::Command;
 use valkey_cluster_core::model::Version;
 
 pub use self::config::Config;
+pub use self::formation::start_formation;
 pub use self::module::compile_note_module;
 pub use self::server::{Server, server_dir};
 pub use self::subnet::Subnet;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use testkit::valkey::{Config, PORT, Server, Subnet, programs_by_version};
+use testkit::valkey::{Config, PORT, Server, Subnet, programs_by_version, start_formation};
 use valkey_cluster_core::model::transfer::{self, Order, Origin, Task, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::resources::system_users::{
@@ -73,22 +73,9 @@ impl Cluster {
     /// Starts so many shards with 0 or 1 replica each; see [`clusters`].
     pub(crate) fn start(program: &str, (shards, replicas): (u16, u16), lines: &str) -> Self {
         let this = Self::start_servers(program, (shards, replicas), lines, false);
-        for (shard, primary) in (0..).zip(&this.primaries) {
-            let range = Slots::share(shard, shards).ranges()[0];
-            call(primary, &format!("CLUSTER ADDSLOTSRANGE {} {}", range.first, range.last));
-        }
-        for (at, server) in this.servers().enumerate() {
-            call(server, &format!("CLUSTER SET-CONFIG-EPOCH {}", at + 1));
-        }
-        for (at, server) in this.servers().enumerate() {
-            for other in this.servers().take(at) {
-                call(server, &format!("CLUSTER MEET {} {PORT}", other.ip));
-            }
-        }
-        for (primary, replica) in this.primaries.iter().zip(&this.replicas) {
-            let words = ["CLUSTER", "REPLICATE", &call(primary, "CLUSTER MYID").text()];
-            wait_until("the replica knows its primary", || connect(replica.addr()).call(&words).is_ok());
-        }
+        let slots = (0..shards).map(|shard| Slots::share(shard, shards).ranges()[0]);
+        let ranges: Vec<_> = slots.map(|range| (range.first, range.last)).collect();
+        start_formation(&this.servers().map(Server::addr).collect::<Vec<_>>(), &ranges);
         this
     }
 
