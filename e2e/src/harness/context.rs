@@ -124,6 +124,17 @@ impl TestContext {
         }
     }
 
+    /// Counts a part of a scenario as skipped if its prerequisite is [`Skipped`]. Other errors remain errors.
+    pub(crate) fn unless_skipped<T>(&self, what: &str, prerequisite: Result<T>) -> Result<Option<T>> {
+        match prerequisite {
+            Err(why) if why.is::<Skipped>() => {
+                self.leave_out(what, &why);
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
     /// What was left out since the last call.
     pub fn take_left_out(&self) -> Vec<String> {
         self.left_out.lock().map(|mut left_out| std::mem::take(&mut *left_out)).unwrap_or_default()

@@ -230,6 +230,7 @@ fn codes_in_expressions_are_reasons_of_the_operator() {
 
 /// The scenario `alerts` of the sandbox runs these cases, too, and always has `promtool`.
 #[test]
+#[ignore = "needs promtool, on the PATH or in PROMTOOL"]
 fn alerts_fire_and_end_as_the_cases_say() {
     let cases = fs::read_dir(root().join("tests/alerts")).unwrap().map(|entry| {
         let entry = entry.unwrap();
@@ -239,6 +240,7 @@ fn alerts_fire_and_end_as_the_cases_say() {
 }
 
 #[test]
+#[ignore = "needs promtool, on the PATH or in PROMTOOL"]
 fn panels_show_what_is_reported_and_nothing_else() {
     let own = r#"valkey_namespace="a", valkey_cluster="b""#;
     let node = |name: &str, more: &str, values: &str| json!({ "series": format!(r#"{name}{{{own}, shard="0", {more}}}"#), "values": values });
@@ -277,7 +279,7 @@ fn panels_show_what_is_reported_and_nothing_else() {
     run_promtool("panels", [("panels.yaml".to_owned(), cases.to_string())].into_iter());
 }
 
-/// Runs files of cases with the program `promtool` of Prometheus, if it is installed or named by
+/// Runs files of cases with the program `promtool` of Prometheus, which is on the PATH or in
 /// the variable `PROMTOOL`. They find the alerts in `rules.yaml`.
 fn run_promtool(folder: &str, files: impl Iterator<Item = (String, String)>) {
     let program = std::env::var("PROMTOOL").unwrap_or_else(|_| "promtool".to_owned());
@@ -290,11 +292,7 @@ fn run_promtool(folder: &str, files: impl Iterator<Item = (String, String)>) {
         fs::write(folder.join(&name), text).unwrap();
         command.arg(name);
     }
-    match command.output() {
-        Err(error) => eprintln!("not checked: {program}: {error}"),
-        Ok(output) => {
-            let said = [output.stdout, output.stderr].concat();
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
-        }
-    }
+    let output = command.output().unwrap_or_else(|error| panic!("{program}: {error}"));
+    let said = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
 }

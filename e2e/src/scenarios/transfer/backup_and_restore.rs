@@ -30,13 +30,7 @@ const OLDEST_IMAGE: &str = "docker.io/valkey/valkey:8.0";
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("runs an S3 server, and gives a worker a volume")?;
     let namespace = context.namespace().await?;
-    let bucket = match BackupStorage::bucket(context, &namespace).await {
-        Err(error) if error.is::<Skipped>() => {
-            context.leave_out("the bucket", &error);
-            None
-        }
-        bucket => Some(bucket?),
-    };
+    let bucket = context.unless_skipped("the bucket", BackupStorage::bucket(context, &namespace).await)?;
     if let Some(bucket) = &bucket {
         round_trip(context, &namespace, bucket, SANDBOX_IMAGE).await.context("with a bucket")?;
     }
@@ -110,6 +104,8 @@ async fn back_up_under_writes(
 /// Checks that the API server refuses the deletion, where Kubernetes can.
 async fn ensure_protected(context: &TestContext, cluster: &Cluster) -> Result<()> {
     if !has_admission_policies(&context.client).await? {
+        let why = Skipped("this Kubernetes has no ValidatingAdmissionPolicy".to_owned());
+        context.leave_out("deletion protection", &why.into());
         return Ok(());
     }
     for which in [cluster.name.as_str(), "--all"] {

@@ -107,10 +107,9 @@ async fn releases(context: &TestContext, sandbox: &Sandbox, helms: &[Helm], fold
     let before = cluster.uids().await?;
     let load = Load::start(context, &cluster).await?;
     let began = Instant::now();
-    let earlier = earlier_chart(&folder.join("earlier")).unwrap_or_else(|why| {
-        context.leave_out("a chart with an earlier CRD", &why);
-        OPERATOR.to_owned()
-    });
+    let earlier =
+        context.unless_skipped("a chart with an earlier CRD", earlier_chart(&folder.join("earlier")))?;
+    let earlier = earlier.unwrap_or_else(|| OPERATOR.to_owned());
     for helm in helms {
         apply_with_kubectl(sandbox)?;
         upgrade_and_back(context, sandbox, helm, &earlier).await?;
