@@ -9,6 +9,7 @@ pub(crate) mod denied_commands;
 pub(crate) mod environment;
 pub(crate) mod equal_copies;
 pub(crate) mod external;
+pub(crate) mod failovers;
 pub(crate) mod fault_guard;
 pub(crate) mod host_server;
 pub(crate) mod kubectl_watch;

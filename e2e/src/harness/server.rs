@@ -59,6 +59,16 @@ impl Server {
         value.map(str::to_owned).with_context(|| format!("{} has no setting {name}", self.address))
     }
 
+    /// Returns how often a command, such as `client|kill`, has run without an error.
+    pub(crate) async fn command_calls(&mut self, command: &str) -> Result<u64> {
+        let reply = self.call(&["INFO", "commandstats"]).await?;
+        let fields = info_fields(reply.text().unwrap_or_default());
+        let line = fields.get(format!("cmdstat_{command}").as_str()).copied().unwrap_or_default();
+        let count =
+            |name| line.split(',').find_map(|part| part.strip_prefix(name)).unwrap_or("0").parse::<u64>();
+        Ok(count("calls=")?.saturating_sub(count("failed_calls=")?))
+    }
+
     /// Returns these numbers of `INFO`, all of one moment.
     pub(crate) async fn info<const N: usize>(&mut self, names: [&str; N]) -> Result<[u64; N]> {
         let reply = self.call(&["INFO"]).await?;

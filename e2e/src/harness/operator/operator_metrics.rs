@@ -6,14 +6,17 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::ListParams;
+use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use ledger::resp::Connector;
+use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_operator::installation::HTTP_PORT;
 
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
+use crate::harness::valkey_cluster::Cluster;
+use crate::harness::wait::{REPLY, eventually};
 
 /// Limit for reading a page.
 const ASK: std::time::Duration = std::time::Duration::from_secs(5);
@@ -34,6 +37,32 @@ pub(crate) async fn pages_by_pod(context: &TestContext, path: &str) -> Result<BT
         all.insert(name, text);
     }
     Ok(all)
+}
+
+/// Returns for each Pod the sum of the series that contain all these names and labels.
+async fn counts_by_pod(context: &TestContext, parts: &[&str]) -> Result<BTreeMap<String, u64>> {
+    let sum = |page: &str| {
+        let lines = page.lines().filter(|line| parts.iter().all(|part| line.contains(part)));
+        lines.filter_map(|line| line.rsplit_once(' ')?.1.parse::<u64>().ok()).sum()
+    };
+    Ok(pages_by_pod(context, "/metrics").await?.into_iter().map(|(pod, page)| (pod, sum(&page))).collect())
+}
+
+/// Waits until the leader and the standby have observed the current state of their only cluster.
+pub(crate) async fn wait_until_observed(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    let series = ["valkey_operator_reconcile_part_duration_seconds_count", r#"part="observe""#];
+    let counts = async || counts_by_pod(context, &series).await;
+    let before = eventually("the operator's metrics", REPLY, counts).await?;
+    eventually("every operator Pod to observe the cluster", REPLY, async || {
+        let trigger = json!({ "metadata": { "annotations": { "e2e": rand::random::<u64>().to_string() } } });
+        cluster.api().patch(&cluster.name, &PatchParams::default(), &Patch::Merge(trigger)).await?;
+        for (pod, count) in counts().await? {
+            // The first observation may have started earlier.
+            ensure!(count >= before.get(&pod).unwrap_or(&0) + 2, "{pod} has {count} observations");
+        }
+        Ok(())
+    })
+    .await
 }
 
 /// Number of failed steps and passes, by Pod and series.

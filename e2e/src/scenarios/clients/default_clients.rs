@@ -16,6 +16,7 @@ use serde_json::json;
 use super::application::{Application, write_constants};
 use super::changes::{Change, settled, worker_to_lose};
 use super::libraries::LIBRARIES;
+use super::topology::{announced_hosts, ensure_announces};
 use crate::harness::backup_storage::write_secret;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::client_library::Library;
@@ -103,11 +104,15 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         // What they have noticed so far belongs to their start.
         join_all(participants.iter().flat_map(|p| &p.application).map(|a| a.noticed(RECOVERY))).await;
+        let hosts = announced_hosts(&cluster).await?;
         let fault = change.make(context, &cluster).await?;
         faults.extend(judge(context, change, &mut participants).await);
         if let Some(fault) = fault {
             fault.repair()?;
             settled(&cluster).await?;
+        }
+        if matches!(change, Change::Restart | Change::DeletedPrimary) {
+            ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
         }
     }
     ensure!(faults.is_empty(), "applications noticed faults:\n{}", faults.join("\n"));

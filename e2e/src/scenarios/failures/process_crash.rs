@@ -15,6 +15,7 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
+use crate::harness::failovers::Failovers;
 use crate::harness::fault_guard::kill_server;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::functions_and_databases;
@@ -156,6 +157,7 @@ async fn crash(
 ) -> Result<OutageReport> {
     let cluster = &shape.cluster;
     let name = cluster.primary_of(shard).await?;
+    let failovers = Failovers::so_far(cluster).await?;
     outage_report::measure_fault_under(
         context,
         cluster,
@@ -172,7 +174,12 @@ async fn crash(
                 Death::OutOfMemory => out_of_memory(cluster, &name).await?,
                 Death::DiskFull => fill_disk(context, cluster, (shard, &name)).await?,
             }
-            wait_for_new_primary(cluster, shard, &name).await.map(drop)
+            wait_for_new_primary(cluster, shard, &name).await?;
+            // The server of a force-deleted Pod keeps running, and hands over.
+            if death != Death::ForceDeleted {
+                failovers.ensure_forced(&name).await?;
+            }
+            Ok(())
         },
     )
     .await

@@ -11,14 +11,18 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use sandbox::Sandbox;
+use serde_json::json;
+use valkey_cluster_operator::model::desired::NODE_TIMEOUT_MS;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
+use crate::harness::failovers::Failovers;
 use crate::harness::fault_guard::{FaultGuard, WorkerLoss, cut_worker};
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report::{self, LIMIT, wait_for_new_primary};
 use crate::harness::load::write_load;
+use crate::harness::operator::operator_metrics::wait_until_observed;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::failures::workers::{
     formed_cluster, primary_on, wait_for_worker, worker_of_leader, workers_without_leader,
@@ -99,7 +103,7 @@ async fn lose(
     replicas: usize,
     (loss, with_leader): (WorkerLoss, bool),
 ) -> Result<(Duration, Duration)> {
-    let cluster = formed_cluster(context, replicas).await?;
+    let cluster = cluster_with_late_election(context, replicas).await?;
     let leader = worker_of_leader(context).await?;
     let (shard, primary, worker) = primary_on(&cluster, |w| (w == leader) == with_leader).await?;
     fill_one_shard(&cluster, shard).await?;
@@ -107,11 +111,14 @@ async fn lose(
         "{loss:?} of {worker}, 3x{replicas}{}",
         if with_leader { " with the leading operator" } else { "" }
     );
+    // An operator promotes only a replica that it has seen in sync, and the standby looks less often.
+    wait_until_observed(context, &cluster).await?;
+    let failovers = Failovers::so_far(&cluster).await?;
     let mut mend = None;
     let after = outage_report::measure_fault(context, &cluster, (3, replicas), &what, async |_| {
         mend = Some(loss.cause(sandbox, &worker)?);
         wait_for_new_primary(&cluster, shard, &primary).await?;
-        Ok(())
+        failovers.ensure_forced(&primary).await
     })
     .await?;
     after.nothing_lost_but_last_writes()?;
@@ -129,6 +136,17 @@ async fn lose(
     cluster.ready(Instant::now(), LIMIT).await?;
     context.clean().await?;
     Ok((after.gap(), after.below))
+}
+
+/// Creates a cluster in which nothing that waits for the node timeout can meet the bound of the gap.
+/// In the full suite, the default timeout is long enough for that.
+async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> Result<Cluster> {
+    let timeout_ms = context.bound(GAP).as_millis().max(NODE_TIMEOUT_MS.into());
+    let config = json!({ "cluster-node-timeout": timeout_ms.to_string() });
+    let cluster = context.cluster(json!({ "shards": 3, "replicas": replicas, "config": config })).await?;
+    cluster.ready(cluster.applied, LIMIT).await?;
+    cluster.whole(3, replicas, LIMIT).await?;
+    Ok(cluster)
 }
 
 /// Cuts off both workers without the leading operator, and checks that no Pod is created or deleted

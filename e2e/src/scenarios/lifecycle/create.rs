@@ -18,6 +18,8 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::TestContext;
 use crate::harness::load::outage_report;
+use crate::harness::results::Skipped;
+use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{REPLY, TICK, eventually};
 use crate::scenarios::scenario::Scenario;
@@ -48,7 +50,11 @@ async fn run(context: &TestContext) -> Result<()> {
             );
         }
     }
-    let (answered, started): (Vec<_>, Vec<_>) = formations.iter().map(Times::formations).unzip();
+    // One formation is enough for each: on a busy machine, a poll can miss the low timeout, and gossip
+    // can overtake the operator.
+    ensure!(formations.iter().any(|f| f.had_low_timeout), "no cluster formed with a low node timeout");
+    ensure!(formations.iter().any(|f| f.met_directly), "the operator left the introductions to gossip");
+    let (answered, started): (Vec<_>, Vec<_>) = formations.iter().map(Formation::durations).unzip();
     let median = outage_report::median(started);
     context.say(format_args!(
         "formed after the last server's first answer, median: {:.2} s; after its start: {:.2} s",
@@ -59,22 +65,30 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Times since the spec was applied.
-pub(crate) struct Times {
+/// How a cluster formed, with the times since the spec was applied.
+pub(crate) struct Formation {
     /// The start of the last server, up to one second too early.
     started: Duration,
     answered: Duration,
     formed: Duration,
+    /// Whether a node ran with less than the final node timeout.
+    had_low_timeout: bool,
+    /// Whether the operator introduced more pairs of nodes than gossip needs to connect the rest.
+    met_directly: bool,
 }
 
-impl Times {
+impl Formation {
     /// Returns the time of the formation since the last server's first reply, and since its start.
-    fn formations(&self) -> (Duration, Duration) {
+    fn durations(&self) -> (Duration, Duration) {
         (self.formed.saturating_sub(self.answered), self.formed.saturating_sub(self.started))
     }
 }
 
-pub(crate) async fn create_and_check(context: &TestContext, shards: usize, replicas: usize) -> Result<Times> {
+pub(crate) async fn create_and_check(
+    context: &TestContext,
+    shards: usize,
+    replicas: usize,
+) -> Result<Formation> {
     let cluster = context.cluster(json!({ "shards": shards, "replicas": replicas })).await?;
     let (times, ready) =
         tokio::try_join!(watch(&cluster, shards, replicas), kubectl_wait(context, &cluster))?;
@@ -90,7 +104,7 @@ pub(crate) async fn create_and_check(context: &TestContext, shards: usize, repli
     if (shards, replicas) == (3, 1) {
         check_altered_labels(context, &cluster).await.context("altered labels")?;
     }
-    let (answered, started) = times.formations();
+    let (answered, started) = times.durations();
     context.say(format_args!(
         "{shards}x{replicas}: the last server starts after {:.2} s, all answer after {:.2} s, formed {:.2} s later ({:.2} s after the start), Ready after {:.2} s",
         times.started.as_secs_f64(),
@@ -120,15 +134,18 @@ async fn kubectl_wait(context: &TestContext, cluster: &Cluster) -> Result<Durati
 }
 
 /// Queries the servers from the moment when they have addresses until they are one cluster.
-async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Times> {
+async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Formation> {
     let members = shards * (1 + replicas);
     let mut answered = BTreeSet::new();
     let mut times: Option<Duration> = None;
+    let mut had_low_timeout = false;
     while cluster.applied.elapsed() < LIMIT {
         let addresses: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         // As long as there is no Secret, no node can be queried.
         if let Ok(check) = cluster.look(&addresses).await {
             answered.extend(check.answered().map(|(addr, _, _)| addr));
+            let mut timeouts = check.answered().filter_map(|(_, facts, _)| facts.node_timeout_ms);
+            had_low_timeout |= timeouts.any(|ms| ms < u64::from(NODE_TIMEOUT_MS));
             if times.is_none() {
                 times = (answered.len() == members).then(|| cluster.applied.elapsed());
             }
@@ -138,7 +155,8 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Time
             {
                 let formed = cluster.applied.elapsed();
                 let started = last_start(cluster).await?.min(last);
-                return Ok(Times { started, answered: last, formed });
+                let met_directly = introduced_pairs(cluster).await? >= u64::try_from(members)?;
+                return Ok(Formation { started, answered: last, formed, had_low_timeout, met_directly });
             }
         }
         tokio::time::sleep(TICK / 2).await;
@@ -148,6 +166,15 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Time
         answered.len(),
         LIMIT.as_secs()
     )
+}
+
+/// Returns how often the nodes have received `CLUSTER MEET`.
+async fn introduced_pairs(cluster: &Cluster) -> Result<u64> {
+    let mut pairs = 0;
+    for address in cluster.addresses().await?.into_values() {
+        pairs += Server::at(cluster, address).await?.command_calls("cluster|meet").await?;
+    }
+    Ok(pairs)
 }
 
 /// Returns when the last server started, by the servers' own clocks. They report whole seconds, so
@@ -255,6 +282,8 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
     };
     let copies = check.shards().iter().map(|s| 1 + s.replicas.len()).max().unwrap_or(0);
     if all.iter().filter(|node| takes(node)).count() < copies {
+        let why = Skipped(format!("needs {copies} schedulable workers"));
+        context.leave_out("the spread of a shard", &why.into());
         return Ok(());
     }
     let shard = |pod: &Pod| pod.labels().get(labels::SHARD_INDEX).cloned();

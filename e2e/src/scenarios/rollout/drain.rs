@@ -9,6 +9,7 @@ use futures::FutureExt;
 use serde_json::json;
 
 use crate::harness::context::TestContext;
+use crate::harness::failovers::Failovers;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
@@ -55,6 +56,7 @@ async fn two_at_once(context: &TestContext, cluster: &Cluster, all: &[String]) -
     let [first, second, rest @ ..] = all else { bail!("fewer than two workers") };
     ensure!(!rest.is_empty(), "no worker would be left");
     let load = Load::start(context, cluster).await?;
+    let failovers = Failovers::so_far(cluster).await?;
     let began = Instant::now();
     // A drain does not wait for a Pod that reaches its worker later, as a replacement for the other
     // worker could.
@@ -73,12 +75,14 @@ async fn two_at_once(context: &TestContext, cluster: &Cluster, all: &[String]) -
         "{first} and {second} at once: both drains ended after {:.1} s",
         drained.as_secs_f64()
     ));
+    failovers.ensure_planned(context).await?;
     load.judged(context, "two workers drained at once", 2, GAP).await
 }
 
 async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[String]) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     let here = cluster.workers().await?.into_values().filter(|w| w == worker).count();
+    let failovers = Failovers::so_far(cluster).await?;
     load.mark(worker);
     let began = Instant::now();
     context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await?;
@@ -99,6 +103,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[St
         drained.as_secs_f64(),
         even.as_secs_f64()
     ));
+    failovers.ensure_planned(context).await?;
     load.judged(context, &format!("drain {worker}"), 2, GAP).await
 }
 

@@ -10,6 +10,7 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::harness::context::TestContext;
+use crate::harness::failovers::Failovers;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
@@ -51,6 +52,7 @@ async fn lose_primary(
     let primary = cluster.primary_of(0).await?;
     let uid = cluster.pods().await?.get(&primary).and_then(ResourceExt::uid).context("no such Pod")?;
     let what = format!("{shards}x{replicas} primary {}", if evict { "evicted" } else { "deleted" });
+    let failovers = Failovers::so_far(cluster).await?;
     load.mark(&what);
     let began = Instant::now();
     if evict {
@@ -75,5 +77,6 @@ async fn lose_primary(
     context.say(format_args!("{what}: gone after {:.1} s", gone.as_secs_f64()));
     let pods = cluster.addresses().await?.len();
     ensure!(pods == shards * (replicas + 1), "{pods} Pods for {shards}x{replicas}");
+    failovers.ensure_planned(context).await?;
     load.judged(context, &what, replicas + 1, GAP).await
 }

@@ -13,6 +13,7 @@ use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Suite, TestContext};
+use crate::harness::failovers::Failovers;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report;
 use crate::harness::load::write_load::{GAP, Load};
@@ -93,11 +94,13 @@ async fn upgrade(context: &TestContext, size: (u16, u16), at_once: u16, paths: &
     let load = Load::start(context, &cluster).await?;
     for path in paths {
         let what = format!("{shards}x{replicas} {} to {}, {at_once} at a time", path.from, path.to);
+        let failovers = Failovers::so_far(&cluster).await?;
         load.mark(&what);
         let began = Instant::now();
         cluster.change(spec(size, at_once, path.to)).await?;
         let took = cluster.ready(began, LIMIT).await?;
         cluster.whole(shards, replicas, LIMIT).await?;
+        failovers.ensure_planned(context).await?;
         one_at_a_time(context, &cluster, size).await?;
         for (name, pod) in
             cluster.pods().await?.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none())

@@ -51,7 +51,7 @@ const NEW_MEMBER: Duration = Duration::from_secs(15);
 async fn run(context: &TestContext) -> Result<()> {
     let cut =
         Round { loss: WorkerLoss::Cable, with_leader: false, with_most_primaries: true, is_loaded: false };
-    check_round(context, cut, &[Shape::safe(1, 1), Shape::fast(3, 1)]).await?;
+    check_round(context, cut, &[Shape::safe(1, 1), Shape::fast(1, 1), Shape::fast(3, 1)]).await?;
     shards_without_a_copy(context).await?;
     if context.suite != Suite::Full {
         return Ok(());

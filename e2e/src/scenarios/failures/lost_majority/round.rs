@@ -11,6 +11,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::status::DataLoss;
 
 use crate::harness::context::TestContext;
+use crate::harness::failovers::Failovers;
 use crate::harness::fault_guard::WorkerLoss;
 use crate::harness::load::both_sides::{BothSides, Findings};
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
@@ -20,7 +21,9 @@ use crate::harness::load::write_load::light_options;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::failures::workers::{wait_for_worker, worker_of_leader, workers_without_leader};
+use crate::scenarios::failures::workers::{
+    primary_on, wait_for_worker, worker_of_leader, workers_without_leader,
+};
 
 /// How long a cut lasts at least. Valkey's own election behind it is over by then.
 const SHORTEST_CUT: Duration = Duration::from_secs(10);
@@ -98,13 +101,7 @@ pub(super) fn spec_on(workers: [&str; 2], shards: u16, replicas: u16, failover: 
 pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
     let armed = cluster.primaries().await?.into_iter().map(async |pod| {
         let mut server = Server::of_pod(cluster, &pod).await?;
-        let mut renewals = async || -> Result<u64> {
-            let info = server.call(&["INFO", "commandstats"]).await?;
-            let calls = info
-                .text()
-                .and_then(|text| text.split("cmdstat_client|kill:calls=").nth(1)?.split(',').next());
-            Ok(calls.map_or(Ok(0), str::parse)?)
-        };
+        let mut renewals = async || server.command_calls("client|kill").await;
         let before = renewals().await?;
         eventually("renewals of the fence", LIMIT, async || {
             ensure!(renewals().await? >= before + 3, "{pod} has too few");
@@ -130,6 +127,12 @@ impl Round {
         try_join_all(clusters.iter().map(|(cluster, _)| wait_for_fences(cluster))).await?;
         let loads = clusters.iter().map(|(cluster, data)| Clients::start(context, cluster, data.as_ref()));
         let loads = try_join_all(loads).await?;
+        let mut to_be_forced = Vec::new();
+        // Without a majority of the primaries, Valkey's own election cannot win.
+        for (cluster, _) in clusters.iter().filter(|_| self.with_most_primaries) {
+            let (_, primary, _) = primary_on(cluster, |worker| worker == lost).await?;
+            to_be_forced.push((Failovers::so_far(cluster).await?, primary));
+        }
 
         let (fault, lost_at) = (self.loss.cause(sandbox, &lost)?, Instant::now());
         try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
@@ -140,6 +143,8 @@ impl Round {
             drop(load.overwrites);
             gaps_and_clients.push((load.checker.stop().await?.longest_gap(), load.both_sides));
         }
+        try_join_all(to_be_forced.iter().map(|(failovers, primary)| failovers.ensure_forced(primary)))
+            .await?;
         fault.repair()?;
         wait_for_worker(context, &lost).await?;
 

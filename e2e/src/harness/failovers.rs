@@ -1,0 +1,107 @@
+//! Checks how a shard changed its primary: by a planned failover, a forced one, or Valkey's election.
+//!
+//! The evidence comes from the counters of the promoted node. Unlike events and the operator's
+//! metrics, they are current immediately, and do not depend on which operator Pod acted or survived.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::FutureExt as _;
+use futures::future::select_ok;
+use kube::ResourceExt as _;
+use ledger::cluster_check::info_fields;
+use valkey_cluster_operator::resources::labels;
+
+use crate::harness::context::TestContext;
+use crate::harness::server::Server;
+use crate::harness::valkey_cluster::Cluster;
+
+/// The failovers that a node was asked for. Valkey's own election counts as neither kind.
+#[derive(Clone, Copy, Debug, Default)]
+struct Requests {
+    planned: u64,
+    forced: u64,
+}
+
+impl Requests {
+    async fn read(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
+        let mut server = Server::at(cluster, address).await?;
+        let all = server.command_calls("cluster|failover").await?;
+        // Only a planned failover asks the primary to pause its writes, with the message MFSTART.
+        let info = server.call(&["CLUSTER", "INFO"]).await?;
+        let fields = info_fields(info.text().unwrap_or_default());
+        let planned = fields.get("cluster_stats_messages_mfstart_sent").unwrap_or(&"0").parse()?;
+        Ok(Self { planned, forced: all.saturating_sub(planned) })
+    }
+}
+
+struct Node {
+    uid: Option<String>,
+    shard: Option<String>,
+    address: SocketAddr,
+    is_primary: bool,
+    requests: Requests,
+}
+
+/// The nodes of a cluster before a fault or a change, by Pod name.
+pub(crate) struct Failovers<'a> {
+    cluster: &'a Cluster,
+    nodes: BTreeMap<String, Node>,
+}
+
+impl<'a> Failovers<'a> {
+    /// Reads the roles and counters of all nodes that have joined the cluster.
+    pub(crate) async fn so_far(cluster: &'a Cluster) -> Result<Self> {
+        let (check, pods) = (cluster.check_with_primaries().await?, cluster.pods().await?);
+        let mut nodes = BTreeMap::new();
+        for (name, address) in cluster.addresses().await? {
+            let Some(pod) = pods.get(&name) else { continue };
+            let is_primary = check.shards().iter().any(|shard| shard.primary_addr == Some(address));
+            let requests = match Requests::read(cluster, address).await {
+                // The operator may be moving a replica to another worker.
+                Err(_) if !is_primary => continue,
+                requests => requests?,
+            };
+            let shard = pod.labels().get(labels::SHARD_INDEX).cloned();
+            nodes.insert(name, Node { uid: pod.uid(), shard, address, is_primary, requests });
+        }
+        Ok(Self { cluster, nodes })
+    }
+
+    /// Checks that a forced failover has replaced this primary. Call it once the shard serves again.
+    pub(crate) async fn ensure_forced(&self, primary: &str) -> Result<()> {
+        let shard = &self.nodes.get(primary).with_context(|| format!("{primary} was not a member"))?.shard;
+        let ensure_asked = async |replica: &Node| {
+            let (before, now) = (replica.requests, Requests::read(self.cluster, replica.address).await?);
+            ensure!(now.forced > before.forced, "a replica had {before:?}, and now has {now:?}");
+            Ok(())
+        };
+        let replicas = self.nodes.values().filter(|node| node.shard == *shard && !node.is_primary);
+        let checks: Vec<_> = replicas.map(|replica| ensure_asked(replica).boxed_local()).collect();
+        ensure!(!checks.is_empty(), "{primary} had no replica");
+        // A replica that was lost with the primary does not reply.
+        select_ok(checks).await.map(drop).with_context(|| format!("no forced failover replaced {primary}"))
+    }
+
+    /// Checks that primaries have moved, each by a planned failover, and that none was forced.
+    pub(crate) async fn ensure_planned(&self, context: &TestContext) -> Result<()> {
+        let mut moved = 0;
+        for (name, node) in Self::so_far(self.cluster).await?.nodes {
+            let earlier = self.nodes.get(&name).filter(|earlier| earlier.uid == node.uid);
+            let (before, now) = (earlier.map(|earlier| earlier.requests).unwrap_or_default(), node.requests);
+            ensure!(now.forced <= before.forced, "a failover to {name} was forced: {now:?}");
+            if node.is_primary && !earlier.is_some_and(|earlier| earlier.is_primary) {
+                ensure!(now.planned > before.planned, "{name} was promoted without a planned failover");
+                moved += 1;
+            }
+        }
+        ensure!(moved > 0, "no primary has moved");
+        // Events also cover the nodes that no longer exist.
+        let forced = "--field-selector=reason=FailoverForced";
+        let events =
+            context.kubectl(&["get", "events", "-n", &self.cluster.namespace, forced, "-oname"]).await?;
+        ensure!(events.trim().is_empty(), "the operator forced a failover: {events}");
+        Ok(())
+    }
+}
