@@ -57,7 +57,7 @@ const ANSWER: Duration = Duration::from_secs(10);
 
 async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator")?;
-    let program = tokio::task::block_in_place(|| earlier_program(context, &SLOTS_BASELINE))?;
+    let program = tokio::task::block_in_place(|| earlier_program(&SLOTS_BASELINE, None, &context.progress))?;
     let scale_out = async || {
         let cluster = three_shards(context, json!({ "image": OLD_IMAGE }), (0, 0)).await?;
         let (took, _) = scale(context, &cluster, 4).await?;

@@ -31,6 +31,7 @@ use futures::FutureExt;
 
 pub use crate::harness::context::TestContext;
 pub use crate::harness::environment::{ClusterAccess, Environment, RunningChecker};
+pub use crate::harness::operator::previous_release::build_earlier_operators;
 pub use crate::harness::results::Count;
 pub use crate::harness::results::Skipped;
 pub use crate::harness::setup::{Target, prepare_contexts};
@@ -240,6 +241,11 @@ fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
     } else {
         names.iter().any(|given| resolve_alias(given) == name)
     }
+}
+
+/// Whether this selection includes the scenario that runs earlier operators.
+pub fn runs_earlier_operators(names: &[String], suite: Suite) -> bool {
+    is_selected(operator::operator_upgrade::SCENARIO.name(), names, suite)
 }
 
 /// Checks that these are names or aliases of scenarios.

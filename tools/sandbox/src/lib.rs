@@ -52,7 +52,7 @@ pub use crate::programs::{crd, image_archive, images, servers, valkey_releases};
 use crate::programs::{golang, haproxy, packages};
 use crate::progress::Progress;
 pub use crate::wait::{wait_for, wait_shown};
-pub use start::root;
+pub use start::{cargo_for, root};
 
 /// The default name of a sandbox.
 pub const DEFAULT_NAME: &str = "default";

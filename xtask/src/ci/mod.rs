@@ -7,6 +7,7 @@ mod libtest;
 mod phases;
 mod tools;
 
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -46,6 +47,10 @@ pub async fn test_scenarios(
     progress: &Progress,
 ) -> Result<Count> {
     scenarios::check_names(names)?;
+    let has_sandbox = targets.iter().any(|target| matches!(target, Target::Sandbox(_)));
+    if has_sandbox && scenarios::runs_earlier_operators(names, suite) {
+        block_in_place(|| scenarios::build_earlier_operators(suite, None, progress))?;
+    }
     let mut phases = Phases::new(progress);
     run_scenarios(&prepare_contexts(targets, suite, tls, progress).await?, names, &mut phases);
     Ok(phases.print_times())
@@ -74,8 +79,7 @@ fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases
 }
 
 /// Starts the checks that need only processor time. They get what tests and scenarios leave.
-fn start_background_checks(name: &str, progress: &Progress) -> JoinHandle<Count> {
-    let (background, progress) = (Background::new(name), progress.clone());
+fn start_background_checks(background: Arc<Background>, progress: Progress) -> JoinHandle<Count> {
     std::thread::spawn(move || {
         let mut sum = Count::default();
         // The fuzzers first: they run for a fixed time, and tests leave them more than scenarios
@@ -87,6 +91,17 @@ fn start_background_checks(name: &str, progress: &Progress) -> JoinHandle<Count>
         }
         sum
     })
+}
+
+/// Runs the tests, and builds the last release with the CPU time that they leave.
+fn run_tests_and_build_last_release(background: &Background, phases: &mut Phases, progress: &Progress) {
+    std::thread::scope(|scope| {
+        let build = scope.spawn(|| scenarios::build_earlier_operators(Suite::Ci, Some(background), progress));
+        phases.run("tests", || checks::run_tests(progress));
+        phases.run("the last release compiled", || {
+            build.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(|()| Count::default())
+        });
+    });
 }
 
 /// Removes sandboxes, whatever state they are in.
@@ -108,8 +123,9 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     phases.run("formatting", || checks::check_formatting(progress));
     phases.run("the CRD on every Kubernetes", || validate_crd(&crate::root().join(CRD), progress));
     phases.run("tests compiled", || checks::compile_tests(progress));
-    let beside = start_background_checks(name, progress);
-    phases.run("tests", || checks::run_tests(progress));
+    let background = Arc::new(Background::new(name));
+    let beside = start_background_checks(Arc::clone(&background), progress.clone());
+    run_tests_and_build_last_release(&background, &mut phases, progress);
     let began = Instant::now();
     let targets: Vec<Target> = names().map(Target::Sandbox).collect();
     let contexts = prepare_contexts(&targets, Suite::Ci, false, progress).await;

@@ -18,7 +18,6 @@ use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
-use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::test_data::count_keys;
@@ -30,6 +29,7 @@ use crate::harness::wait::eventually;
 use crate::scenarios::scaling::scale_shards::kubectl_scale;
 use crate::scenarios::scaling::scale_shards::{check_even_slots, one_pod_a_shard};
 use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::patch;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
@@ -48,23 +48,17 @@ const NEW_RIGHT: &str = "client|kill";
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator, with whatever else it looks after")?;
     by_hand(context, sandbox).await.context("what an earlier build may have left")?;
-    context.clean().await?;
-    if context.suite == Suite::Ci && previous_release::program_from_environment().is_none() {
-        return Ok(());
+    for earlier in previous_release::taken_over_in(context.suite) {
+        let what = format!("the upgrade from {:.8}", earlier.commit);
+        let program = previous_release::earlier_program(&earlier, None, &context.progress);
+        let Some(program) = context.unless_skipped(&what, program)? else { continue };
+        context.say(&what);
+        context.clean().await?;
+        taken_over(context, sandbox, &program).await.with_context(|| what.clone())?;
+        context.clean().await?;
+        full_cache_taken_over(context, sandbox, &program).await.context("a full cache").context(what)?;
     }
-    match previous_release::earlier_program(context, &previous_release::TAKEN_OVER) {
-        Ok(program) => {
-            taken_over(context, sandbox, &program).await.context("from an earlier build")?;
-            context.clean().await?;
-            full_cache_taken_over(context, sandbox, &program)
-                .await
-                .context("a full cache of an earlier build")
-        }
-        Err(why) => {
-            context.leave_out("an operator that was really built earlier", &why);
-            Ok(())
-        }
-    }
+    Ok(())
 }
 
 /// Writes what earlier versions left while no operator runs, then starts this version twice.
@@ -102,6 +96,7 @@ async fn taken_over(context: &TestContext, sandbox: &Sandbox, program: &std::pat
     };
     let made = made.await;
     drop(earlier);
+    operator_install::release_lease(&context.client).await?;
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
     let (before, cluster, load) = made?;
@@ -139,6 +134,7 @@ async fn full_cache_taken_over(
     };
     let made = made.await;
     drop(earlier);
+    operator_install::release_lease(&context.client).await?;
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
     let (pods, before, cluster) = made?;
@@ -159,6 +155,8 @@ async fn full_cache_taken_over(
 
 /// Checks that the cluster is Ready and whole, with the same Pods as before.
 async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant) -> Result<()> {
+    // A new generation, because the earlier operator's Ready condition proves nothing about this one.
+    patch(cluster, json!({ "spec": { "config": { "acllog-max-len": "129" } } })).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.whole(3, 1, LIMIT).await?;
     one_pod_a_shard(cluster, 3).await?;
