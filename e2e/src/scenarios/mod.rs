@@ -203,7 +203,7 @@ const FULL_ONLY: [&str; 38] = [
 
 /// Scenarios that mostly wait, and can run beside any other. The rest start Pods or move data all
 /// the time, and need [`CORES`] each.
-const WAITING: [&str; 26] = [
+const WAITING: [&str; 30] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -217,7 +217,9 @@ const WAITING: [&str; 26] = [
     "idle_cluster",
     "invalid_spec",
     "killed_during_creation",
+    "last_copy",
     "leader_failover",
+    "live_settings",
     "lost_majority",
     "manual",
     "many_clusters",
@@ -228,6 +230,8 @@ const WAITING: [&str; 26] = [
     "operator_absent",
     "operator_upgrade",
     "ownership_conflict",
+    "shared_cluster",
+    "unusable_clusters",
     "valkey_io_manifests",
     "worker_failure",
 ];

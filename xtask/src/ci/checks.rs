@@ -123,6 +123,8 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
         arguments.extend(["--skip", REDIS_8]);
     }
     let mut command = cargo_command(&arguments);
+    let runner = format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_RUNNER", std::env::consts::ARCH.to_uppercase());
+    command.env(runner, "xtask/src/ci/test-runner");
     command.env("VALKEY_SERVERS", write_server_scripts(progress)?);
     command.env("PROMTOOL", servers::prometheus_dir(&cache, progress)?.join("promtool"));
     command.env("REDIS_7", write_redis_script(&cache, progress)?);
