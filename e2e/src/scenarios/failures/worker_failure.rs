@@ -25,7 +25,7 @@ use crate::harness::load::write_load;
 use crate::harness::operator::operator_metrics::wait_until_observed;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::failures::workers::{
-    formed_cluster, primary_on, wait_for_worker, worker_of_leader, workers_without_leader,
+    formed_cluster, primary_on, separate_operators, wait_for_worker, worker_of_leader, workers_without_leader,
 };
 use crate::scenarios::scenario::Scenario;
 
@@ -103,6 +103,7 @@ async fn lose(
     replicas: usize,
     (loss, with_leader): (WorkerLoss, bool),
 ) -> Result<(Duration, Duration)> {
+    separate_operators(context).await?;
     let cluster = cluster_with_late_election(context, replicas).await?;
     let leader = worker_of_leader(context).await?;
     let (shard, primary, worker) = primary_on(&cluster, |w| (w == leader) == with_leader).await?;

@@ -6,6 +6,7 @@ use kube::Api;
 use serde_json::json;
 
 use crate::harness::context::TestContext;
+use crate::harness::fault_guard::cordon_worker;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
@@ -55,6 +56,18 @@ pub(crate) async fn worker_of_leader(context: &TestContext) -> Result<String> {
         pod.spec.and_then(|s| s.node_name).with_context(|| format!("{leader} is on no worker"))
     })
     .await
+}
+
+/// Moves the standby operator off the leader's worker, where an earlier drain may have put it.
+pub(super) async fn separate_operators(context: &TestContext) -> Result<()> {
+    let worker = worker_of_leader(context).await?;
+    let leader = operator_install::leader_pod(&context.client).await?;
+    let alongside = format!("--field-selector=spec.nodeName={worker},metadata.name!={leader}");
+    let cordon = cordon_worker(context, &worker).await?;
+    let (namespace, selector) = (operator_install::NAMESPACE, operator_install::SELECTOR);
+    context.kubectl(&["delete", "pods", "-n", namespace, "-l", selector, &alongside]).await?;
+    operator_install::scale_operator(&context.client, 2).await?;
+    cordon.repair()
 }
 
 /// Returns the workers on which the leading operator does not run.
