@@ -29,7 +29,7 @@ pub enum Error {
     #[error("{0}")]
     Damaged(String),
     /// The operator has to move the slots of the closed shards first, which are empty.
-    #[error("the data needs another slot layout")]
+    #[error("the data requires a different slot layout")]
     NeedsLayout(Division),
 }
 
@@ -74,7 +74,7 @@ impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Self {
         use std::io::ErrorKind::{InvalidData, TimedOut, UnexpectedEof, WouldBlock};
         error.downcast::<Self>().unwrap_or_else(|error| match error.kind() {
-            TimedOut | WouldBlock => Self::Interrupted("no reply in time".to_owned()),
+            TimedOut | WouldBlock => Self::Interrupted("timed out waiting for a reply".to_owned()),
             UnexpectedEof => Self::Interrupted("the connection was closed".to_owned()),
             // A certificate, or bytes that are not of the protocol.
             InvalidData => Self::Refused(error.to_string()),
@@ -109,7 +109,7 @@ pub(crate) fn with_attempts<T>(mut attempt: impl FnMut() -> Result<T>) -> Result
             ended => return ended,
         };
         let Some(pause) = pauses.next() else { return Err(Error::Refused(why)) };
-        tracing::warn!(why, ?pause, "interrupted, beginning again");
+        tracing::warn!(why, ?pause, "interrupted, starting again");
         std::thread::sleep(pause);
     }
 }

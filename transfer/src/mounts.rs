@@ -35,7 +35,7 @@ impl Mounts {
         json.and_then(|json| serde_json::from_slice(&json).map_err(|error| error.to_string())).map_err(
             |why| {
                 Error::Refused(format!(
-                    "the task cannot be read ({why}); only the operator starts this command"
+                    "the task cannot be read ({why}); only the operator should run this command"
                 ))
             },
         )
@@ -146,7 +146,7 @@ impl Mounts {
         {
             Some((chain, key)) => {
                 let key =
-                    PrivateKeyDer::from_pem_slice(key).map_err(|_| refused(&"tls.key is no key in PEM"))?;
+                    PrivateKeyDer::from_pem_slice(key).map_err(|_| refused(&"tls.key is not a PEM-encoded key"))?;
                 let chain = CertificateDer::pem_slice_iter(chain).flatten().collect();
                 builder.with_client_auth_cert(chain, key).map_err(|why| refused(&why))?
             }

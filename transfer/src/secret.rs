@@ -35,7 +35,7 @@ impl Secret<'_> {
             return self.describe_absence(&format!("the key {key}"));
         }
         if self.entries.contains_key(key) {
-            return format!("the key {key} of the Secret {name} is empty; set it");
+            return format!("the key {key} in the Secret {name} is empty; set it");
         }
         let present: Vec<&str> = self.entries.keys().map(String::as_str).collect();
         format!("the Secret {name} has no key {key}, only {}; add it", present.join(", "))
@@ -52,7 +52,7 @@ impl Secret<'_> {
         if text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Ok(text);
         }
-        Err(Error::Refused(format!("{key} of the Secret {} is not one word; correct it", self.name)))
+        Err(Error::Refused(format!("{key} in the Secret {} contains whitespace or invalid characters; correct it", self.name)))
     }
 
     /// Returns all entries that are not empty.
@@ -64,7 +64,7 @@ impl Secret<'_> {
         let all: Vec<_> = CertificateDer::pem_slice_iter(self.bytes(CA)?).flatten().collect();
         if all.is_empty() {
             return Err(Error::Refused(format!(
-                "{CA} of the Secret {} has no certificate in PEM; correct it",
+                "{CA} in the Secret {} contains no PEM certificate; correct it",
                 self.name
             )));
         }

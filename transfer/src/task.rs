@@ -131,7 +131,7 @@ fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
 
 /// Returns how a user of the operator connects to the members; with TLS if `tls` is given.
 fn members_access(mounts: &Mounts, user: &str, tls: Option<&dyn Process>) -> Result<Access> {
-    let users = mounts.secret(folders::ACCESS, "of the system users");
+    let users = mounts.secret(folders::ACCESS, "for the system users");
     let password = transfer_password(&users.text(REPLICATION_USER)?, &users.text(EXPORTER_USER)?);
     let tls = tls.map(|process| process.members_tls(mounts)).transpose()?;
     Ok(Access { login: Some(Login { user: user.to_owned(), password }), tls })

@@ -32,7 +32,7 @@ fn newest_name(archive: &Archive) -> Result<String> {
 fn read_whole(archive: &Archive, name: &str, progress: &Progress) -> Result<Verified> {
     let manifest = BackupName::parse(name).map(|_| archive.manifest(name)).transpose()?.flatten();
     let manifest = manifest.ok_or_else(|| {
-        Error::Refused(format!("{} has no complete backup of this name; correct the name", archive.folder))
+        Error::Refused(format!("{} has no complete backup with this name; correct the name", archive.folder))
     })?;
     let files: Vec<&ShardFile> = manifest.shards.iter().collect();
     files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
@@ -49,7 +49,7 @@ fn read_whole(archive: &Archive, name: &str, progress: &Progress) -> Result<Veri
         let has_gap = last.timeline.has_gap_after(start);
         let behind = Some(&scan.replay.behind).filter(|behind| !behind.is_empty() && !has_gap);
         verified.damage =
-            scan.damage.or(behind.map(|slots| format!("its journal lacks writes to the slots {slots}")));
+            scan.damage.or(behind.map(|slots| format!("its journal is missing writes to slots {slots}")));
     }
     Ok(verified)
 }

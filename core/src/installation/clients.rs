@@ -10,7 +10,7 @@ use serde_json::Value;
 /// it would admit more Pods.
 pub fn parse_default_clients(text: &str) -> Result<Vec<NetworkPolicyPeer>, String> {
     let advice = || {
-        r#"write a JSON list of the peers of a NetworkPolicy, such as [{"podSelector": {}}], or []"#
+        r#"specify a JSON list of NetworkPolicy peers, such as [{"podSelector": {}}], or []"#
             .to_owned()
     };
     let written: Value = serde_json::from_str(text).map_err(|_| advice())?;
@@ -32,7 +32,7 @@ mod tests {
         let two = r#"[{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}]"#;
         assert_eq!(parse_default_clients(two).unwrap().len(), 2);
         for wrong in ["", "none", "{}", "[{}]", r#"[{"podSelector": {"matchLabel": {"a": "b"}}}]"#] {
-            assert!(parse_default_clients(wrong).unwrap_err().contains("write a JSON list"), "{wrong}");
+            assert!(parse_default_clients(wrong).unwrap_err().contains("specify a JSON list"), "{wrong}");
         }
     }
 }

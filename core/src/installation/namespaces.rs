@@ -11,7 +11,8 @@ pub fn parse_namespaces(text: &str) -> Result<Vec<String>, String> {
     names.dedup();
     if let Some(bad) = names.iter().find(|name| !is_dns_label(name)) {
         return Err(format!(
-            "{bad:?} is not a valid namespace; use names of lowercase letters, digits and '-', separated by commas"
+            "{bad:?} is not a valid namespace; use comma-separated names consisting of lowercase letters, \
+             digits and '-'"
         ));
     }
     Ok(names)

@@ -32,56 +32,59 @@ impl Right {
 
 /// Permissions for objects in namespaces.
 pub const NAMESPACED: &[Right] = &[
-    Right::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "Specs of the clusters."),
-    Right::new(api::GROUP, &["valkeyclusters/status"], &["patch"], "Status of the clusters."),
+    Right::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "Read cluster specs."),
+    Right::new(api::GROUP, &["valkeyclusters/status"], &["patch"], "Update cluster status."),
     Right::new(
         api::GROUP,
         &["valkeyclusters/finalizers"],
         &["update"],
-        "To own objects with blockOwnerDeletion.",
+        "Own objects with blockOwnerDeletion.",
     ),
     Right::new(
         "",
         &["pods"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "Members, and the Pods of backups and restores.",
+        "Manage Valkey, backup and restore Pods.",
     ),
-    Right::new("", &["pods/status"], &["patch"], "Readiness gate of the members."),
+    Right::new("", &["pods/status"], &["patch"], "Set the readiness gate on Valkey Pods."),
     Right::new(
         "",
         &["services", "configmaps"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "Server-side apply is patch, and create when the object is new; get finds another manager's object of the same name. \
-         Where OwnerReferencesPermissionEnforcement is enabled, taking over an object of an earlier cluster requires the right to delete it. \
-         The Services of single nodes are deleted when they are not needed any more.",
+        "Server-side apply requires patch, plus create for new objects; get detects another manager's object \
+         with the same name. If OwnerReferencesPermissionEnforcement is enabled, adopting an object from a \
+         previous cluster requires permission to delete it. Per-node Services are deleted when they are no \
+         longer needed.",
     ),
     Right::new(
         "discovery.k8s.io",
         &["endpointslices"],
         &["list", "watch", "create", "patch", "delete"],
-        "Host names of stable addresses, and the members that such an address falls back to while no operator runs.",
+        "Publish hostnames for stable addresses, and the Pods that those addresses fall back to while the \
+         operator is down.",
     ),
     Right::new(
         "policy",
         &["poddisruptionbudgets"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "One for each shard; deleted with the shard, or if spec.podDisruptionBudget disables them.",
+        "One per shard; deleted with the shard, or if spec.podDisruptionBudget disables them.",
     ),
     Right::new(
         "networking.k8s.io",
         &["networkpolicies"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "Allowed connections of the Pods; that of backups is deleted if spec.networking.egress is disabled.",
+        "Restrict Pod traffic; the backup policy is deleted if spec.networking.egress is disabled.",
     ),
     Right::new(
         "",
         &["secrets"],
         &["get", "list", "watch", "create", "patch", "delete"],
-        "Only the Secrets that a cluster names are read with their contents (get). The watch reads metadata only. \
-         Passwords are needed until the last pod of a deleted cluster is gone, so the operator deletes them.",
+        "Only Secrets that a cluster references are read in full (get). The watch reads metadata only. \
+         Passwords are needed until the last Pod of a deleted cluster is gone, so the operator deletes them \
+         itself.",
     ),
-    Right::new("", &["events"], &["list"], "Reasons why a pod does not start."),
-    Right::new("events.k8s.io", &["events"], &["create", "patch"], "Events for users."),
+    Right::new("", &["events"], &["list"], "Find out why a Pod does not start."),
+    Right::new("events.k8s.io", &["events"], &["create", "patch"], "Emit events."),
 ];
 
 /// Additional permissions of an operator for all namespaces.
@@ -89,14 +92,14 @@ pub const EVERYWHERE: &[Right] = &[Right::new(
     "",
     &["namespaces"],
     &["list", "watch"],
-    "Detection of namespaces that are being deleted, and the ids that OpenShift assigns to their Pods.",
+    "Detect terminating namespaces, and read the IDs that OpenShift assigns to a namespace's Pods.",
 )];
 
 /// Permissions for objects outside of namespaces.
-pub const GLOBAL: &[Right] = &[Right::new("", &["nodes"], &["list", "watch"], "Placement of the members.")];
+pub const GLOBAL: &[Right] = &[Right::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
 
 /// Permissions in the operator's own namespace.
 pub const OWN: &[Right] = &[
     Right::new("coordination.k8s.io", &["leases"], &["get", "create", "update"], "Leader election."),
-    Right::new("", &["pods"], &["get"], "Read its own image, which is also that of exporters and backups."),
+    Right::new("", &["pods"], &["get"], "Look up the operator's own image, which exporters and backups also use."),
 ];

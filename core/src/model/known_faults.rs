@@ -58,7 +58,8 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
             Version::new(9, 1, 4),
         ],
         needs: Some(("maxmemory-clients", "0")),
-        effect: "has a vulnerability with maxmemory-clients, which is set under a memory limit (CVE-2026-130822)",
+        effect: "has a vulnerability involving maxmemory-clients, which is set when there is a memory limit \
+             (CVE-2026-130822)",
     },
     STATISTICS_CRASH,
 ];
@@ -67,7 +68,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
 const STATISTICS_CRASH: RunningFault = RunningFault {
     mended: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
     needs: Some(("cluster-slot-stats-enabled", "no")),
-    effect: "crashes at the first write after a failover while cluster-slot-stats-enabled is yes",
+    effect: "crashes on the first write after a failover while cluster-slot-stats-enabled is yes",
 };
 
 impl RunningFault {
@@ -104,8 +105,8 @@ const SEARCH_WITH_DEADLOCK: u32 = 0x01_02_01;
 /// Returns a warning about the bugs of this version of valkey-search (its issue 1260).
 pub fn search_warning(version: u32) -> Option<&'static str> {
     (version == SEARCH_WITH_DEADLOCK).then_some(
-        "valkey-search 1.2.1 can hang for good if FT.SEARCH arrives during a full sync or backup, after indexed \
-         writes in MULTI or Lua: set spec.image to an image with valkey-search 1.3.0 or newer",
+        "valkey-search 1.2.1 can hang forever if FT.SEARCH arrives during a full sync or backup, after \
+         indexed writes in MULTI or Lua: set spec.image to an image with valkey-search 1.3.0 or newer",
     )
 }
 
@@ -121,14 +122,15 @@ const FAULTS: [Fault; 3] = [
     Fault {
         from: (SHORTER_LENGTHS, LENGTHS_MENDED),
         to: (FIRST, SHORTER_LENGTHS),
-        warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes that 9.1.0 \
-               to 9.1.2 has written, and its data is lost: remove such entries first, or stay at 9.1 or newer",
+        warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly \
+             16378, 2097146 or 268435450 bytes written by 9.1.0 to 9.1.2, and its data is lost: remove such \
+             entries first, or stay on 9.1 or newer",
     },
     // https://github.com/valkey-io/valkey/issues/4103, fixed in 9.1.1.
     Fault {
         from: (FIRST, LAST),
         to: (SHORTER_LENGTHS, Version::new(9, 1, 1)),
-        warning: "replicas with Valkey 9.1.0 cannot copy a hash with HEXPIRE: use 9.1.1 or newer",
+        warning: "replicas running Valkey 9.1.0 cannot sync a hash that uses HEXPIRE: use 9.1.1 or newer",
     },
 ];
 

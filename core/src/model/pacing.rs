@@ -153,19 +153,21 @@ impl fmt::Display for GuardFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoRoom => f.write_str(
-                "its memory limit leaves no room for a fork; delete keys, lower maxmemory, or resize its Pod in place",
+                "its memory limit leaves too little free memory for a fork; delete keys, lower maxmemory, or \
+                 resize its Pod in place",
             ),
             Self::TooSlow => write!(
                 f,
-                "writes had used up the free memory, and the copy did not end within {} s of paused writes; write less \
-                 for a while, and check the speed of the network and of the replica",
+                "writes used up the free memory, and the transfer did not finish within a {} s write pause; \
+                 temporarily reduce the write load, and check network and replica performance",
                 LONGEST_HOLD_MS / 1000
             ),
             Self::SourceLost => f.write_str("it stopped responding during its fork; check its log and its worker"),
             Self::SlowStorage => write!(
                 f,
-                "writes were delayed for too long, because the backup is stored at less than {} MB/s; use faster \
-                 storage, raise spec.resources.limits.memory, or schedule backups for a time with fewer writes",
+                "writes were throttled for too long because the backup was being stored at less than {} \
+                 MB/s; use faster storage, raise spec.resources.limits.memory, or schedule backups for a \
+                 time with fewer writes",
                 SLOWEST_STORAGE / 1000
             ),
         }

@@ -65,20 +65,20 @@ impl Reason {
     /// Returns the meaning for users, as a sentence without a full stop.
     pub fn words(self) -> &'static str {
         match self {
-            Self::Form => "The cluster is in its formation",
+            Self::Form => "The cluster is being formed",
             Self::Repair => "Something failed or was lost",
             Self::Capacity => "A copy is missing",
-            Self::Surplus => "There are more copies than wanted",
-            Self::Upgrade => "A member is outdated: it was made from an earlier spec",
+            Self::Surplus => "There are more copies than desired",
+            Self::Upgrade => "A member is outdated: it was created from an earlier spec",
             Self::Evacuate => "A worker is draining, or a member is terminating",
             Self::Placement => "A member would be better placed on another worker",
             Self::SpreadPrimaries => "Primaries are spread unevenly over workers or zones",
             Self::Scale => "Slots belong to another shard",
-            Self::Purge => "The spec requests that all keys are deleted",
+            Self::Purge => "The spec requests that all keys be deleted",
             Self::Requested => "The user requested it",
-            Self::Settings => "A setting of a running node differs from the wanted one",
-            Self::Report => "The state of a member is published in its Pod",
-            Self::Transfer => "Data is backed up, restored or imported",
+            Self::Settings => "A setting on a running node differs from the desired value",
+            Self::Report => "A member's state is being published on its Pod",
+            Self::Transfer => "Data is being backed up, restored or imported",
         }
     }
 }

@@ -186,7 +186,7 @@ pub fn start_settings(desired: &Desired) -> impl Iterator<Item = (&str, &str)> {
 pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
     let number = |least: u32, most: u32| {
         let fits = value.parse::<u32>().is_ok_and(|n| (least..=most).contains(&n));
-        if fits { Ok(()) } else { Err(format!("write a number from {least} to {most}")) }
+        if fits { Ok(()) } else { Err(format!("use a number from {least} to {most}")) }
     };
     match key {
         DATABASES | CLUSTER_DATABASES => number(1, i32::MAX.unsigned_abs()),
@@ -196,7 +196,7 @@ pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
         "always-show-logo" | "disable-thp" | THREADS_DO_READS | "mptcp" | "rdbchecksum" | "repl-mptcp"
         | "set-proc-title" => {
             let known = ["yes", "no"].iter().any(|word| value.eq_ignore_ascii_case(word));
-            if known { Ok(()) } else { Err("write yes or no".to_owned()) }
+            if known { Ok(()) } else { Err("use yes or no".to_owned()) }
         }
         _ => Ok(()),
     }

@@ -15,7 +15,7 @@ const SOCKS_PORT: u16 = 1080;
 /// A proxy that cannot be used. It holds the name of the setting, since its value may have a
 /// password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0} names no usable proxy: write http://[USER:PASSWORD@]HOST:PORT or socks5://HOST:PORT")]
+#[error("{0} is not a usable proxy URL: use http://[USER:PASSWORD@]HOST:PORT or socks5://HOST:PORT")]
 pub struct UnusableProxy(&'static str);
 
 /// Returns the proxy for a server, or `None` for a direct connection. `proxy_url` is that of the
@@ -29,7 +29,7 @@ pub fn proxy_for(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<Uri>, UnusableProxy> {
     if let Some(url) = proxy_url.filter(|url| !url.is_empty()) {
-        return parse_proxy(url).map(Some).ok_or(UnusableProxy("proxy-url of the kubeconfig"));
+        return parse_proxy(url).map(Some).ok_or(UnusableProxy("proxy-url in the kubeconfig"));
     }
     let in_either_case = |name: &str| {
         [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|value| !value.is_empty())

@@ -17,10 +17,10 @@ pub fn ownership_conflict(kind: &str, object: &ObjectMeta, cluster_uid: &str) ->
         _ if is_own => return None,
         (Some(manager), _) => format!("is managed by {manager}"),
         (None, Some(owner)) => format!("belongs to {} {}", owner.kind, owner.name),
-        (None, None) => "was not made by this operator".to_owned(),
+        (None, None) => "was not created by this operator".to_owned(),
     };
     let name = object.name.as_deref().unwrap_or_default();
-    Some(format!("{kind} {name} {whose}, so it is not changed; remove it if nothing else uses it"))
+    Some(format!("{kind} {name} {whose}, so it is left unchanged; remove it if nothing else uses it"))
 }
 
 /// Returns why an object of this operator must be left alone: it belongs to a cluster with another
@@ -29,7 +29,8 @@ pub fn other_cluster_conflict(kind: &str, object: &ObjectMeta, cluster: &str) ->
     let other = object.labels.as_ref()?.get(CLUSTER).filter(|other| *other != cluster)?;
     let name = object.name.as_deref().unwrap_or_default();
     Some(format!(
-        "{kind} {name} belongs to the cluster {other}, so it is not changed; give one of the two another name"
+        "{kind} {name} belongs to the cluster {other}, so it is left unchanged; use a different name for one \
+         of the two clusters"
     ))
 }
 
@@ -45,7 +46,7 @@ mod tests {
             |metadata: Value| ownership_conflict("Service", &serde_json::from_value(metadata).unwrap(), "u");
         let owner =
             |uid| json!([{ "apiVersion": "v1", "kind": "App", "name": "a", "uid": uid, "controller": true }]);
-        assert!(of(json!({ "name": "s" })).unwrap().starts_with("Service s was not made by this operator"));
+        assert!(of(json!({ "name": "s" })).unwrap().starts_with("Service s was not created by this operator"));
         assert!(of(json!({ "labels": { MANAGED_BY: "Helm" } })).unwrap().contains("is managed by Helm"));
         assert!(of(json!({ "ownerReferences": owner("other") })).unwrap().contains("belongs to App a"));
         assert_eq!(of(json!({ "labels": { MANAGED_BY: OPERATOR } })), None);

@@ -260,8 +260,9 @@ fn usable_password(secret: &Secret, key: &str) -> Option<String> {
 fn missing_password(secret: &Secret) -> String {
     let name = secret.metadata.name.as_deref().unwrap_or("of the cluster");
     format!(
-        "the Secret {name} has no password {OPERATOR_USER} of {MIN_PASSWORD_LENGTH} or more letters and digits, and no previous one: \
-         restore the Secret from a copy, since the running nodes accept no other password"
+        "the Secret {name} has no {OPERATOR_USER} password of at least {MIN_PASSWORD_LENGTH} letters and \
+         digits, and no previous one: restore the Secret from a backup, since the running nodes accept no \
+         other password"
     )
 }
 
@@ -318,6 +319,6 @@ mod tests {
         data.insert(OPERATOR_USER.into(), ByteString(b"two\nlines".to_vec()));
         data.remove(FORMER);
         let error = Credentials::from_secret(&secret(data)).unwrap_err();
-        assert!(error.contains("restore the Secret from a copy"), "{error}");
+        assert!(error.contains("restore the Secret from a backup"), "{error}");
     }
 }

@@ -39,7 +39,8 @@ impl Keys {
         let current = current.trim_ascii_end().to_vec();
         if current.len() < SHORTEST {
             return Err(Error::Refused(format!(
-                "the encryption key has fewer than {SHORTEST} characters; make one with: openssl rand -hex 32"
+                "the encryption key is shorter than {SHORTEST} characters; generate one with: openssl rand \
+                 -hex 32"
             )));
         }
         Ok(Self { current, former: former.iter().map(|key| key.trim_ascii_end().to_vec()).collect() })
@@ -88,7 +89,7 @@ fn id_of(key: &[u8]) -> Result<String> {
 }
 
 fn cannot_encrypt(_: ring::error::Unspecified) -> Error {
-    Error::Refused("the encryption has failed".to_owned())
+    Error::Refused("encryption failed".to_owned())
 }
 
 /// The key of one snapshot.

@@ -71,7 +71,7 @@ impl Journal<'_> {
         let mut random = [0; 4];
         SystemRandom::new()
             .fill(&mut random)
-            .map_err(|_| Error::Refused("there are no random numbers".to_owned()))?;
+            .map_err(|_| Error::Refused("cannot generate random numbers".to_owned()))?;
         Ok(format!("{number:08}-{}", hex::encode(random)))
     }
 
@@ -98,7 +98,7 @@ impl Journal<'_> {
             let Some(last) = self.last_in(run)? else { continue };
             for sequence in (last.saturating_sub(PASSED_OVER)..=last).rev() {
                 match self.read_header(&SegmentId { run: run.clone(), sequence }) {
-                    Err(Error::Damaged(why)) => tracing::warn!(why, "passing over a segment"),
+                    Err(Error::Damaged(why)) => tracing::warn!(why, "skipping a segment"),
                     read => return Ok((Some(read?), is_damaged)),
                 }
                 is_damaged = true;
@@ -147,7 +147,7 @@ impl Journal<'_> {
     pub(crate) fn read(&self, id: &SegmentId) -> Result<Segment> {
         let segment = self.unpack(id, |packed| {
             let size = get_frame_content_size(packed).ok().flatten().filter(|size| *size <= LARGEST_CONTENT);
-            let size = size.and_then(|size| usize::try_from(size).ok()).ok_or("it has no valid size")?;
+            let size = size.and_then(|size| usize::try_from(size).ok()).ok_or("its size is invalid")?;
             Segment::parse(zstd::bulk::decompress(packed, size).map_err(|error| error.to_string())?)
         })?;
         self.check_name(id, &segment.header).map(|()| segment)
@@ -172,7 +172,7 @@ impl Journal<'_> {
         if found == id {
             Ok(())
         } else {
-            Err(Error::Damaged(format!("{} is damaged: it is {found}", self.path_of(id))))
+            Err(Error::Damaged(format!("{} is damaged: it contains {found}", self.path_of(id))))
         }
     }
 
@@ -189,7 +189,7 @@ impl Journal<'_> {
         let (envelope, size): (Envelope, _) = first_line(&file).map_err(|why| damaged(&why))?;
         if envelope.format > FORMAT {
             return Err(Error::Refused(format!(
-                "{path} has format {}, which a later release has written; upgrade the operator",
+                "{path} was written in format {} by a newer release; upgrade the operator",
                 envelope.format
             )));
         }
@@ -200,7 +200,8 @@ impl Journal<'_> {
                 let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
                 let cipher = keys.and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt)).ok_or_else(|| {
                     Error::UnknownKey(format!(
-                        "{path} is encrypted with a key that is not given; put it into the Secret of storage.encryption.secretName"
+                        "{path} is encrypted with an unknown key; add the key to the Secret named in \
+                         storage.encryption.secretName"
                     ))
                 })?;
                 cipher.open(0, &name_of(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?

@@ -129,7 +129,7 @@ impl Manifest {
         let Versioned { format } = serde_json::from_slice(json).map_err(|error| damaged(&error))?;
         if format > Self::FORMAT {
             return Err(Error::Refused(format!(
-                "it has format {format}, which a later release has written; upgrade the operator"
+                "it was written in format {format} by a newer release; upgrade the operator"
             )));
         }
         let manifest: Self = serde_json::from_slice(json).map_err(|error| damaged(&error))?;
@@ -137,7 +137,7 @@ impl Manifest {
         let count: usize = slots.clone().map(|slots| usize::from(slots.len())).sum();
         let all = slots.fold(Slots::none(), |all, slots| all.or(slots));
         if !all.is_all() || count != usize::from(all.len()) {
-            return Err(damaged(&"its shards do not have every slot once"));
+            return Err(damaged(&"its shards do not cover every slot exactly once"));
         }
         Ok(manifest)
     }

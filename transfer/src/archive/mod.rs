@@ -148,7 +148,7 @@ impl Archive {
         self.storage.put(&path, json.clone())?;
         let file = self.storage.get(&path)?.filter(|file| file.bytes == json);
         file.map(|file| file.stored_at)
-            .ok_or_else(|| Error::Damaged(format!("{path} is not what was written")))
+            .ok_or_else(|| Error::Damaged(format!("{path} does not match what was written")))
     }
 
     /// Deletes the parts without a manifest that the cluster with this UID has left.

@@ -83,7 +83,7 @@ impl<'a> Parts<'a> {
             let salt = file.stored.salt.as_deref().unwrap_or_default();
             keys.and_then(|keys| keys.cipher_for(encryption, salt)).ok_or_else(|| {
                 Error::Refused(format!(
-                    "backup {backup} is encrypted with a key that is not given; put it into the Secret of \
+                    "backup {backup} is encrypted with an unknown key; add the key to the Secret named in \
                      storage.encryption.secretName"
                 ))
             })
@@ -140,7 +140,7 @@ impl<'a> Parts<'a> {
                     // Without a result, this loop would wait for ever.
                     let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes)));
                     drop(report.send(
-                        result.unwrap_or_else(|_| Err(Error::Refused("an upload has panicked".to_owned()))),
+                        result.unwrap_or_else(|_| Err(Error::Refused("an upload panicked".to_owned()))),
                     ));
                 });
             }
@@ -192,7 +192,7 @@ impl<'a> Parts<'a> {
             return Ok(());
         }
         let (backup, shard) = (self.backup, self.shard);
-        Err(Error::Damaged(format!("{backup}/{shard} is damaged: its SHA-256 is not that of the manifest")))
+        Err(Error::Damaged(format!("{backup}/{shard} is damaged: its SHA-256 does not match the manifest")))
     }
 
     fn decrypt<'b>(&self, number: u64, bytes: &'b mut [u8]) -> Result<&'b [u8]> {
@@ -217,7 +217,7 @@ impl<'a> Parts<'a> {
         let ((sender, receiver), (used, buffers)) = (sync_channel(0), channel());
         std::thread::scope(|scope| {
             scope.spawn(move || {
-                let has_ended = || Error::Interrupted("the reader has ended".to_owned());
+                let has_ended = || Error::Interrupted("the reader has stopped".to_owned());
                 let mut buffers = [Vec::with_capacity(PART)].into_iter().chain(buffers);
                 let sent = self.download_all(|number, bytes| {
                     let plain = self.decode(number, bytes, buffers.next().ok_or_else(has_ended)?)?;

@@ -113,15 +113,15 @@ impl<'a> Folder<'a> {
         let mut own = self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
         let name = &own.find(lacks_key)?.name;
         Some(format!(
-            "backup {name} is encrypted with a key that the Secret of storage.encryption does not have; add the former \
-             key under another name"
+            "backup {name} is encrypted with a key that is missing from the storage.encryption Secret; add \
+             the previous key under another name"
         ))
     }
 
     fn unreadable_manifest(&self) -> Option<String> {
         let (name, why) = self.catalog.unreadable().last_key_value()?;
         Some(format!(
-            "backup {name} cannot be read, and is not deleted ({why}); repair it or delete its folder"
+            "backup {name} cannot be read and will not be deleted ({why}); repair it or delete its directory"
         ))
     }
 
@@ -131,7 +131,8 @@ impl<'a> Folder<'a> {
         let is_ahead = |name: &&BackupName| Moment(name.time().as_millisecond()).since(present) > FUTURE_MS;
         let name = names.last().filter(is_ahead)?;
         Some(format!(
-            "backup {name} has a name from the future; check the clocks of the workers and of the storage"
+            "backup {name} has a future timestamp in its name; check the clocks on the workers and the \
+             storage"
         ))
     }
 }

@@ -149,7 +149,7 @@ impl GuardedNodes {
             syncs.is_forked || !syncs.waiting.is_empty()
         };
         if self.has_competing_fork && (reads_from_primary || self.guard.paces_writers()) {
-            return Err(Error::Interrupted("it gives way to a full sync or a slot migration".to_owned()));
+            return Err(Error::Interrupted("a full sync or slot migration takes priority".to_owned()));
         }
         if let Some(replica) = &mut self.replica {
             let info = replica.info(&SECTIONS)?;
@@ -158,7 +158,7 @@ impl GuardedNodes {
             reading.sent = info.count(SENT);
         }
         if reading.syncs.is_forked && !self.is_requested {
-            return Err(Error::Interrupted("it has forked for another copy".to_owned()));
+            return Err(Error::Interrupted("it has already forked for another snapshot".to_owned()));
         }
         if self.guard.asks_for_queues() {
             reading.queued =

@@ -76,7 +76,8 @@ pub fn back_up(
 fn as_lost_upload(error: Error) -> Error {
     match error {
         Error::Damaged(why) => Error::Refused(format!(
-            "the new backup could not be read back as it was written ({why}); check the storage and any proxy before it"
+            "the new backup could not be read back intact ({why}); check the storage and any proxy in front \
+             of it"
         )),
         other => other,
     }
@@ -106,7 +107,7 @@ impl Run<'_> {
         let last = match journal.last_header(&journal.runs()?) {
             // A journal that cannot be read must not prevent snapshots as well.
             Err(Error::Refused(why) | Error::UnknownKey(why)) => {
-                tracing::warn!(why, "making a backup without a journal");
+                tracing::warn!(why, "taking a backup without a journal");
                 None
             }
             Err(error) => return Err(error),
@@ -138,7 +139,7 @@ impl Run<'_> {
         let sources =
             map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task.memory))?;
         let (snapshots, pause) = snapshots_at_one_moment(sources)?;
-        tracing::info!(pause_ms = pause.as_millis(), "paused the writes for one moment of all shards");
+        tracing::info!(pause_ms = pause.as_millis(), "paused writes for a cluster-wide snapshot");
         let (numbered, window) =
             (snapshots.into_iter().enumerate(), Window::for_copying(self.archive.memory_limit, count));
         let files =

@@ -60,7 +60,7 @@ impl Source {
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;
         if own_id(&mut stream)? != replica.as_mut().map_or(Ok(primary_id), own_id)? {
             return Err(
-                stream.failure(Error::Interrupted("its address leads to another node now".to_owned()))
+                stream.failure(Error::Interrupted("its address now points to another node".to_owned()))
             );
         }
         let info = stream.info(&["server", "memory"])?;
@@ -122,7 +122,7 @@ pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<S
     for (source, before) in sources.iter_mut().zip(&before) {
         let after = source.primary_state()?;
         if ["role", "rdb_changes_since_last_save"].iter().any(|name| after.get(name) != before.get(name)) {
-            let why = "it has taken writes or changed its role during the pause";
+            let why = "it accepted writes or changed role during the pause";
             return Err(source.guard.primary.failure(Error::Interrupted(why.to_owned())));
         }
     }

@@ -62,7 +62,7 @@ pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<Surveyed
     if migrations(&shards, Direction::Migrating) == migrations(&shards, Direction::Importing) {
         return Ok(shards);
     }
-    Err(Error::Refused("slots are moving, and their source and their target do not agree".to_owned()))
+    Err(Error::Refused("slots are moving, and the source and target disagree about the migration".to_owned()))
 }
 
 /// Returns the slot, the source and the target of each migration, as one of its ends reports it.

@@ -90,7 +90,7 @@ impl<'a> CutOver<'a> {
                 .map(Lane::last_write)
                 .any(|(offset, seen)| offset > 0 && seen.elapsed() < self.idle)
             {
-                let written = format!("the source had a write within the last {} s", self.idle.as_secs());
+                let written = format!("the source received a write within the last {} s", self.idle.as_secs());
                 outcome.objection = outcome.objection.or(Some(written));
             }
             return Ok(Verdict::Done(outcome));
@@ -146,7 +146,7 @@ impl<'a> CutOver<'a> {
         let problem = sightings.iter().find_map(|sighting| sighting.problem.clone()).or(doubt);
         let Some(states) = self.states_if_reached(&sightings) else {
             let objection =
-                problem.unwrap_or_else(|| "the last writes of the source do not arrive".to_owned());
+                problem.unwrap_or_else(|| "the latest writes from the source have not arrived".to_owned());
             return Ok(Outcome { comparison: None, objection: Some(objection) });
         };
         let sample = sample.and_then(|sample| {
@@ -170,7 +170,7 @@ impl<'a> CutOver<'a> {
         };
         let comparison = format!("{}; {}", counts.describe(), describe_sample(&sample));
         let difference = (!counts.agree() || !sample.different.is_empty()).then(|| {
-            format!("the data differs ({comparison}); to copy it again, delete the Pod of the import")
+            format!("the data differs ({comparison}); to copy it again, delete the import Pod")
         });
         Ok(Outcome { comparison: Some(comparison), objection: problem.or(difference) })
     }
@@ -242,7 +242,7 @@ fn describe_sample(sample: &Sample) -> String {
             quoted_key(&key.name)
         ),
         None if sample.is_forbidden => {
-            "values were not compared, because the user at the source may not read keys".to_owned()
+            "values were not compared because the source user is not allowed to read keys".to_owned()
         }
         None => format!("all {} sampled keys are equal", sample.compared),
     }

@@ -65,7 +65,7 @@ pub fn import(
                 (Err(Error::Interrupted(why)), Some(following)) => {
                     progress.begin(TransferPhase::Preparing, 0);
                     if following.note_restart(&why, progress) >= ESTABLISHED {
-                        tracing::warn!(why, "interrupted, beginning again");
+                        tracing::warn!(why, "interrupted, starting again");
                         return Ok(None);
                     }
                     Err(Error::Interrupted(why))
@@ -94,8 +94,8 @@ fn attempt(
     }
     // Admission refuses this only while `follow` is true, and an import that has followed goes on doing so.
     if following.is_some() && sources.filter.databases.len() > 1 {
-        let why = "an import that has followed its source takes only one database; list one in \
-                   spec.restore.sourceDatabases, or create the cluster again without follow";
+        let why = "an import that has followed its source supports only one database; list one in \
+             spec.restore.sourceDatabases, or recreate the cluster without follow";
         return Err(Error::Refused(why.to_owned()));
     }
     sources.check_fit(task, &targets)?;
@@ -136,7 +136,7 @@ fn attempt(
     let outcome = outcome.unwrap_or_default();
     (loaded.excluded_keys, loaded.comparison) = (screen.excluded_keys(), outcome.comparison);
     if let Some(objection) = outcome.objection {
-        loaded.mark_incomplete(&format!("the cut-over was forced past a failed check: {objection}"));
+        loaded.mark_incomplete(&format!("the cutover was forced despite a failed check: {objection}"));
     }
     Ok(loaded)
 }
@@ -151,8 +151,8 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
         match position {
             Ok(position) => Ok((link, position)),
             Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "the source does not send its data to a replica ({why}); allow PSYNC and REPLCONF, or export RDB files \
-                 and load them with spec.restore.rdb"
+                "the source does not allow replication ({why}); allow PSYNC and REPLCONF, or export RDB \
+                 files and load them with spec.restore.rdb"
             ))),
             Err(error) => Err(error),
         }

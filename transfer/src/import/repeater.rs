@@ -71,7 +71,7 @@ impl Repeater<'_> {
             (None, Some(_)) => return Ok(false),
             (Some(taken), Some(left_out)) if !matches!(write.effect, Effect::PerKey(_)) => {
                 return Err(Error::Refused(format!(
-                    "{} has used both {} and {}, which is left out; change spec.restore.excludeKeys so that it has both \
+                    "{} used both {} and the excluded key {}; change spec.restore.excludeKeys to match both \
                      or neither",
                     name.escape_ascii(),
                     quoted_key(taken),
@@ -99,7 +99,8 @@ impl Repeater<'_> {
             }
             (Routed::Keyless, _) => {
                 return Err(Error::Refused(format!(
-                    "{} has no key, so no shard can repeat it; do not send it while the import follows",
+                    "{} has no key, so no shard can replay it; do not send it while the import is following \
+                     the source",
                     name.escape_ascii()
                 )));
             }
@@ -116,12 +117,12 @@ impl Repeater<'_> {
     fn skip_unknown(&mut self, name: &[u8], words: &[&[u8]]) -> Result<()> {
         let remedy = match self.source_commands.keys_of(words) {
             Ok(Some(keys)) if !keys.is_empty() => match keys.iter().find(|key| self.is_taken(key)) {
-                Some(key) => format!("it has changed {}, so {LEAVE_OUT}", quoted_key(key)),
+                Some(key) => format!("it modified {}, so {LEAVE_OUT}", quoted_key(key)),
                 None => return Ok(()),
             },
-            Ok(_) => "do not send it while the import follows".to_owned(),
+            Ok(_) => "do not send it while the import is following the source".to_owned(),
             Err(Error::Refused(_)) => {
-                format!("{LEAVE_OUT} and give the user at the source the permission +command")
+                format!("{LEAVE_OUT} and grant the source user the +command permission")
             }
             Err(error) => return Err(error),
         };
@@ -151,7 +152,7 @@ impl Repeater<'_> {
             return Ok(());
         }
         Err(Error::Interrupted(format!(
-            "the source has run {}, which cannot be repeated",
+            "the source ran {}, which cannot be replayed",
             name.escape_ascii()
         )))
     }

@@ -109,7 +109,7 @@ impl<'a> Sources<'a> {
             return match sentinel.primary() {
                 Ok(primary) if self.all.iter().all(|source| source.address == primary) => Ok(None),
                 Ok(_) => Err(failed_over()),
-                Err(error) => Ok(Some(format!("the Sentinel cannot be asked for the primary ({error})"))),
+                Err(error) => Ok(Some(format!("cannot get the primary from the Sentinel ({error})"))),
             };
         }
         let shards: Vec<&ShardNodes> = self.all.iter().filter_map(|source| source.shard.as_ref()).collect();
@@ -132,7 +132,7 @@ fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
     if let Some(mut primary) = reach(&shard.primary) {
         return match own_line(&mut primary, shard) {
             Ok(line) if line.open_slots.is_empty() => Ok(()),
-            Ok(_) => Err(primary.failure(Error::Interrupted("the source moves slots".to_owned()))),
+            Ok(_) => Err(primary.failure(Error::Interrupted("the source is migrating slots".to_owned()))),
             // It has fallen silent since, which is reported elsewhere.
             Err(_) if reach(&shard.primary).is_none() => Ok(()),
             Err(error) => Err(error),

@@ -81,7 +81,7 @@ impl Stream<'_> {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let is_of_application = repeater
             .repeat(&words, writer)
-            .map_err(|error| error.within(format!("a write of {}", self.source.address)))?;
+            .map_err(|error| error.within(format!("a write from {}", self.source.address)))?;
         self.position.offset += size;
         if is_of_application {
             self.lane.note_write(self.position.offset);
@@ -107,12 +107,12 @@ impl Stream<'_> {
             let continued = if self.lane.is_unwelcome() { None } else { Some(self.continue_link()) };
             match continued {
                 Some(Ok(true)) => {
-                    tracing::warn!(source = self.source.address, "continuing after a lost connection");
+                    tracing::warn!(source = self.source.address, "resuming after a lost connection");
                     return Ok(());
                 }
                 Some(Ok(false)) => {
-                    let why = "the source no longer has the writes since the connection was lost; raise its repl-backlog-size \
-                               and its client-output-buffer-limit for replicas";
+                    let why = "the source no longer has the writes made since the connection was lost; raise \
+                         its repl-backlog-size and its client-output-buffer-limit for replicas";
                     return Err(self.link.failure(Error::Interrupted(why.to_owned())));
                 }
                 None | Some(Err(Error::Interrupted(_))) => sleep(TICK),

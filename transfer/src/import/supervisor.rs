@@ -133,7 +133,7 @@ impl Supervisor<'_> {
         if self.targets.reply_unchanged()? {
             *replied = Instant::now();
         } else if replied.elapsed() > SILENCE {
-            return Err(Error::Interrupted("a primary of the new cluster does not reply".to_owned()));
+            return Err(Error::Interrupted("a primary of the new cluster is not responding".to_owned()));
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl Keeper {
         match self.surroundings.archive().and_then(|archive| look(&archive)) {
             Ok(event) => event.is_none_or(|event| self.events.send(event).is_ok()),
             Err(error) => {
-                tracing::warn!(%error, "failed to look into the storage");
+                tracing::warn!(%error, "failed to inspect the storage");
                 false
             }
         }

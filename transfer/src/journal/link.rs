@@ -69,7 +69,7 @@ impl Intake {
             drop(self.events.send(Event::Wake));
         }
         if before + memory > self.limit {
-            return Err(Error::Interrupted("the storage is too slow for the writes".to_owned()));
+            return Err(Error::Interrupted("the storage cannot keep up with the writes".to_owned()));
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ impl Shared {
     fn read(&self, address: &str, after: &StreamPosition, intake: &Intake) -> Result<()> {
         let (mut server, mut position) = (introduce(address, &*intake.surroundings)?, after.clone());
         if !continue_stream(&mut server, PSYNC, &mut position)? || position != *after {
-            return Err(Error::Interrupted("the primary no longer has the next writes".to_owned()));
+            return Err(Error::Interrupted("the primary no longer has the writes needed to resume".to_owned()));
         }
         tracing::info!(address, id = after.id, offset = after.offset, "reading the stream");
         let socket = server.handle()?;

@@ -39,7 +39,7 @@ impl Standing {
             let why = if findings.base.is_some() {
                 "the journal has a gap"
             } else {
-                "the journal has no backup to begin with"
+                "the journal has no base backup"
             };
             return Some(why);
         }
@@ -50,7 +50,7 @@ impl Standing {
         let most_bytes = findings.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY);
         let is_long = last.bytes.saturating_sub(first.bytes) > most_bytes
             || last.segments.saturating_sub(first.segments) > MANY_SEGMENTS;
-        is_long.then_some("replaying the journal would take long")
+        is_long.then_some("replaying the journal would take too long")
     }
 
     pub(super) fn report(&self, recorder: &Recorder, outbox: &Outbox, now: Moment) -> JournalReport {
@@ -90,7 +90,7 @@ impl Standing {
 
     fn problem(&self, upload_since: Option<Instant>) -> Option<String> {
         let is_slow = upload_since.is_some_and(|since| since.elapsed() > SLOW);
-        let slow = is_slow.then(|| "the storage is slow or does not answer".to_owned());
+        let slow = is_slow.then(|| "the storage is slow or unresponsive".to_owned());
         self.refusal.clone().or(slow).or_else(|| self.obstacle.clone())
     }
 }

@@ -52,11 +52,12 @@ impl SourceModules {
         }
         if ONLY_IN_REDIS.contains(&name) {
             return Ok(Some(format!(
-                "the type {name} of a Redis module, which no module of Valkey can load"
+                "the Redis module type {name}, which no Valkey module can load"
             )));
         }
         Ok(Some(format!(
-            "the type {name}, which needs a module that the cluster lacks{}; add it to spec.modules",
+            "the type {name}, which requires a module that the cluster does not have{}; add it to \
+             spec.modules",
             remark(self.names.difference(&node.modules()?), "only the source has")
         )))
     }
@@ -70,7 +71,7 @@ impl SourceModules {
         let loaded = node.modules()?;
         // Redis 8 has this one built in, and its commands have no dot.
         let lacking = self.names.difference(&loaded).filter(|name| *name != "vectorset");
-        Ok(remark(lacking, "spec.modules lacks"))
+        Ok(remark(lacking, "spec.modules is missing"))
     }
 
     /// Notes that a snapshot has data of this type that belongs to no key.
@@ -83,8 +84,8 @@ impl SourceModules {
         let types: Vec<String> = locked(&self.left_out).iter().cloned().collect();
         (!types.is_empty()).then(|| {
             format!(
-                "module data that belongs to no key, such as search indexes, was not loaded and has to be created \
-                 again: that of the type {}{}",
+                "module data not tied to a key, such as search indexes, was not loaded and must be \
+                 recreated; affected types: {}{}",
                 types.join(", "),
                 remark(self.names.iter(), "the source has")
             )

@@ -69,7 +69,7 @@ impl<'a> Router<'a> {
         let node = Connection::open(self.targets.any_address(), self.targets.access);
         match node.and_then(|mut node| self.selection.modules.lacking_for(name, &mut node)) {
             Ok(modules) => Error::Refused(format!(
-                "the Valkey of spec.image has no command {}{modules}",
+                "the Valkey version in spec.image has no command {}{modules}",
                 name.escape_ascii()
             )),
             Err(error) => error,
@@ -115,7 +115,7 @@ impl<'a> Router<'a> {
             }
             Effect::Impossible(key) => {
                 return Err(Error::Refused(format!(
-                    "{} was changed by {}, which the Valkey of spec.image does not have",
+                    "{} was changed by {}, which the Valkey version in spec.image does not support",
                     quoted_key(key),
                     write.lacking.unwrap_or("a command")
                 )));

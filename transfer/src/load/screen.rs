@@ -49,7 +49,7 @@ impl<'a> Screen<'a> {
             return Ok(None);
         };
         if let Some(what) = key.foreign_type {
-            self.refuse(key, format!("{what}, which Valkey does not have"));
+            self.refuse(key, format!("{what}, which Valkey does not support"));
             return Ok(None);
         }
         if let Some(name) = &key.module_type
@@ -91,7 +91,8 @@ impl<'a> Screen<'a> {
         let lists: Vec<String> =
             refused.iter().map(|(why, keys)| format!("{} ({why})", keys.describe(room))).collect();
         Err(Error::Refused(format!(
-            "some keys cannot be loaded; to leave them out, list them or their patterns in spec.restore.excludeKeys: {}",
+            "some keys cannot be loaded; to skip them, list their names or patterns in \
+             spec.restore.excludeKeys: {}",
             lists.join("; ")
         )))
     }
@@ -100,12 +101,12 @@ impl<'a> Screen<'a> {
     pub(crate) fn with_remedy(error: Error) -> Error {
         match error {
             Error::Refused(why) if error_replies::is_bad_payload(&why) => Error::Refused(format!(
-                "{why}; Valkey finds the value damaged, or its module has another format, so write it again at the \
-                 source, or list the key in spec.restore.excludeKeys"
+                "{why}; Valkey considers the value damaged, or its module uses a different format, so \
+                 rewrite it at the source or list the key in spec.restore.excludeKeys"
             )),
             Error::Refused(why) if error_replies::is_unsupported_form(&why) => Error::Refused(format!(
-                "{}; a cluster of spec.image does not take this form of the command, so change the application, or \
-                     list its keys in spec.restore.excludeKeys",
+                "{}; a cluster running spec.image does not accept this form of the command, so change the \
+                 application, or list its keys in spec.restore.excludeKeys",
                 why.trim_end_matches('.')
             )),
             other => other,

@@ -63,7 +63,7 @@ impl<'a> Targets<'a> {
     pub(crate) fn find(task: &Task, access: &'a Access, slots: &Slots) -> Result<Self> {
         let all = map_parallel(find_shards(&task.seeds, access, slots)?, PARALLEL, |shard, _| {
             if !shard.slots.is_subset(slots) {
-                return Err(Error::Refused(format!("{} has other slots than those to load", shard.primary)));
+                return Err(Error::Refused(format!("{} owns slots other than those being loaded", shard.primary)));
             }
             let mut node = Connection::open(&shard.primary, access)?;
             let (epoch, info) = (own_line(&mut node, &shard)?.epoch, node.info(&["server", "stats"])?);
@@ -192,7 +192,7 @@ impl Target {
 /// Returns the result of a load from this source. `left_out` says what else is missing.
 pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
-    let eviction = (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was loaded"));
+    let eviction = (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was being loaded"));
     let warning = eviction.into_iter().chain(left_out).reduce(|first, second| format!("{first}; {second}"));
     Loaded {
         source,
@@ -226,14 +226,15 @@ pub(super) fn wait_for_replicas(node: &mut Connection) -> Result<()> {
             return Ok(());
         }
     }
-    Err(node.failure(Error::Interrupted("its replicas do not confirm the writes".to_owned())))
+    Err(node.failure(Error::Interrupted("its replicas have not acknowledged the writes".to_owned())))
 }
 
 /// Valkey 8.1 accepts some streams of 9.1, and crashes when they are read.
 fn check_version(own: Version, of_data: Option<Version>) -> Result<()> {
     match of_data.filter(|newer| newer.line() > own.line()) {
         Some(newer @ Version { major, minor, .. }) => Err(Error::Refused(format!(
-            "the data is of Valkey {newer}, which Valkey {own} cannot load; set spec.image to {major}.{minor} or newer"
+            "the data is from Valkey {newer} and cannot be loaded by Valkey {own}; set spec.image to \
+             {major}.{minor} or newer"
         ))),
         None => Ok(()),
     }
@@ -251,9 +252,9 @@ fn check_databases(node: &mut Connection, databases: u64) -> Result<()> {
 /// Returns the error for a database that the nodes do not have.
 pub(super) fn missing_database(number: u64) -> Error {
     Error::Refused(format!(
-        "the data has keys in database {number}; use Valkey 9.0 or newer, and set cluster-databases in spec.config to \
-         {} or more, or for a server or RDB files, list the databases to load into database 0 in \
-         spec.restore.sourceDatabases",
+        "the data has keys in database {number}; use Valkey 9.0 or newer and set cluster-databases in \
+         spec.config to {} or more, or, when importing from a server or RDB files, list databases in \
+         spec.restore.sourceDatabases to load them into database 0",
         number.saturating_add(1)
     ))
 }
@@ -270,7 +271,7 @@ fn check_value_size(node: &mut Connection, largest: u64) -> Result<()> {
         if most.is_some_and(|most| most < largest.saturating_add(AROUND)) {
             let needed = (largest >> 20) + 2;
             return Err(Error::Refused(format!(
-                "the largest value has {largest} bytes; set {setting} in spec.config to {needed}mb or more"
+                "the largest value is {largest} bytes; set {setting} in spec.config to {needed}mb or more"
             )));
         }
     }

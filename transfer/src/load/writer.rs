@@ -112,7 +112,7 @@ impl<'a> Writer<'a> {
 
     fn with_pipe(&mut self, at: usize, work: impl FnOnce(&mut Pipe) -> Result<()>) -> Result<()> {
         let (Some(target), Some(pipe)) = (self.targets.all.get(at), self.pipes.get_mut(at)) else {
-            return Err(Error::Refused("a key belongs to no closed shard".to_owned()));
+            return Err(Error::Refused("a key does not belong to any closed shard".to_owned()));
         };
         if target.interruption.get().is_some() {
             return Ok(());
@@ -267,8 +267,8 @@ impl Pipe {
                 quoted_key(words.get(1).map_or(&[], AsRef::as_ref))
             )),
             (Error::Interrupted(why), Some(large)) => Error::Interrupted(format!(
-                "{why}; if the large value of {large} outlasts the node timeout every time, raise cluster-node-timeout in \
-                 spec.config"
+                "{why}; if loading the large value of {large} always exceeds the node timeout, raise \
+                 cluster-node-timeout in spec.config"
             )),
             (error, _) => error,
         }

@@ -247,7 +247,7 @@ impl Connection {
 }
 
 fn open_socket(address: &str, tls: Option<&Tls>) -> io::Result<Socket> {
-    let mut tcp = Err(io::Error::other("the name has no address"));
+    let mut tcp = Err(io::Error::other("the hostname does not resolve to an address"));
     for candidate in address.to_socket_addrs()? {
         tcp = tcp.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT));
     }

@@ -127,7 +127,7 @@ pub(super) fn parse_number<N: std::str::FromStr>(digits: &[u8]) -> io::Result<N>
 pub(super) fn not_resp() -> io::Error {
     io::Error::new(
         ErrorKind::InvalidData,
-        "the reply is not that of Valkey or Redis; check the port, and whether it expects TLS",
+        "the reply is not from Valkey or Redis; check the port and whether it expects TLS",
     )
 }
 

@@ -86,7 +86,7 @@ fn next_line(server: &mut Connection, limit: Duration) -> Result<String> {
             return Ok(line);
         }
     }
-    Err(server.failure(Error::Interrupted(format!("no snapshot has begun within {limit:?}"))))
+    Err(server.failure(Error::Interrupted(format!("the snapshot did not start within {limit:?}"))))
 }
 
 /// Returns the next line, unless it is an error.

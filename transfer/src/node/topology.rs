@@ -22,7 +22,7 @@ pub(crate) struct ShardNodes {
 
 /// Returns the shards that have these slots, as the first of the seeds that replies lists them.
 pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) -> Result<Vec<ShardNodes>> {
-    let mut found = Err(Error::Refused("the task names no node".to_owned()));
+    let mut found = Err(Error::Refused("the task does not specify any nodes".to_owned()));
     for seed in seeds {
         found = found.or_else(|_| shards_listed_by(&mut Connection::open(&seed.to_string(), access)?, slots));
     }

@@ -83,7 +83,7 @@ fn check_rest(rest: &mut impl BufRead) -> Result<()> {
         return Err(part_of_aof());
     }
     if start.starts_with(b"REDIS") || start.starts_with(b"VALKEY") {
-        return Err(Error::Refused("it has several snapshots; store each in a file of its own".to_owned()));
+        return Err(Error::Refused("it contains multiple snapshots; store each in a separate file".to_owned()));
     }
     // The checksum of gzip comes last.
     io::copy(rest, &mut io::sink())?;
@@ -101,7 +101,7 @@ struct EarlyEnd;
 
 impl Read for EarlyEnd {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-        Err(io::Error::other(Error::Refused("the file ends too early; copy or export it again".to_owned())))
+        Err(io::Error::other(Error::Refused("the file is truncated; copy or export it again".to_owned())))
     }
 }
 

@@ -44,11 +44,11 @@ pub fn restore(
         Ok(Some(loaded)) => Ok(loaded),
         Ok(None) if may_be_missing => shards.start_empty(),
         Ok(None) => Err(Error::Refused(format!(
-            "{} has no backup; correct storage.path, or to start without data, set ifMissing to StartEmpty",
+            "{} has no backup; correct storage.path, or set ifMissing to StartEmpty to start without data",
             archive.folder
         ))),
         Err(Error::Damaged(why)) => Err(Error::Refused(format!(
-            "{why}; repair the backup, or name another one in spec.restore.backup.name"
+            "{why}; repair the backup, or specify another one in spec.restore.backup.name"
         ))),
         Err(error) => Err(error),
     }
@@ -107,7 +107,7 @@ fn load_time(
     let untimed = timeline.untimed.iter().find(|period| period.from < time && time < period.until);
     let warning = untimed.map(|period| {
         format!(
-            "the journal does not know the times of some writes from {period}, and all of those were left out"
+            "the journal has no timestamps for some writes from {period}, so those writes were skipped"
         )
     });
     Ok(lacking(shards.load(&source)?, warning))
@@ -148,7 +148,7 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
     let damage = source.damage(stored_until).map(|why| format!("the last writes were not replayed ({why})"));
     let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
         format!(
-            "the writes after backup {} are lost, because the journal had no backup to begin with",
+            "the writes after backup {} are lost because the journal had no base backup",
             backup.name
         )
     });

@@ -49,7 +49,7 @@ pub(super) fn replay(
         })
     })?;
     if let Some(player) = players.iter().find(|player| !player.has_ended()) {
-        return Err(Error::Damaged(format!("the journal lacks writes to the slots {}", player.leg.slots)));
+        return Err(Error::Damaged(format!("the journal is missing writes to slots {}", player.leg.slots)));
     }
     writer.finish()?;
     Ok(players.into_iter().flat_map(|player| player.keyless).collect())

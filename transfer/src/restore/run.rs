@@ -56,7 +56,7 @@ impl ClosedShards<'_> {
         if !keyless.is_empty() {
             let names = Vec::from_iter(keyless).join(", ");
             summary.mark_incomplete(&format!(
-                "commands without a key were not replayed, and have to be sent again: {names}"
+                "commands without a key were not replayed and must be sent again: {names}"
             ));
         }
         Ok(summary)
@@ -71,8 +71,8 @@ impl ClosedShards<'_> {
             failure.map_or(Ok(shards), Err)
         })?;
         let why = format!(
-            "{} has no backup for this cluster, so the shards have started empty; after a change of the name or \
-             namespace, storage.path has to name the former folder, by default NAMESPACE/NAME",
+            "{} has no backup for this cluster, so the shards started empty; if the name or namespace has \
+             changed, set storage.path to the previous path, by default NAMESPACE/NAME",
             self.archive.folder
         );
         Ok(summary_of(String::new(), &shards, Some(why)))
@@ -236,7 +236,7 @@ impl Run<'_> {
             return error;
         }
         let advice = format!(
-            "the backup was made with {}; if a module refuses a value, set that in spec.config",
+            "the backup was taken with {}; if a module rejects a value, use the same settings in spec.config",
             settings.join(", ")
         );
         error.reworded(|why| format!("{why}; {advice}"))

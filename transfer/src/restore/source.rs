@@ -111,7 +111,7 @@ impl<'a> Sources<'a> {
         if found.len() > 1 {
             let names: Vec<&str> = found.iter().map(|(backup, _)| backup.name.as_str()).collect();
             return Err(Error::Refused(format!(
-                "several clusters in {} have data of {}; set spec.restore.backup.name to one of {}",
+                "several clusters in {} have data for {}; set spec.restore.backup.name to one of {}",
                 self.archive.folder,
                 time.rfc_3339(),
                 names.join(", ")
@@ -134,7 +134,8 @@ impl<'a> Sources<'a> {
             )
         } else {
             format!(
-                "{time} is outside the stored windows of {subject}; set spec.restore.backup.pointInTime to a time from {}",
+                "{time} is outside the recovery windows of {subject}; set spec.restore.backup.pointInTime to \
+                 a time from {}",
                 newest.join(", or from ")
             )
         })
@@ -158,7 +159,7 @@ impl Source<'_> {
     pub(super) fn gap(&self) -> Option<String> {
         let scan = self.scan.as_ref().filter(|scan| !scan.replay.behind.is_empty())?;
         Some(format!(
-            "the journal has a gap after backup {}, so the slots {} lack their last writes",
+            "the journal has a gap after backup {}, so slots {} are missing their latest writes",
             self.backup.name, scan.replay.behind
         ))
     }

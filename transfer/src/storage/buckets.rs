@@ -71,7 +71,7 @@ pub(crate) fn open_bucket(storage: &Storage, logins: &Logins<'_>) -> Result<Obje
         Place::Azure(container) => {
             (client.folder_in(azure_builder(container, logins, &client)?.build())?, None)
         }
-        Place::Volume(claim) => return Err(Error::Refused(format!("{claim} is a volume, and no bucket"))),
+        Place::Volume(claim) => return Err(Error::Refused(format!("{claim} is a volume, not a bucket"))),
     };
     Ok(ObjectStorage {
         with_checksums,
@@ -124,13 +124,13 @@ fn client_options(proxy: Option<&Proxy>, logins: &Logins<'_>) -> Result<ClientOp
         let (user, password) = (escaped(secret_keys::PROXY_USER)?, escaped(secret_keys::PROXY_PASSWORD)?);
         url.set_username(&user)
             .and_then(|()| url.set_password(Some(&password)))
-            .map_err(|()| Error::Refused("storage.proxy.url cannot have a login; correct it".to_owned()))?;
+            .map_err(|()| Error::Refused("cannot add credentials to storage.proxy.url; correct the URL".to_owned()))?;
     }
     Ok(options.with_proxy_url(url).with_proxy_excludes(LOCAL_HOSTS))
 }
 
 fn parse_url(field: &str, text: &str) -> Result<Url> {
-    Url::parse(text).map_err(|why| Error::Refused(format!("{field} {text:?} is no URL ({why}); correct it")))
+    Url::parse(text).map_err(|why| Error::Refused(format!("{field} {text:?} is not a valid URL ({why}); correct it")))
 }
 
 fn text_of(url: &Url) -> String {
@@ -144,7 +144,7 @@ fn plain_name<'a>(field: &str, name: &'a str) -> Result<&'a str> {
         return Ok(name);
     }
     Err(Error::Refused(format!(
-        "{field} {name:?} has other characters than letters, digits, '-', '_' and '.'; correct it"
+        "{field} {name:?} contains characters other than letters, digits, '-', '_' and '.'; correct it"
     )))
 }
 
@@ -161,7 +161,7 @@ fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> 
     if bucket.is_virtual_hosted {
         let host = format!("{name}.{}", url.host_str().unwrap_or_default());
         url.set_host(Some(&host)).map_err(|_| {
-            Error::Refused(format!("{host} is no host name; set storage.s3.addressingStyle to Path"))
+            Error::Refused(format!("{host} is not a valid hostname; set storage.s3.addressingStyle to Path"))
         })?;
     }
     let (options, connector) = client.for_endpoint(&url);

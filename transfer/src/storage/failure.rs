@@ -12,7 +12,7 @@ use crate::error::{Error, without_number};
 const QUOTED: usize = 160;
 
 const API_ADVICE: &str =
-    "check that the endpoint has the scheme and the port of the API, not of a web console";
+    "check that the endpoint uses the scheme and port of the API, not of a web console";
 
 /// A response that is no success.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -33,7 +33,7 @@ pub(super) struct Refusal {
 
 /// A request without a response.
 #[derive(Debug, thiserror::Error)]
-#[error("{host} does not answer")]
+#[error("{host} is not responding")]
 pub(super) struct NoAnswer {
     pub(super) host: String,
     pub(super) source: HttpError,
@@ -100,7 +100,7 @@ impl Failure {
     pub(super) fn silence() -> Self {
         Self::NoAnswer {
             host: "the storage".to_owned(),
-            cause: "it does not answer".to_owned(),
+            cause: "no response".to_owned(),
             is_of_tls: false,
         }
     }
@@ -152,7 +152,7 @@ impl Failure {
             Self::Refused(refusal) => refusal.status.to_string(),
             Self::NoAnswer { cause, .. } | Self::OnVolume { cause, .. } | Self::Other(cause) => cause.clone(),
             Self::NoTls { .. } => "no TLS".to_owned(),
-            Self::OtherApi => "not the response of a storage".to_owned(),
+            Self::OtherApi => "not a storage API response".to_owned(),
             Self::Missing => "not found".to_owned(),
         }
     }
@@ -175,35 +175,36 @@ impl Failure {
                 let words = [refusal.status.to_string(), quoted(&refusal.code), quoted(&refusal.message)];
                 let words: Vec<String> = words.into_iter().filter(|words| !words.is_empty()).collect();
                 let subject =
-                    if refusal.is_of_storage { format!("to {verb} {what}") } else { "a token".to_owned() };
+                    if refusal.is_of_storage { format!("to {verb} {what}") } else { "for a token".to_owned() };
                 format!(
-                    "{} has refused {subject} ({}); {}",
+                    "{} rejected the request {subject} ({}); {}",
                     refusal.host,
                     words.join(", "),
                     advice_for(refusal, verb)
                 )
             }
             Self::NoAnswer { host, cause, is_of_tls: true } => format!(
-                "the TLS connection to {host} has failed ({}); check the endpoint, and the CA in caSecretName",
+                "the TLS connection to {host} failed ({}); check the endpoint and the CA in caSecretName",
                 quoted(cause)
             ),
             Self::NoAnswer { host, cause, .. } => format!(
-                "{host} cannot be reached to {verb} {what} ({}); check the endpoint, the proxy, and that the Pod may \
-                 connect to them",
+                "{host} cannot be reached to {verb} {what} ({}); check the endpoint, the proxy, and that the \
+                 Pod is allowed to connect to them",
                 quoted(cause)
             ),
             Self::NoTls { host } => format!(
-                "{host} does not answer with TLS; name its TLS port in the endpoint, or begin that with http://"
+                "{host} did not respond with TLS; specify its TLS port in the endpoint, or use http://"
             ),
             Self::OtherApi => {
                 format!(
-                    "the Pod cannot {verb} {what}, because the response is not that of a storage; {API_ADVICE}"
+                    "the Pod cannot {verb} {what} because the response is not from a storage API; \
+                     {API_ADVICE}"
                 )
             }
             Self::OnVolume { kind, cause } => {
                 format!("the Pod cannot {verb} {what} on the volume ({cause}); {}", advice_for_volume(*kind))
             }
-            Self::Missing => format!("the Pod cannot {verb} {what}, because its folder does not exist"),
+            Self::Missing => format!("the Pod cannot {verb} {what} because its directory does not exist"),
             Self::Other(cause) => {
                 format!("the Pod cannot {verb} {what} ({}); check the endpoint and the Secret", quoted(cause))
             }
@@ -229,12 +230,12 @@ fn is_without_bucket(refusal: &Refusal) -> bool {
 
 fn advice_for(refusal: &Refusal, verb: &str) -> String {
     let advice = match (refusal.status.as_u16(), refusal.code.as_str(), &refusal.region) {
-        (407, ..) => "check the login in storage.proxy.secretName",
+        (407, ..) => "check the credentials in storage.proxy.secretName",
         _ if !refusal.is_of_storage => "check the ServiceAccount and the identity that it is bound to",
         _ if is_without_bucket(refusal) => "create the bucket or container, or correct its name",
         (301 | 400, _, Some(region)) => return format!("set storage.s3.region to {region}"),
         (301, ..) | (_, "AuthorizationHeaderMalformed", _) => "check storage.s3.region",
-        (_, "RequestTimeTooSkewed", _) => "correct the clock of the worker or of the storage",
+        (_, "RequestTimeTooSkewed", _) => "correct the clock on the worker or the storage",
         (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden", _) => {
             "set storage.s3.addressingStyle to VirtualHosted"
         }
@@ -243,12 +244,13 @@ fn advice_for(refusal: &Refusal, verb: &str) -> String {
             "check the credentials in the Secret"
         }
         (403, ..) if verb == "write" => {
-            "allow the credentials to write objects, and check whether a policy demands server-side encryption"
+            "allow the credentials to write objects, and check whether a policy requires server-side \
+             encryption"
         }
         (403, ..) => return format!("allow the credentials to {verb} objects"),
-        (408 | 429 | 500.., ..) => "check the health and the limits of the storage",
+        (408 | 429 | 500.., ..) => "check the storage service's health and limits",
         (_, "", _) => API_ADVICE,
-        _ => "check the endpoint and the settings of the bucket",
+        _ => "check the endpoint and the bucket settings",
     };
     advice.to_owned()
 }
@@ -256,11 +258,11 @@ fn advice_for(refusal: &Refusal, verb: &str) -> String {
 fn advice_for_volume(kind: io::ErrorKind) -> &'static str {
     match kind {
         io::ErrorKind::PermissionDenied => {
-            "make it writable for the user of the Pod, 999 by default, since NFS and most ReadWriteMany volumes ignore \
-             fsGroup"
+            "make it writable by the Pod's user (999 by default), since NFS and most ReadWriteMany volumes \
+             ignore fsGroup"
         }
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "enlarge it, or delete the folders of backups that you no longer need"
+            "expand it, or delete backup directories that you no longer need"
         }
         _ => "check the volume",
     }

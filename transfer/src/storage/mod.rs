@@ -83,7 +83,7 @@ impl ObjectStorage {
     /// Opens the folder `path` of the volume that is mounted at `root`.
     pub(crate) fn on_volume(root: &LocalPath, path: &str) -> Result<Self> {
         let files = LocalFileSystem::new_with_prefix(root)
-            .map_err(|error| Failure::of(&error).into_error("open", "its folder", &[]))?;
+            .map_err(|error| Failure::of(&error).into_error("open", "its directory", &[]))?;
         let store = Box::new(PrefixStore::new(files.with_fsync(true), path));
         // A volume may be slow, but it has no address that could be wrong.
         Ok(Self { local: Some(root.join(path)), ..Self::new(store, Arc::new(Contact::established()))? })
@@ -140,7 +140,7 @@ impl ObjectStorage {
     pub(crate) fn large_files_in(&self, folder: &str) -> Result<Vec<LargeFile>> {
         let path = Path::parse(folder).map_err(|_| {
             Error::Refused(format!(
-                "{folder:?} is no path of a folder; write it without \"..\" and double slashes"
+                "{folder:?} is not a valid directory path; remove any \"..\" and double slashes"
             ))
         })?;
         let listed = self.run(async || self.store.list_with_delimiter(Some(&path)).await);

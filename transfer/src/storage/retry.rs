@@ -57,7 +57,7 @@ impl Contact {
                 self.0.store(false, Relaxed);
                 return Err(failure);
             }
-            tracing::warn!(failure = failure.summary(), ?pause, "repeating a request to the storage");
+            tracing::warn!(failure = failure.summary(), ?pause, "retrying a storage request");
             sleep(pause).await;
             (pause, last) = (LONGEST_PAUSE.min(pause * 2), failure);
         }

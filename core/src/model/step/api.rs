@@ -181,9 +181,9 @@ impl ApiStep {
     /// Returns the words of [`super::Step::activity`] that come before the name of the Pod.
     pub(super) fn activity(&self) -> &'static str {
         match self {
-            Self::MarkFormed => "Recording the start of the formation",
+            Self::MarkFormed => "Recording the start of cluster formation",
             Self::Apply(Object::Secret) | Self::RotatePasswords | Self::DropPreviousPassword => {
-                "Writing the Secret of the system users"
+                "Writing the system users Secret"
             }
             Self::Apply(Object::ConfigMap) => "Writing the ConfigMap",
             Self::Apply(Object::Service) | Self::ApplyService { .. } => "Writing the Services",
@@ -192,7 +192,7 @@ impl ApiStep {
             Self::DeleteService { .. } => "Deleting a Service",
             Self::Apply(Object::Policy) => "Writing the NetworkPolicy",
             Self::Apply(Object::Budget) => "Writing the PodDisruptionBudgets",
-            Self::PublishCertificates(_) => "Writing the Secret with the certificates of the nodes",
+            Self::PublishCertificates(_) => "Writing the node certificates Secret",
             Self::CreatePod { .. } => "Creating Pod",
             Self::DeletePod { .. } => "Deleting Pod",
             Self::SetGate { .. } => "Setting the readiness gate of",
@@ -202,9 +202,9 @@ impl ApiStep {
             | Self::SetAntiAffinityLabel { .. }
             | Self::SetMetadata { .. } => "Changing the labels or annotations of",
             Self::PurgeKeys { .. } => "Deleting all keys",
-            Self::StartTransfer(_) => "Creating the Pod of a backup or restore",
-            Self::StopTransfer { .. } => "Deleting the Pod of a backup or restore",
-            Self::CutOver { .. } => "Changing the annotations of the Pod of an import",
+            Self::StartTransfer(_) => "Creating a backup or restore Pod",
+            Self::StopTransfer { .. } => "Deleting a backup or restore Pod",
+            Self::CutOver { .. } => "Annotating the import Pod",
         }
     }
 

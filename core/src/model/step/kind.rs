@@ -44,61 +44,61 @@ macro_rules! step_kinds {
 
 step_kinds! {
     Api(ApiStep) {
-        MarkFormed = "Latch", "Records that the formation has started";
+        MarkFormed = "Latch", "Records that cluster formation has started";
         Apply = "Apply", "Creates or updates an object other than a Pod";
-        ApplyService = "ApplyService", "Creates or updates a Service of a node or for outside clients";
-        RouteService = "RouteService", "Points a stable address or the Service of the primary at another Pod";
-        DeleteService = "DeleteService", "Deletes a Service of a node or for outside clients";
-        PublishCertificates = "Certify", "Writes the Secret with the certificates of the nodes";
-        CreatePod = "CreatePod", "Creates the Pod of a member";
+        ApplyService = "ApplyService", "Creates or updates a per-node or external Service";
+        RouteService = "RouteService", "Points a stable address or the primary Service at another Pod";
+        DeleteService = "DeleteService", "Deletes a per-node or external Service";
+        PublishCertificates = "Certify", "Writes the node certificates Secret";
+        CreatePod = "CreatePod", "Creates a Valkey Pod";
         DeletePod = "DeletePod", "Deletes a Pod";
         SetGate = "SetGate", "Sets the readiness gate of a Pod";
-        SaveOriginalSetting = "Note", "Records on a Pod the value that a setting had before";
+        SaveOriginalSetting = "Note", "Records a setting's original value on a Pod";
         NotifyKubelet = "Nudge", "Makes a kubelet update the mounted certificates";
-        SetRole = "SetRole", "Sets or removes the label of a primary";
-        SetAntiAffinityLabel = "SetApart", "Sets or removes the label for the anti-affinity";
-        SetMetadata = "SetMetadata", "Sets the labels and annotations of the spec on a Pod";
-        PurgeKeys = "Purge", "Deletes all keys, as the spec requests";
-        RotatePasswords = "Renew", "Writes new passwords of the system users";
-        DropPreviousPassword = "Settle", "Removes the previous password of the operator";
-        StartTransfer = "StartTransfer", "Creates the Pod of a backup, restore or import";
-        StopTransfer = "StopTransfer", "Deletes the Pod of a backup, restore or import";
-        CutOver = "CutOver", "Tells an import to stop following its source, or takes that back";
+        SetRole = "SetRole", "Sets or removes the primary label";
+        SetAntiAffinityLabel = "SetApart", "Sets or removes the anti-affinity label";
+        SetMetadata = "SetMetadata", "Applies labels and annotations from the spec to a Pod";
+        PurgeKeys = "Purge", "Deletes all keys, as requested in the spec";
+        RotatePasswords = "Renew", "Writes new passwords for the system users";
+        DropPreviousPassword = "Settle", "Removes the operator's previous password";
+        StartTransfer = "StartTransfer", "Creates a backup, restore or import Pod";
+        StopTransfer = "StopTransfer", "Deletes a backup, restore or import Pod";
+        CutOver = "CutOver", "Tells an import to stop following its source, or cancels that request";
     }
     Node(NodeStep) {
         MigrateSlots = "Migrate", "Migrates whole slots";
         MigrateSlotsByKey = "Carry", "Migrates slots key by key";
         RollBackSlots = "RollBackSlots", "Returns the keys of a stalled migration to its source";
-        ClaimImportedSlots = "Inherit", "Ends a migration whose source is dead";
-        ClearMigrationState = "Close", "Ends a migration that only replicas list";
+        ClaimImportedSlots = "Inherit", "Completes a migration whose source is dead";
+        ClearMigrationState = "Close", "Clears a migration that only replicas list";
         SwitchTlsMode = "Switch", "Switches nodes between plain text and TLS";
-        Configure = "Configure", "Changes settings of a node";
+        Configure = "Configure", "Changes settings on a node";
         EnableReplication = "Admit", "Enables the replication user on a node";
         SetUser = "SetUser", "Sets a user on a node";
         RemoveUser = "RemoveUser", "Removes a user from a node";
         UpdateReplicationPassword = "LogIn", "Sets the password that a replica uses for its primary";
         Library = "Library", "Copies or deletes a function library";
         AssignSlots = "AssignSlots", "Assigns slots to a new primary";
-        SetEpoch = "SetEpoch", "Sets the first config epoch of a node";
-        KeepServing = "KeepServing", "Opens the fence of a node, or lets it serve without a majority";
-        BumpEpoch = "BumpEpoch", "Raises the config epoch of a primary above that of its replica";
+        SetEpoch = "SetEpoch", "Sets a node's initial config epoch";
+        KeepServing = "KeepServing", "Lifts a node's fence, or lets it serve without a quorum";
+        BumpEpoch = "BumpEpoch", "Raises a primary's config epoch above its replica's";
         RaiseEpochs = "RaiseEpochs", "Raises the config epochs of all primaries after a majority was replaced";
         Meet = "Meet", "Introduces nodes to each other";
         Replicate = "Replicate", "Makes a node a replica";
-        GuardFork = "GuardFork", "Paces the writers of a primary while it is copied";
+        GuardFork = "GuardFork", "Throttles writes to a primary while its data is being copied";
         MarkStale = "MarkStale", "Excludes a stale replica from elections";
         AcceptStale = "AcceptStale", "Accepts a stale copy that has become a primary";
         Shutdown = "Shutdown", "Shuts down a node without a Pod";
         Retire = "Retire", "Excludes a replica from elections before its removal";
         CancelRetirement = "Keep", "Undoes the retirement of a replica";
         HandOver = "HandOver", "Fails over to a replica without losing a write";
-        CloseClients = "CloseClients", "Closes the connections of clients that have to go to another node";
-        AllowTermination = "Release", "Lets the process of a terminating Pod end";
-        ForceFailover = "Promote", "Makes a replica replace a dead primary";
+        CloseClients = "CloseClients", "Disconnects clients that must move to another node";
+        AllowTermination = "Release", "Lets the process in a terminating Pod exit";
+        ForceFailover = "Promote", "Promotes a replica to replace a dead primary";
         ForgetLostPrimary = "Abandon", "Forgets a dead primary that is still listed with slots";
         ReassignLostSlots = "Restore", "Assigns the slots of a lost shard to an empty node";
         RestoreSlots = "RestoreSlots", "Gives a primary back the slots that it gave up";
-        Forget = "Forget", "Removes a dead node from the lists of all nodes";
+        Forget = "Forget", "Makes all nodes forget a dead node";
     }
 }
 

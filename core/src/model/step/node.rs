@@ -339,14 +339,14 @@ impl NodeStep {
             Self::MigrateSlots { .. } | Self::MigrateSlotsByKey { .. } => "Migrating slots from",
             Self::RollBackSlots { .. } => "Rolling back a slot migration from",
             Self::ClearMigrationState { .. } | Self::ClaimImportedSlots { .. } => {
-                "Ending a slot migration on"
+                "Finishing a slot migration on"
             }
             Self::SwitchTlsMode { .. } => "Switching between plain text and TLS",
-            Self::Configure { .. } | Self::KeepServing { .. } => "Changing settings of",
+            Self::Configure { .. } | Self::KeepServing { .. } => "Changing settings on",
             Self::SetUser { .. } | Self::RemoveUser { .. } | Self::UpdateReplicationPassword { .. } => {
-                "Changing users of"
+                "Changing users on"
             }
-            Self::Library { .. } => "Changing a function library of",
+            Self::Library { .. } => "Changing a function library on",
             Self::EnableReplication { .. } | Self::Replicate { .. } => "Starting replication on",
             Self::AssignSlots { .. } | Self::ReassignLostSlots { .. } | Self::RestoreSlots { .. } => {
                 "Assigning slots to"
@@ -354,12 +354,12 @@ impl NodeStep {
             Self::SetEpoch { .. } | Self::BumpEpoch { .. } => "Setting the config epoch of",
             Self::RaiseEpochs { .. } => "Raising the config epochs of the primaries",
             Self::Meet { .. } => "Introducing other nodes to",
-            Self::GuardFork { .. } => "Preparing a copy of",
+            Self::GuardFork { .. } => "Preparing a fork on",
             Self::MarkStale { .. } | Self::Retire { .. } => "Retiring",
-            Self::AcceptStale { .. } | Self::CancelRetirement { .. } => "Ending the retirement of",
+            Self::AcceptStale { .. } | Self::CancelRetirement { .. } => "Cancelling the retirement of",
             Self::Shutdown { .. } => "Shutting down a node without a Pod",
             Self::HandOver { .. } | Self::ForceFailover { .. } => "Failing over to",
-            Self::CloseClients { .. } => "Closing the connections of clients to",
+            Self::CloseClients { .. } => "Closing client connections to",
             Self::AllowTermination { .. } => "Allowing the termination of",
             Self::Forget { .. } | Self::ForgetLostPrimary { .. } => "Forgetting a removed node",
         }

@@ -58,7 +58,7 @@ impl LineageCause {
             Self::ShardLost => "the loss of a shard",
             Self::WritesLost => "a loss of writes",
             Self::KeysPurged => "a purge",
-            Self::KeysVanished => "most keys of a shard disappeared",
+            Self::KeysVanished => "most of a shard's keys disappeared",
             Self::Unknown => "the data was replaced",
         }
     }

@@ -46,14 +46,14 @@ pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, Advice> {
     next.map_err(|error| {
         Advice::new(
             format!("spec.backup.schedule {schedule:?} cannot be used ({error})"),
-            "write minute, hour, day, month and weekday, such as \"0 */6 * * *\"",
+            "specify minute, hour, day, month and weekday, such as \"0 */6 * * *\"",
         )
     })
 }
 
 /// Parses an interval such as `1h30m`. Like Kubernetes, it counts whole seconds, and at least one.
 fn interval_ms(text: &str) -> Result<i64, String> {
-    let interval: SignedDuration = text.parse().map_err(|_| "the interval is not like 1h30m")?;
+    let interval: SignedDuration = text.parse().map_err(|_| "the interval must be a duration such as 1h30m")?;
     Ok(interval.as_secs().max(1).saturating_mul(1000))
 }
 
@@ -166,7 +166,7 @@ mod tests {
             "soon",
         ] {
             let error = next_scheduled(wrong, Moment(0)).unwrap_err().to_string();
-            assert!(error.contains(wrong) && error.contains("write minute, hour"), "{error}");
+            assert!(error.contains(wrong) && error.contains("specify minute, hour"), "{error}");
         }
     }
 }

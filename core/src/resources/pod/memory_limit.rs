@@ -48,13 +48,13 @@ pub fn with_sufficient_limit(
         .filter(|(p, _, least)| *least > limit && p.memory_limit.is_none_or(|has| has > limit));
     let Some((pod, memory, least)) = lowered.max_by_key(|(_, _, least)| *least) else { return desired };
     let less = if memory.evicts {
-        "set spec.config.maxmemory lower first, so that keys are evicted"
+        "lower spec.config.maxmemory first to evict keys"
     } else {
         "delete keys"
     };
     let sentence = format!(
-        "spec.resources.limits.memory is {} MiB, and shard {} holds {} MiB: all members keep their current limit; set at least {}Mi, or \
-         {less}",
+        "spec.resources.limits.memory is {} MiB, but shard {} holds {} MiB: all Pods keep their current \
+         limit; set at least {}Mi, or {less}",
         limit >> 20,
         pod.shard,
         memory.used >> 20,
@@ -199,7 +199,7 @@ mod tests {
             with_sufficient_limit(desired.clone(), &member((None, None)), holds).template.limit_refused
         };
         assert_eq!(refused(332 * MIB), None);
-        assert!(refused(380 * MIB).unwrap().contains("maxmemory lower first"));
+        assert!(refused(380 * MIB).unwrap().contains("lower spec.config.maxmemory first"));
     }
 
     #[test]

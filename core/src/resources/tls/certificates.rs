@@ -117,7 +117,7 @@ impl CertificateStore {
         let (chain, pems): (Vec<_>, Vec<String>) = parse_pem_certificates(chain)?.into_iter().unzip();
         let first = chain.first().ok_or("it has no certificate")?;
         let parsed = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(
-            |_| "its key is no private key in PEM, or it is encrypted: give it without a passphrase",
+            |_| "the key is not a PEM private key, or is encrypted: provide it without a passphrase",
         )?;
         let id = fingerprint_of(&chain);
         let names = dns_names(first);
@@ -165,7 +165,7 @@ pub fn add_client_authorities(
     let kind = if source.is_config_map { "ConfigMap" } else { "Secret" };
     let pem = if text.trim_start().starts_with('{') { spiffe_bundle(text) } else { Ok(text.to_owned()) };
     let added = pem.and_then(|pem| store.add_authorities(&pem)).map_err(|why| {
-        format!("{} of the {kind} {} cannot be used for clientAuth.ca: {why}", source.key, source.name)
+        format!("{} in the {kind} {} cannot be used for clientAuth.ca: {why}", source.key, source.name)
     })?;
     let new = added.difference(&trust.authorities).cloned().collect();
     trust.authorities.extend(added);
@@ -199,11 +199,11 @@ fn read_and_check(secret: &Secret, now: Moment) -> Result<(CertificateStore, Cer
 fn secret_entry(secret: &Secret, key: &str) -> Result<String, String> {
     let bytes = secret.data.as_ref().and_then(|data| data.get(key)).filter(|ByteString(b)| !b.is_empty());
     let hint = match key {
-        CA => "add the CA that has signed tls.crt (issuers such as ACME leave it out)",
-        _ => "it holds ca.crt, tls.crt and tls.key, as cert-manager writes them",
+        CA => "add the CA that signed tls.crt (issuers such as ACME leave it out)",
+        _ => "it must contain ca.crt, tls.crt and tls.key, as written by cert-manager",
     };
     let bytes = bytes.ok_or_else(|| format!("it has no {key}; {hint}"))?;
-    String::from_utf8(bytes.0.clone()).map_err(|_| format!("{key} is not text in PEM"))
+    String::from_utf8(bytes.0.clone()).map_err(|_| format!("{key} is not PEM text"))
 }
 
 /// Checks that nodes with these certificates would accept each other, and that clients would accept
@@ -223,7 +223,8 @@ fn check_certificates(store: &CertificateStore, trust: &CertificateSet, now: Mom
     }
     if roots.is_empty() {
         return Err(format!(
-            "{CA} has no self-signed CA that is still valid: add the root, Valkey trusts no other"
+            "{CA} has no self-signed CA that is still valid: add the root CA, since Valkey trusts only root \
+             CAs"
         ));
     }
     // Intermediate certificates may be in either entry.
@@ -280,7 +281,7 @@ fn check_wildcard(
     if names_of_leaf(store, leaf).iter().any(|n| n.eq_ignore_ascii_case(&name)) {
         return Ok(());
     }
-    Err(format!("{CERTIFICATE} lacks the DNS name {name}, which {field} needs: issue it with that name"))
+    Err(format!("{CERTIFICATE} is missing the DNS name {name}, which {field} requires: reissue it with that name"))
 }
 
 /// Checks for the two kinds of certificate that `openssl` makes unless it is asked for extensions.
@@ -289,13 +290,13 @@ fn check_kind(der: &CertificateDer<'_>) -> Result<(), String> {
     let Some(certificate) = parse_x509(der) else { return Ok(()) };
     if certificate.version() != X509Version::V3 {
         return Err(format!(
-            "{CERTIFICATE} is a certificate of version 1, without extensions; {}",
+            "{CERTIFICATE} is a version 1 certificate without extensions; {}",
             issuing_advice()
         ));
     }
     if certificate.is_ca() {
         return Err(format!(
-            "{CERTIFICATE} is that of a CA (CA:TRUE), not of a server; {}",
+            "{CERTIFICATE} is a CA certificate (CA:TRUE), not a server certificate; {}",
             issuing_advice()
         ));
     }
@@ -305,20 +306,21 @@ fn check_kind(der: &CertificateDer<'_>) -> Result<(), String> {
 /// Returns how to make a usable certificate, with OpenSSL 3.
 fn issuing_advice() -> String {
     format!(
-        "with the CA in {CA} and its key in ca.key, this makes a usable one: openssl req -x509 -newkey rsa:2048 -nodes \
-         -days 365 -subj /CN=valkey -addext basicConstraints=CA:FALSE -CA {CA} -CAkey ca.key -keyout {KEY} -out {CERTIFICATE}"
+        "to issue a usable one from the CA in {CA} and its key in ca.key, run: openssl req -x509 -newkey \
+         rsa:2048 -nodes -days 365 -subj /CN=valkey -addext basicConstraints=CA:FALSE -CA {CA} -CAkey ca.key \
+         -keyout {KEY} -out {CERTIFICATE}"
     )
 }
 
 fn check_key(leaf: &Leaf, provider: &CryptoProvider) -> Result<(), String> {
     let key = provider.key_provider.load_private_key(leaf.key.clone_key());
     let key = key.map_err(|_| {
-        format!("{KEY} is of a kind that is not supported: use RSA from 2048 bits, ECDSA P-256 or P-384")
+        format!("{KEY} has an unsupported key type: use RSA with at least 2048 bits, ECDSA P-256 or P-384")
     })?;
     match CertifiedKey::new(leaf.chain.clone(), key).keys_match() {
         Ok(()) => Ok(()),
         Err(Error::InconsistentKeys(_)) => {
-            Err(format!("{KEY} does not belong to {CERTIFICATE}: use both from the same issuance"))
+            Err(format!("{KEY} does not match {CERTIFICATE}: use the key that the certificate was issued for"))
         }
         Err(_) => Err(unsupported_message(CERTIFICATE)),
     }
@@ -326,13 +328,13 @@ fn check_key(leaf: &Leaf, provider: &CryptoProvider) -> Result<(), String> {
 
 fn check_validity(certificate: &CertificateDer<'_>, now: Moment) -> Result<(), String> {
     let (from, to) =
-        validity_period(certificate).ok_or_else(|| format!("{CERTIFICATE} has no readable validity"))?;
+        validity_period(certificate).ok_or_else(|| format!("{CERTIFICATE} has no readable validity period"))?;
     if to <= now {
-        return Err(format!("{CERTIFICATE} has expired on {}: renew it", format_date(to)));
+        return Err(format!("{CERTIFICATE} expired on {}: renew it", format_date(to)));
     }
     if from > now {
         return Err(format!(
-            "{CERTIFICATE} is valid from {} only: wait, or compare the clocks",
+            "{CERTIFICATE} is not valid until {}: wait, or check for clock skew",
             format_date(from)
         ));
     }
@@ -342,19 +344,22 @@ fn check_validity(certificate: &CertificateDer<'_>, now: Moment) -> Result<(), S
 fn describe_verification_error(error: &Error, end: &str) -> String {
     match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => format!(
-            "{CERTIFICATE} was not signed by a CA of {CA}: put the CA into {CA}, and intermediate certificates into {CERTIFICATE}"
+            "{CERTIFICATE} was not signed by a CA in {CA}: add the CA to {CA}, and any intermediate \
+             certificates to {CERTIFICATE}"
         ),
         Error::InvalidCertificate(
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
         ) => format!(
-            "{CERTIFICATE} is not for {end}: nodes are both, so issue it with the usages server auth and client auth"
+            "{CERTIFICATE} is not valid for {end}: nodes act as both server and client, so issue it with the \
+             usages server auth and client auth"
         ),
         Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
             format!("an intermediate certificate between {CERTIFICATE} and its CA has expired: renew it")
         }
         Error::InvalidCertificate(CertificateError::BadSignature) => {
             format!(
-                "{CERTIFICATE} was signed by another key than that of its CA in {CA}: use the CA that has issued it"
+                "{CERTIFICATE} was signed with a key that does not match its CA in {CA}: use the CA that \
+                 issued it"
             )
         }
         _ => unsupported_message(CERTIFICATE),
@@ -363,7 +368,7 @@ fn describe_verification_error(error: &Error, end: &str) -> String {
 
 fn unsupported_message(entry: &str) -> String {
     format!(
-        "{entry} has an algorithm, an extension or a constraint that is not supported; {}",
+        "{entry} has an unsupported algorithm, extension or constraint; {}",
         issuing_advice()
     )
 }
@@ -374,14 +379,14 @@ fn parse_pem_certificates(text: &str) -> Result<Vec<(CertificateDer<'static>, St
     const END: &str = "-----END CERTIFICATE-----";
     let mut found = Vec::new();
     for block in text.split(BEGIN).skip(1) {
-        let body = block.split(END).next().filter(|b| b.len() < block.len()).ok_or("it is cut off")?;
+        let body = block.split(END).next().filter(|b| b.len() < block.len()).ok_or("it is truncated")?;
         let pem = format!("{BEGIN}{}{END}\n", body.replace('\r', ""));
         let der =
-            CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| "it is no certificate in PEM")?;
-        parse_x509(&der).ok_or("it is no X.509 certificate")?;
+            CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| "it is not a PEM certificate")?;
+        parse_x509(&der).ok_or("it is not an X.509 certificate")?;
         found.push((der, pem));
     }
-    if found.is_empty() { Err("it is no certificate in PEM".to_owned()) } else { Ok(found) }
+    if found.is_empty() { Err("it is not a PEM certificate".to_owned()) } else { Ok(found) }
 }
 
 fn fingerprint_of<'a>(ders: impl IntoIterator<Item = &'a CertificateDer<'static>>) -> Fingerprint {

@@ -99,7 +99,8 @@ pub fn build_certificate_secret(
 pub fn read_published(secret: &Secret) -> Result<(CertificateStore, PublishedCertificates), String> {
     let name = secret.metadata.name.as_deref().unwrap_or_default();
     parse_files(secret).map_err(|why| {
-        format!("the Secret {name}, which belongs to the operator, was changed ({why}); delete it, and the operator creates it again")
+        format!("the operator-managed Secret {name} was modified ({why}); delete it so that the operator \
+             recreates it")
     })
 }
 
@@ -195,6 +196,6 @@ mod tests {
             None
         );
         let why = read_published(&Secret::default()).unwrap_err();
-        assert!(why.contains("delete it, and the operator creates it again"), "{why}");
+        assert!(why.contains("delete it so that the operator recreates it"), "{why}");
     }
 }

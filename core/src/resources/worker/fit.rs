@@ -33,19 +33,19 @@ pub(super) fn exclusion_reason(n: &Node, scheduling: &Scheduling, repelling: &[&
     let lacks = scheduling.node_selector.iter().filter(|(key, value)| n.labels().get(*key) != Some(*value));
     let lacks: Vec<String> = lacks.map(|(key, value)| format!("{key}={value}")).collect();
     if !lacks.is_empty() {
-        return Some(format!("spec.scheduling.nodeSelector asks for {}", lacks.join(" and ")));
+        return Some(format!("spec.scheduling.nodeSelector requires {}", lacks.join(" and ")));
     }
     if let Some(required) =
         required_node_affinity(scheduling.affinity.as_ref()).filter(|r| !matches_selector(n, r))
     {
         return Some(format!(
-            "spec.scheduling.affinity.nodeAffinity asks for {}",
+            "spec.scheduling.affinity.nodeAffinity requires {}",
             describe_selector(required)
         ));
     }
     let taint = repelling.iter().find(|t| !OF_STATE.iter().any(|state| t.key.starts_with(state)))?;
     let value = taint.value.as_deref().filter(|v| !v.is_empty()).map(|v| format!("={v}")).unwrap_or_default();
-    Some(format!("spec.scheduling.tolerations has none for the taint {}{value}:{}", taint.key, taint.effect))
+    Some(format!("spec.scheduling.tolerations does not cover the taint {}{value}:{}", taint.key, taint.effect))
 }
 
 fn required_node_affinity(affinity: Option<&Affinity>) -> Option<&NodeSelector> {
@@ -202,12 +202,12 @@ mod tests {
         let affinity = json!({ "nodeAffinity": {
             "requiredDuringSchedulingIgnoredDuringExecution": { "nodeSelectorTerms": terms } } });
         for (scheduling, sentence) in [
-            (json!({ "nodeSelector": { "disk": "ssd", "pool": "cache" } }), "nodeSelector asks for disk=ssd"),
+            (json!({ "nodeSelector": { "disk": "ssd", "pool": "cache" } }), "nodeSelector requires disk=ssd"),
             (
                 json!({ "affinity": affinity }),
-                "affinity.nodeAffinity asks for pool In a, b and gpu Exists, or nothing (an empty term matches no worker)",
+                "affinity.nodeAffinity requires pool In a, b and gpu Exists, or nothing (an empty term matches no worker)",
             ),
-            (json!({}), "tolerations has none for the taint dedicated=db:NoSchedule"),
+            (json!({}), "tolerations does not cover the taint dedicated=db:NoSchedule"),
         ] {
             assert_eq!(said(scheduling), Some(format!("spec.scheduling.{sentence}")));
         }

@@ -25,18 +25,18 @@ impl Catalog {
         if let Some((name, why)) = self.unreadable.iter().rfind(|(name, _)| may_matter(name)) {
             let others = if candidates.is_empty() { String::new() } else { format!(", such as {}", list()) };
             return Err(format!(
-                "backup {name} cannot be read ({why}); delete its folder, or {NAME_ONE}{others}"
+                "backup {name} cannot be read ({why}); delete its directory, or {NAME_ONE}{others}"
             ));
         }
         match candidates[..] {
             [] => Ok(None),
             [only] if may_be_foreign || only.has_name_of(cluster) => Ok(Some(only)),
             [_] => Err(format!(
-                "the newest backup is of another cluster; {NAME_ONE}, or correct storage.path: {}",
+                "the newest backup belongs to another cluster; {NAME_ONE}, or correct storage.path: {}",
                 list()
             )),
             _ => Err(format!(
-                "latest is ambiguous, because the folder has several lineages; {NAME_ONE}: {}",
+                "latest is ambiguous because the storage path contains several lineages; {NAME_ONE}: {}",
                 list()
             )),
         }
@@ -44,7 +44,7 @@ impl Catalog {
 
     fn describe_candidates(&self, candidates: &[&Backup], cluster: &ClusterKey) -> String {
         let describe = |end: &&Backup| {
-            let maker = if end.has_name_of(cluster) { String::new() } else { format!(" of {}", end.maker()) };
+            let maker = if end.has_name_of(cluster) { String::new() } else { format!(", from {}", end.maker()) };
             let place = match self.cause_after(end) {
                 Some(cause) => format!("the last before {}", cause.event()),
                 None => "the newest".to_owned(),
@@ -64,8 +64,8 @@ impl Catalog {
         let mut later = self.newest_first().take_while(|backup| backup.name != chosen.name);
         let newest = &later.find(|backup| backup.has_name_of(&chosen.cluster))?.name;
         Some(format!(
-            "newer backups up to {newest} were passed over, because spec.restore.backup.name names this one; set that \
-             field back to latest for the next restore"
+            "newer backups up to {newest} were skipped because spec.restore.backup.name specifies this one; \
+             set that field back to latest for the next restore"
         ))
     }
 

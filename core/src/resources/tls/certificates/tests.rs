@@ -68,7 +68,7 @@ fn a_chain_may_lie_in_either_file() {
         read_wanted_certificates(&secret(&between.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
     assert!(why.contains("add the root"), "{why}");
     let why = read_wanted_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
-    assert!(why.contains("was not signed by a CA of ca.crt"), "{why}");
+    assert!(why.contains("was not signed by a CA in ca.crt"), "{why}");
 }
 
 #[test]
@@ -95,18 +95,18 @@ fn unusable_certificates_are_refused_with_a_remedy() {
         ("", good.pem.as_str(), good.key.as_str(), "it has no ca.crt; add the CA"),
         (&ca.pem, "", &good.key, "it has no tls.crt"),
         (&ca.pem, &good.pem, "", "it has no tls.key"),
-        (&ca.pem, &cut, &good.key, "tls.crt or tls.key: it is cut off"),
-        (&ca.pem, "garbage", &good.key, "no certificate in PEM"),
-        (&ca.pem, &good.pem, "garbage", "no private key in PEM"),
+        (&ca.pem, &cut, &good.key, "tls.crt or tls.key: it is truncated"),
+        (&ca.pem, "garbage", &good.key, "not a PEM certificate"),
+        (&ca.pem, &good.pem, "garbage", "not a PEM private key"),
         (&ca.pem, &good.pem, &sealed, "without a passphrase"),
-        (&ca.pem, &good.pem, &expired.key, "tls.key does not belong to tls.crt"),
-        (&ca.pem, &expired.pem, &expired.key, "has expired on 2026-02-01T00:00:00Z: renew it"),
-        (&ca.pem, &early.pem, &early.key, "is valid from 2026-12-01T00:00:00Z only"),
-        (&other.pem, &good.pem, &good.key, "was not signed by a CA of ca.crt"),
-        (&ca.pem, &server.pem, &server.key, "is not for a client (client auth)"),
-        (&ca.pem, &client.pem, &client.key, "is not for a server (server auth)"),
-        (&ca.pem, &ca.pem, &good.key, "is that of a CA (CA:TRUE), not of a server; with the CA in ca.crt"),
-        (&ca.pem, VERSION_1, &good.key, "of version 1, without extensions; with the CA in ca.crt"),
+        (&ca.pem, &good.pem, &expired.key, "tls.key does not match tls.crt"),
+        (&ca.pem, &expired.pem, &expired.key, "expired on 2026-02-01T00:00:00Z: renew it"),
+        (&ca.pem, &early.pem, &early.key, "is not valid until 2026-12-01T00:00:00Z"),
+        (&other.pem, &good.pem, &good.key, "was not signed by a CA in ca.crt"),
+        (&ca.pem, &server.pem, &server.key, "is not valid for a client (client auth)"),
+        (&ca.pem, &client.pem, &client.key, "is not valid for a server (server auth)"),
+        (&ca.pem, &ca.pem, &good.key, "is a CA certificate (CA:TRUE), not a server certificate; to issue a usable one from the CA in ca.crt"),
+        (&ca.pem, VERSION_1, &good.key, "version 1 certificate without extensions; to issue a usable one from the CA in ca.crt"),
         (&old.pem, &of_old.pem, &of_old.key, "no self-signed CA that is still valid"),
     ] {
         let why = read_wanted_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();
@@ -122,7 +122,7 @@ fn names_that_clients_connect_to_have_to_be_covered() {
         |domain| read_wanted_certificates(&secret(&ca.pem, &issued.pem, &issued.key), Some(domain), NOW);
     assert!(read("valkey-c.ns.svc").is_ok() && read("VALKEY-c.ns.svc").is_ok());
     let why = read("internal-c-nodes.ns.svc.cluster.local").unwrap_err();
-    assert!(why.contains("lacks the DNS name *.internal-c-nodes.ns.svc.cluster.local"), "{why}");
+    assert!(why.contains("is missing the DNS name *.internal-c-nodes.ns.svc.cluster.local"), "{why}");
 }
 
 #[test]
@@ -143,6 +143,6 @@ fn further_authorities_are_for_clients() {
     for text in ["", "{}", "{"] {
         let (mut store, mut trust) = held();
         let why = add_client_authorities((&mut store, &mut trust), &source, text).unwrap_err();
-        assert!(why.starts_with("bundle.spiffe of the ConfigMap spire cannot be used"), "{why}");
+        assert!(why.starts_with("bundle.spiffe in the ConfigMap spire cannot be used"), "{why}");
     }
 }
