@@ -1,13 +1,12 @@
-# The operator's image: one static program and nothing else.
-# RUST_IMAGE can name a mirror, or any image of Debian with gcc, rustup and the Rust of
-# rust-toolchain.toml.
+# The operator image contains a single static binary. RUST_IMAGE can point to a mirror, or to any
+# Debian image with gcc, rustup and the Rust version in rust-toolchain.toml.
 ARG RUST_IMAGE=docker.io/library/rust:1.95.0-slim-bookworm
 
 FROM ${RUST_IMAGE} AS rust
 ENV CARGO_HOME=/cargo
 WORKDIR /src
 
-# A builder shares a cache between platforms, unless their ids differ.
+# Cache IDs include the architecture, because platforms would otherwise share a cache.
 FROM rust AS build
 ARG TARGETARCH
 COPY . .
@@ -16,8 +15,8 @@ RUN --mount=type=cache,id=valkey-cargo-${TARGETARCH},target=/cargo,sharing=locke
     cargo build --locked --release --package valkey-cluster-operator --bin valkey-cluster-operator \
     && cp "target/$(rustc --print host-tuple)/release/valkey-cluster-operator" /
 
-# The plugin of kubectl for Linux: docker build --target plugin --output out .
-# It has musl, because a static glibc crashes on hosts that resolve names through modules.
+# The kubectl plugin for Linux: docker build --target plugin --output out .
+# It uses musl, because a static glibc crashes on hosts that resolve names through NSS modules.
 FROM rust AS build-plugin
 ARG TARGETARCH
 RUN apt-get update \
@@ -34,6 +33,6 @@ COPY --from=build-plugin --chmod=0755 /kubectl-valkey /kubectl-valkey
 
 FROM scratch
 COPY --from=build --chmod=0755 /valkey-cluster-operator /valkey-cluster-operator
-# An id that is not in use on any host: the image has no user database.
+# The image has no user database, so use a numeric ID that hosts do not use.
 USER 65532:65532
 ENTRYPOINT ["/valkey-cluster-operator"]

@@ -1,29 +1,29 @@
-# The commands of this repository. Each recipe only calls other tools, which also work without just.
+# Development commands. Each recipe is a thin wrapper, so you can also run the tools without just.
 
 set positional-arguments
 
-# Compiles what plans and what simulates with optimisation
+# Optimises the planner and the simulation
 optimised := "--config build.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.package.valkey-cluster-core.opt-level=2 --config profile.dev.package.valkey-cluster-operator.opt-level=2 --config profile.dev.package.simulation.opt-level=2 --config profile.dev.package.testkit.opt-level=2"
-# Compiles what moves data with optimisation
+# Optimises the data transfer code
 optimised_transfer := "--config profile.dev.package.valkey-cluster-core.opt-level=1 --config profile.dev.package.valkey-cluster-transfer.opt-level=3 --config profile.dev.package.valkey-cluster-transfer.debug-assertions=false --config profile.dev.package.valkey-cluster-transfer.incremental=false --config profile.dev.package.valkey-cluster-transfer.codegen-units=1 --config profile.dev.package.zstd-sys.opt-level=3"
 
 # List all commands
 default:
     @just --list --unsorted
 
-# Start a real Kubernetes with several workers on this machine
+# Start the sandbox, a local Kubernetes cluster with several worker nodes
 up *args:
     cargo sandbox up "$@"
 
-# Remove it completely
+# Delete the sandbox
 down *args:
     cargo sandbox down "$@"
 
-# Show the state of its parts
+# Show the status of the sandbox components
 status:
     cargo sandbox status
 
-# Run its kubectl
+# Run kubectl against the sandbox
 kubectl *args:
     cargo sandbox kubectl "$@"
 
@@ -31,7 +31,7 @@ kubectl *args:
 demo *args:
     cargo sandbox demo "$@"
 
-# Run end-to-end scenarios under a write load: all, or those with the given names
+# Run end-to-end scenarios under a write load (all, unless you name some)
 scenario *args:
     cargo sandbox test "$@"
 
@@ -45,7 +45,7 @@ ci:
 test *args:
     cargo test --workspace "$@"
 
-# Simulate many random runs with optimised code, or one with its log (SEED=… just simulate)
+# Run the optimised random simulation, or replay one run with its log (SEED=… just simulate)
 simulate count="2000":
     {{ if env("SEED", "") == "" { "RUNS=" + count } else { "REPLAY=" + env("SEED") } }} cargo test --workspace {{ optimised }} --test simulation random_runs -- --nocapture
 
@@ -55,7 +55,7 @@ alias lives := simulate
 mutants:
     cargo test --workspace {{ optimised }} --test simulation mutants -- --ignored --nocapture
 
-# Measure failures and changes with the release build, against baselines: all, or those with the given names
+# Measure failures and changes with the release build, against baselines (all, unless you name some)
 bench-sandbox *args:
     cargo sandbox bench "$@"
 
@@ -74,24 +74,24 @@ emulators:
     GOBIN="$PWD/target/emulators" go install github.com/fsouza/fake-gcs-server@v1.56.1
     EMULATORS="$PWD/target/emulators" cargo test --workspace --test real_servers by_hand_emulator -- --ignored
 
-# Load each RDB file below a directory, and compare it with what a server loads; needs VALKEY_SERVERS, REDIS_7 and REDIS_8
+# Load every RDB file under a directory and compare the result with what a server loads; needs VALKEY_SERVERS, REDIS_7 and REDIS_8
 rdb-files directory:
     RDB_FILES="$(realpath "$1")" cargo test --workspace --test real_servers by_hand_other_files -- --ignored --nocapture
 
-# Update the expected results of all tests; review them in the diff
+# Update the expected test output; review the diff afterwards
 bless *args:
     UPDATE_EXPECTED=1 cargo test --package valkey-cluster-core --package valkey-cluster-operator "$@"
     cargo xtask generate
 
-# Generate the CRD, manifests, alerts, dashboards, reference pages and data of the Helm charts
+# Generate the CRD, manifests, alerts, dashboards, reference pages and Helm chart data
 crds:
     cargo xtask generate
 
-# Record `kubectl valkey status -w` during an upgrade into docs/pictures, in the scenario `plugin_commands`
+# Record `kubectl valkey status -w` during an upgrade into docs/pictures, using the `plugin_commands` scenario
 recording:
     RECORDING=1 cargo sandbox test plugin_commands
 
-# Check that every supported Kubernetes accepts the CustomResourceDefinition
+# Check that every supported Kubernetes version accepts the CustomResourceDefinition
 validate *args:
     cargo sandbox crd "$@"
 
@@ -99,7 +99,7 @@ validate *args:
 fmt:
     cargo fmt --all
 
-# Check formatting, lints and layers; with cargo-deny and actionlint also licences, sources and workflows
+# Check formatting, lints and layers, plus licences, sources and workflows if cargo-deny and actionlint are installed
 lint:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets --locked -- --deny warnings
@@ -107,14 +107,14 @@ lint:
     if cargo deny --version >/dev/null 2>&1; then cargo deny check bans licenses sources; else echo "cargo-deny is not installed: licences and sources were not checked"; fi
     if actionlint -version >/dev/null 2>&1; then actionlint; else echo "actionlint is not installed: the workflows were not checked"; fi
 
-# Run the operator on this machine, for the cluster of the current kubeconfig
+# Run the operator locally against the current kubeconfig context
 run *args:
     cargo run --bin valkey-cluster-operator -- --no-lease --log-format text "$@"
 
-# Write the bill of materials of each package beside its Cargo.toml, as a release does; needs cargo-cyclonedx
+# Write each package's SBOM next to its Cargo.toml, as a release does; needs cargo-cyclonedx
 sbom:
     cargo cyclonedx --format json --spec-version 1.5 --target all
 
-# Build the image of the operator with a container engine
+# Build the operator image with Docker
 image tag="valkey-cluster-operator:dev":
     docker build --tag {{ tag }} .

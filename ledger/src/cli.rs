@@ -29,12 +29,12 @@ const ENDLESS: Duration = Duration::from_hours(24 * 365);
 /// and errors by kind.
 ///
 /// It increments counters under its own keys (valkey-ledger:…), reads them back at the end and
-/// removes them. It ends after --duration, at Ctrl-C or SIGTERM, or with --stdin at a line `stop`.
-/// Exit code: 0 within the limits, 3 beyond a limit, 1 if it could not run.
+/// removes them. It stops after --duration, on Ctrl-C or SIGTERM, or on a `stop` line with --stdin.
+/// Exit code: 0 within the limits, 3 if a limit is exceeded, 1 if it could not run.
 #[derive(Debug, Parser)]
 #[command(name = "ledger", version)]
 pub struct Cli {
-    /// The first nodes to connect to, as host:port, separated by commas. Names are resolved.
+    /// Comma-separated seed nodes, as host:port. Hostnames are resolved.
     #[arg(long, required = true, value_delimiter = ',')]
     seeds: Vec<String>,
     /// The ACL user. Default: the default user.
@@ -46,21 +46,21 @@ pub struct Cli {
     /// How long to write, e.g. 90s or 10m. Default: until stopped.
     #[arg(long, value_parser = duration)]
     duration: Option<Duration>,
-    /// Writes per second of each lane. 250 gives gaps a resolution of 4 ms.
+    /// Writes per second on each lane. 250 gives gaps a resolution of 4 ms.
     #[arg(long, default_value_t = 250.0)]
     rate: f64,
     /// The number of plain lanes (writers), spread evenly over all slots. The limits apply to them.
     #[arg(long, default_value_t = 12)]
     lanes: u16,
     /// The number of lanes that use a client library (redis-rs). They are reported; only their lost
-    /// writes count for the limits.
+    /// writes count towards the limits.
     #[arg(long, default_value_t = 0)]
     client_lanes: u16,
-    /// How many replicas must have a write of a plain lane before it counts as acknowledged (WAIT).
-    /// With 0, the reply of the primary is enough.
+    /// How many replicas must confirm a plain lane's write before it counts as acknowledged (WAIT).
+    /// With 0, the primary's reply is enough.
     #[arg(long, default_value_t = 0)]
     copies: u16,
-    /// The time-out for each connect and each command of a plain lane, in milliseconds.
+    /// The connection and command timeout for plain lanes, in milliseconds.
     #[arg(long, default_value_t = 250)]
     timeout_ms: u64,
     /// Do not list gaps shorter than this, in milliseconds.
@@ -90,7 +90,7 @@ pub struct Cli {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let hint = |_| format!("{text:?} is no duration: write e.g. 90s, 10m or 1h30m");
+    let hint = |_| format!("{text:?} is not a duration: use e.g. 90s, 10m or 1h30m");
     let parsed: SignedDuration = text.parse().map_err(hint)?;
     Duration::try_from(parsed).map_err(|_| format!("{text:?} is a negative duration"))
 }
@@ -107,7 +107,7 @@ impl Cli {
         self.print(&report)?;
         let broken = report.verdict(&self.limits());
         for sentence in &broken {
-            eprintln!("beyond the limits: {sentence}");
+            eprintln!("limit exceeded: {sentence}");
         }
         Ok(if broken.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(LIMIT_BROKEN) })
     }
@@ -210,7 +210,7 @@ fn run_command(handle: &WriteCheckerHandle, line: &str) {
             eprintln!("marked {}", name.trim());
         }
         _ if line.is_empty() => {}
-        _ => eprintln!("unknown command {line:?}: write `mark NAME`, `flowing NAME` or `stop`"),
+        _ => eprintln!("unknown command {line:?}: use `mark NAME`, `flowing NAME` or `stop`"),
     }
 }
 

@@ -71,7 +71,7 @@ impl WriteChecker {
         if !matches!(timeout(limit, first.changed()).await, Ok(Ok(()))) {
             asking.cancel();
             let why = failure.borrow().clone();
-            bail!("no seed gave a slot map within {limit:?}; the last one said: {why}");
+            bail!("no seed returned a slot map within {limit:?}; last error: {why}");
         }
         let mut handle = WriteCheckerHandle {
             run: format!("{:08x}", rand::random::<u32>()),
@@ -174,7 +174,7 @@ impl WriteCheckerHandle {
         let refused = async {
             loop {
                 if let Some(words) = self.lanes.iter().find_map(LiveLane::first_refusal) {
-                    bail!("the server refuses the writes: {words}");
+                    bail!("the server rejects the writes: {words}");
                 }
                 sleep(POLL).await;
             }
@@ -199,7 +199,7 @@ impl WriteCheckerHandle {
             if Instant::now() >= deadline {
                 let stalled: Vec<_> = waiting().map(|(live, _)| live.lane.slot.to_string()).collect();
                 bail!(
-                    "within {limit:?} no write was acknowledged on the lanes of slots {}",
+                    "no write was acknowledged within {limit:?} on the lanes for slots {}",
                     stalled.join(", ")
                 );
             }
@@ -217,7 +217,7 @@ impl WriteCheckerHandle {
         self.stop.cancel();
         let duration_ms = as_milliseconds(self.zero.elapsed());
         let control = match self.delay_task.take() {
-            Some(delay_task) => delay_task.await.context("the write checker's pulse died")?,
+            Some(delay_task) => delay_task.await.context("the write checker's stall monitor died")?,
             None => Control::default(),
         };
         let mut ended = Vec::new();

@@ -7,7 +7,7 @@
 //! * *Plain* lanes have their own routing, with short time-outs and without the hidden retries of a
 //!   library. The limits apply to them.
 //! * *Client* lanes use a client library and show what an application sees. Only their lost writes
-//!   count for the limits.
+//!   count towards the limits.
 //!
 //! ```no_run
 //! # async fn scenario() -> anyhow::Result<()> {

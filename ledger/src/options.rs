@@ -27,16 +27,16 @@ pub struct Options {
     /// The number of plain lanes, spread evenly over all slots. The default of 12 gives four per
     /// shard in a cluster of three shards.
     pub lanes: u16,
-    /// The number of client lanes, also spread evenly. Only their lost writes count for the limits.
+    /// The number of client lanes, also spread evenly. Only their lost writes count towards the limits.
     pub client_lanes: u16,
-    /// Writes per second of each lane. The default of 250 is one write every 4 ms, which is the
+    /// Writes per second on each lane. The default of 250 is one write every 4 ms, which is the
     /// resolution of gaps.
     pub rate: f64,
     /// How many replicas must have a write before it counts as acknowledged (`WAIT`). With 0, the
     /// reply of the primary is enough. With 1, an acknowledged write is on two nodes, and is lost
     /// only if both are.
     pub copies: u16,
-    /// The time-out for each connect and each command of a plain lane.
+    /// The connection and command timeout for plain lanes.
     pub timeout: Duration,
     /// Gaps shorter than this are not listed.
     pub floor: Duration,
@@ -85,25 +85,25 @@ impl Options {
     /// # Errors
     /// If an option is invalid: a sentence with a valid alternative.
     pub fn check(&self) -> Result<()> {
-        ensure!(!self.seeds.is_empty(), "no seeds: name at least one node as host:port");
+        ensure!(!self.seeds.is_empty(), "no seeds: specify at least one node as host:port");
         for seed in &self.seeds {
             let port = seed.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
             ensure!(port.is_some(), "the seed {seed:?} has no port: write it as host:port, e.g. {seed}:6379");
         }
-        ensure!(self.lanes > 0, "no plain lanes: without them nothing is judged; take at least one");
+        ensure!(self.lanes > 0, "no plain lanes: at least one is required to check the limits");
         for lanes in [self.lanes, self.client_lanes] {
-            ensure!(lanes <= SLOTS, "{lanes} lanes are more than there are slots ({SLOTS})");
+            ensure!(lanes <= SLOTS, "{lanes} lanes exceed the number of slots ({SLOTS})");
         }
         ensure!(
             self.rate.is_finite() && (0.1..=1000.0).contains(&self.rate),
-            "a rate of {} writes per second and lane: take 0.1 to 1000, and more lanes for more load",
+            "invalid rate of {} writes per second per lane: use 0.1 to 1000, and add lanes for more load",
             self.rate
         );
         ensure!(
             !self.key_prefix.contains('{'),
-            "the prefix of the keys has a brace: it would choose their slot"
+            "the key prefix must not contain a brace, which starts a hash tag"
         );
-        ensure!(!self.timeout.is_zero(), "a time-out of zero: no write could ever be acknowledged");
+        ensure!(!self.timeout.is_zero(), "the timeout must be greater than zero");
         Ok(())
     }
 

@@ -201,7 +201,7 @@ impl WriteReport {
         let judged = &self.judged;
         if let Some(max) = limits.max_lost {
             if self.lost() > max {
-                broken.push(format!("{} acknowledged writes are lost, allowed are {max}", self.lost()));
+                broken.push(format!("{} acknowledged writes were lost; the limit is {max}", self.lost()));
             }
             for lane in self.plain() {
                 if let Some(why) = &lane.unread {
@@ -214,11 +214,11 @@ impl WriteReport {
         }
         if let Some(max) = limits.max_gap.filter(|max| self.longest_gap() > *max) {
             let longest = judged.longest_gap_ms;
-            broken.push(format!("the longest gap is {longest:.1} ms, allowed are {} ms", max.as_millis()));
+            broken.push(format!("the longest gap is {longest:.1} ms; the limit is {} ms", max.as_millis()));
         }
         if let Some(max) = limits.max_errors.filter(|max| judged.errors.failures() > *max) {
             broken.push(format!(
-                "{} errors, allowed are {max}: {}",
+                "{} errors; the limit is {max}: {}",
                 judged.errors.failures(),
                 judged.errors.summary()
             ));
@@ -357,8 +357,8 @@ pub(crate) mod tests {
         };
         assert_eq!(report.verdict(&limits(500, 1, 1)), Vec::<String>::new());
         let broken = report.verdict(&limits(499, 0, 0));
-        assert!(broken[0].starts_with("1 acknowledged writes are lost"), "{broken:?}");
-        assert!(broken[1].contains("500.0 ms, allowed are 499 ms"), "{broken:?}");
+        assert!(broken[0].starts_with("1 acknowledged writes were lost"), "{broken:?}");
+        assert!(broken[1].contains("500.0 ms; the limit is 499 ms"), "{broken:?}");
         assert!(broken[2].contains("timeout 1"), "{broken:?}");
     }
 

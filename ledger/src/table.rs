@@ -24,7 +24,7 @@ impl WriteReport {
         let stall = self.control.longest_stall_ms;
         let _ = writeln!(
             text,
-            "the ledger itself stood still for at most {stall:.1} ms: the machine's own part of a gap"
+            "the ledger itself stalled for up to {stall:.1} ms, which is included in the gaps"
         );
         for sentence in &self.judged.errors.sentences {
             let _ = writeln!(text, "other error: {sentence}");
@@ -104,7 +104,7 @@ impl WriteReport {
         gaps.truncate(GAPS);
         let line = |(lane, gap): &(String, GapReport)| {
             let GapReport { start_ms, length_ms, open, errors } = gap;
-            let end = if *open { ", not ended" } else { "" };
+            let end = if *open { ", ongoing" } else { "" };
             format!("gap of {length_ms:.1} ms at {start_ms:.0} ms on {lane}{end} ({})", errors.summary())
         };
         gaps.iter().map(line).collect()

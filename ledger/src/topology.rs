@@ -233,7 +233,7 @@ impl Topology {
                 self.mapped = addrs;
                 self.answered = Some(Instant::now());
                 if hint.owners.is_empty() {
-                    let why = format!("{} names no owner of any slot: form the cluster first", node.addr);
+                    let why = format!("{} reports no assigned slots: form the cluster first", node.addr);
                     self.last_failure.send_replace(why);
                 }
                 self.hints.send_if_modified(|current| {

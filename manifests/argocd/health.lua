@@ -1,4 +1,4 @@
--- Health of a ValkeyCluster in Argo CD. Put this text into the ConfigMap argocd-cm, under the key
+-- Argo CD health check for ValkeyCluster. Add this script to the argocd-cm ConfigMap under the key
 -- resource.customizations.health.valkey.io_ValkeyCluster
 local status = obj.status or {}
 local conditions = {}
@@ -17,7 +17,7 @@ end
 if conditions.Stalled then
   return health("Degraded", conditions.Stalled.message)
 end
--- A Ready cluster can have a mistake that harms no client, such as a refused setting.
+-- A Ready cluster can have a problem that does not affect clients, such as a rejected setting.
 if conditions.Degraded then
   return health("Degraded", conditions.Degraded.message)
 end

@@ -1,4 +1,4 @@
-# Template of the release: VERSION, BASE (address of the archives) and the checksums are filled in.
+# Release template: VERSION, BASE (the download URL) and the checksums are filled in.
 # To try an archive: kubectl krew install --manifest=valkey.yaml --archive=kubectl-valkey-linux-amd64.tar.gz
 apiVersion: krew.googlecontainertools.github.com/v1alpha2
 kind: Plugin
@@ -7,14 +7,14 @@ metadata:
 spec:
   version: VERSION
   homepage: https://valkey.io
-  shortDescription: Show and operate Valkey clusters
+  shortDescription: Inspect and operate Valkey clusters
   description: |
-    Shows what a ValkeyCluster does, what it waits for, and what to do about problems.
-    Tells what a change would cost before it is made, hands over primaries, opens valkey-cli,
+    Shows what a ValkeyCluster is doing, what it is waiting for, and how to fix problems.
+    Previews the impact of a change, runs planned failovers, opens valkey-cli,
     and counts lost writes during maintenance.
   caveats: |
-    Needs the operator valkey-cluster-operator in the cluster.
-    Completion in the shell: kubectl valkey completion
+    Requires valkey-cluster-operator in the cluster.
+    To set up shell completion, run: kubectl valkey completion
   platforms:
   - selector:
       matchLabels: {os: linux, arch: amd64}

@@ -1,15 +1,15 @@
-# Values for the Helm chart of prometheus-adapter, with the external metrics that
+# Values for the prometheus-adapter Helm chart, with the external metrics that
 # manifests/samples/autoscale-hpa.yaml uses. Each is a sum over the primaries of one cluster.
-# Without Helm, put this list under `externalRules` in the configuration of the adapter.
+# Without Helm, put this list under `externalRules` in the adapter's configuration.
 rules:
   external:
-  # Used memory. A new member calls itself a primary until it has joined, so each shard counts once.
+  # Used memory, counted once per shard, because a new node reports as a primary until it joins.
   - name: {as: valkey_memory_bytes}
     seriesQuery: redis_up{valkey_cluster!="",role="master"}
     resources: {overrides: {valkey_namespace: {resource: namespace}}}
     metricsQuery: |-
       sum(max by (shard) (redis_memory_used_bytes{<<.LabelMatchers>>,role="master"}))
-  # Time of the main threads, in cores. A failover begins a new series, and the two add up.
+  # Main thread CPU usage, in cores. A failover starts a new series, and the two are summed.
   - name: {as: valkey_main_thread_cores}
     seriesQuery: redis_up{valkey_cluster!="",role="master"}
     resources: {overrides: {valkey_namespace: {resource: namespace}}}
@@ -18,7 +18,7 @@ rules:
         rate(redis_cpu_user_main_thread_seconds_total{<<.LabelMatchers>>,role="master"}[2m])
         + rate(redis_cpu_sys_main_thread_seconds_total{<<.LabelMatchers>>,role="master"}[2m])
       )
-  # Bytes per second from and to clients. The output includes the stream to each replica.
+  # Client traffic in bytes per second. Replication traffic is subtracted from the output.
   - name: {as: valkey_traffic_bytes_per_second}
     seriesQuery: redis_up{valkey_cluster!="",role="master"}
     resources: {overrides: {valkey_namespace: {resource: namespace}}}

@@ -1,6 +1,6 @@
-# A cluster whose number of shards follows the mean load of its primaries. It needs Prometheus, and
-# prometheus-adapter with manifests/prometheus-adapter/values.yaml. Keep only the metrics that you
-# need: docs/operate/autoscale.md says which.
+# Scales the number of shards with the average load on the primaries. Requires Prometheus, and
+# prometheus-adapter configured with manifests/prometheus-adapter/values.yaml. Keep only the metrics
+# you need; see docs/operate/autoscale.md.
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:
@@ -14,7 +14,7 @@ spec:
       memory: 2Gi
     limits:
       memory: 2Gi
-  # The autoscaler sees only the mean. This keeps each shard near it.
+  # The autoscaler only sees the average load. Balancing keeps each shard close to it.
   balance:
     by: CPU
 ---
@@ -41,7 +41,7 @@ spec:
       metric: {name: valkey_traffic_bytes_per_second, selector: {matchLabels: {valkey_cluster: autoscaled}}}
       target: {type: AverageValue, averageValue: 50M}
   behavior:
-    # A copy to a replica and a move of slots are load, too. These times outlast short ones.
+    # Full syncs and slot migrations also add load. These windows ride out short ones.
     scaleUp:
       stabilizationWindowSeconds: 300
       policies: [{type: Percent, value: 50, periodSeconds: 600}]

@@ -1,6 +1,6 @@
-# A cluster whose number of shards follows the mean load of its primaries. It needs Prometheus and
-# KEDA. Set the address of Prometheus, and the namespace and the cluster in each query. Keep only the
-# triggers that you need: docs/operate/autoscale.md says which.
+# Scales the number of shards with the average load on the primaries. Requires Prometheus and KEDA.
+# Set the Prometheus address, namespace and cluster name in each trigger. Keep only the triggers you
+# need; see docs/operate/autoscale.md.
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:
@@ -14,7 +14,7 @@ spec:
       memory: 2Gi
     limits:
       memory: 2Gi
-  # The autoscaler sees only the mean. This keeps each shard near it.
+  # The autoscaler only sees the average load. Balancing keeps each shard close to it.
   balance:
     by: CPU
 ---
@@ -28,7 +28,7 @@ spec:
   maxReplicaCount: 12
   # Each query is a sum over the primaries. AverageValue divides it by the number of shards.
   triggers:
-  # Used memory. A new member calls itself a primary until it has joined, so each shard counts once.
+  # Used memory, counted once per shard, because a new node reports as a primary until it joins.
   - name: valkey-memory-bytes
     type: prometheus
     metricType: AverageValue
@@ -38,7 +38,7 @@ spec:
       threshold: "838860800"  # 800 MiB
       query: |-
         sum(max by (shard) (redis_memory_used_bytes{valkey_namespace="default",valkey_cluster="keda",role="master"}))
-  # Time of the main threads, in cores. A failover begins a new series, and the two add up.
+  # Main thread CPU usage, in cores. A failover starts a new series, and the two are summed.
   - name: valkey-main-thread-cores
     type: prometheus
     metricType: AverageValue
@@ -51,7 +51,7 @@ spec:
           rate(redis_cpu_user_main_thread_seconds_total{valkey_namespace="default",valkey_cluster="keda",role="master"}[2m])
           + rate(redis_cpu_sys_main_thread_seconds_total{valkey_namespace="default",valkey_cluster="keda",role="master"}[2m])
         )
-  # Bytes per second from and to clients. The output includes the stream to each replica.
+  # Client traffic in bytes per second. Replication traffic is subtracted from the output.
   - name: valkey-traffic-bytes-per-second
     type: prometheus
     metricType: AverageValue
@@ -69,7 +69,7 @@ spec:
   advanced:
     horizontalPodAutoscalerConfig:
       behavior:
-        # A copy to a replica and a move of slots are load, too. These times outlast short ones.
+        # Full syncs and slot migrations also add load. These windows ride out short ones.
         scaleUp:
           stabilizationWindowSeconds: 300
           policies: [{type: Percent, value: 50, periodSeconds: 600}]

@@ -1,5 +1,5 @@
-# A cache: the least recently used keys are evicted when the memory is full, and the other shards
-# stay available if one fails. There are no replicas, so the keys of a lost Pod are lost.
+# A cache that evicts the least recently used keys when memory is full. If one shard fails, the others
+# stay available. There are no replicas, so losing a Pod loses its keys.
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,7 +1,7 @@
-# A cluster that protects its data against the loss of two workers. Each shard has two replicas, and
-# a primary accepts writes only while at least one of them lags by no more than two seconds. If two
-# workers fail at once, only writes of the last two seconds can be lost. That needs each copy of a
-# shard on a worker of its own, which the operator prefers and `scheduling.node.spread` can require.
+# A cluster that survives the loss of two worker nodes. Each shard has two replicas, and a primary
+# only accepts writes while at least one is no more than two seconds behind. If two workers fail
+# together, at most the last two seconds of writes are lost. This assumes that each copy of a shard is
+# on a different worker, which the operator prefers and `scheduling.node.spread` can enforce.
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,6 +1,6 @@
-# A cluster for clients outside Kubernetes, and a gateway that passes their TLS connections to the
-# Pod that they name. It needs two Secrets: edge-users with the key app, and edge-tls with a
-# certificate that also has the name *.valkey.example.com. See docs/build/external-access.md.
+# A cluster for external clients, with a gateway that routes TLS connections to Pods by SNI. Requires
+# two Secrets: edge-users with the key app, and edge-tls with a certificate that also covers
+# *.valkey.example.com. See docs/build/external-access.md.
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:
@@ -15,7 +15,7 @@ spec:
       keys: {readWrite: ["*"]}
       channels: {patterns: ["*"]}
       passwordSecret: {name: edge-users, keys: [app]}
-    # The operator does not expose a cluster that needs no login.
+    # The operator does not expose an unauthenticated cluster.
     - {name: default, enabled: false}
   networking:
     tls: {certificates: {server: {secretName: edge-tls}}}
@@ -23,7 +23,7 @@ spec:
     external:
       mode: SNI
       domain: valkey.example.com
-    # Add the applications inside Kubernetes that connect to the Pods themselves.
+    # Add any applications inside Kubernetes that connect directly to the Pods.
     allowedClients:
       - podSelector: {matchLabels: {app.kubernetes.io/name: edge-gateway}}
 ---
@@ -32,8 +32,8 @@ kind: ConfigMap
 metadata:
   name: edge-gateway
 data:
-  # It stays the same when Pods come and go, because it finds them by their names in the DNS of
-  # Kubernetes. The variables are those of the Deployment.
+  # Pods are resolved through Kubernetes DNS, so this file does not change as they come and go. The
+  # variables are set in the Deployment.
   haproxy.cfg: |
     global
       log stdout format raw local0
@@ -117,7 +117,8 @@ spec:
             tcpSocket: {port: client}
             periodSeconds: 2
           lifecycle:
-            # Accepts connections until the Service sends no more. Raise it for a slow load balancer.
+            # Keep accepting connections until the Service stops sending them. Increase this for a
+            # slow load balancer.
             preStop: {exec: {command: [sleep, "5"]}}
           resources:
             requests: {cpu: 100m, memory: 256Mi}
@@ -150,8 +151,8 @@ metadata:
     external-dns.kubernetes.io/hostname: "*.valkey.example.com"
     external-dns.alpha.kubernetes.io/hostname: "*.valkey.example.com"
 spec:
-  # Most clouds give it a public address. Ask yours for an internal one by an annotation, or list
-  # the networks of your clients in loadBalancerSourceRanges.
+  # Most clouds assign a public address. Add your cloud's internal load balancer annotation, or list
+  # your client networks in loadBalancerSourceRanges.
   type: LoadBalancer
   selector: {app.kubernetes.io/name: edge-gateway}
   ports:

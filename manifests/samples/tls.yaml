@@ -1,6 +1,6 @@
-# A cluster that uses TLS for all connections, with a certificate from cert-manager. It has its own
-# CA: nodes verify the CA of other nodes but not their names, so that nodes of clusters with the
-# same CA could connect to each other.
+# A cluster that uses TLS for all connections, with a certificate from cert-manager. It has a
+# dedicated CA because nodes verify each other's CA but not hostnames, so clusters that share a CA
+# could connect to each other.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -59,12 +59,12 @@ spec:
   shards: 3
   replicas: 1
   networking:
-    # Clients connect to host names, which the certificate contains.
+    # Clients connect using the hostnames in the certificate.
     discovery:
       preferredEndpointType: Hostname
     tls:
       certificates:
         server:
           secretName: secured-tls
-      # With Required, every client must present a certificate of the same CA (mutual TLS).
+      # With Required, every client must present a certificate from the same CA (mutual TLS).
       clientAuth: Optional

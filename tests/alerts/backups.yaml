@@ -1,4 +1,4 @@
-# Alerts about backups and restores. The tests begin at the time 0.
+# Alerts about backups and restores. The tests start at time 0.
 rule_files: [rules.yaml]
 evaluation_interval: 5m
 tests:
@@ -20,7 +20,7 @@ tests:
     - {labels: '{alertname="ValkeyBackupMissing", cluster="c"}', value: 1}
   - {eval_time: 130m, expr: *firing}
 
-- name: a missing backup while another Pod of the operator becomes the leader
+- name: a missing backup while another operator Pod becomes the leader
   interval: 5m
   input_series:
   - *leader

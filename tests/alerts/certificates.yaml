@@ -1,8 +1,8 @@
-# Alerts about certificates. The tests begin at the time 0.
+# Alerts about certificates. The tests start at time 0.
 rule_files: [rules.yaml]
 evaluation_interval: 5m
 tests:
-- name: a certificate that is renewed 13 days before its end, one day before, and in time
+- name: a certificate that is renewed 13 days before expiry, one day before, and in time
   interval: 5m
   input_series:
   - &leader {series: valkey_operator_leader, values: 1x400}

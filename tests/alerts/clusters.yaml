@@ -26,7 +26,7 @@ tests:
   - {eval_time: 65m, expr: *firing, exp_samples: *lost}
   - {eval_time: 80m, expr: *firing}
 
-- name: a Pod that no worker can take, in a shard that has one copy less
+- name: a Pod that cannot be scheduled, in a shard that is missing a copy
   interval: 30s
   input_series:
   - *leader
@@ -39,7 +39,7 @@ tests:
   - {eval_time: 62m, expr: *firing, exp_samples: *pending}
   - {eval_time: 65m, expr: *firing}
 
-- name: a replacement that no worker can take, before it has a Pod
+- name: a replacement that cannot be scheduled, before it has a Pod
   interval: 30s
   input_series:
   - *leader
@@ -71,7 +71,7 @@ tests:
   - {eval_time: 31m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyReplicasMissing", cluster="b"}', value: 1}]}
   - {eval_time: 36m, expr: *firing}
 
-- name: a change that the operator refuses, and a step that fails again and again with gaps
+- name: a change that the operator blocks, and a step that keeps failing between retries
   interval: 30s
   input_series:
   - *leader

@@ -2,7 +2,7 @@
 rule_files: [rules.yaml]
 evaluation_interval: 5m
 tests:
-- name: not Ready without progress, while slots move, while members come, and with another alert
+- name: not Ready without progress, while slots move, while members join, and with another alert
   interval: 5m
   input_series:
   - &leader {series: valkey_operator_leader, values: 1x700}
@@ -24,7 +24,7 @@ tests:
     exp_samples: [*down, {labels: '{alertname="ValkeyClusterNotReady", cluster="stuck"}', value: 1}]
   - {eval_time: 2h, expr: *firing}
 
-- name: a pause of some hours, and one that was forgotten
+- name: a pause of a few hours, and one that was forgotten
   interval: 5m
   input_series:
   - *leader

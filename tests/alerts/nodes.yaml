@@ -21,7 +21,7 @@ tests:
   - {eval_time: 25m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyMemoryFull", cluster="b", shard="0"}', value: 1}]}
   - {eval_time: 35m, expr: *firing}
 
-- name: a node with as many clients as it may have
+- name: a node that has reached maxclients
   interval: 30s
   input_series:
   - *leader

@@ -12,7 +12,7 @@ tests:
   - {eval_time: 14m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyOperatorNoLeader"}', value: 1}]}
   - {eval_time: 18m, expr: *firing}
 
-- name: passes that fail for some minutes, and passes that fail all the time
+- name: reconciliation that fails for a few minutes, and that fails continuously
   interval: 30s
   input_series:
   - {series: valkey_operator_leader, values: 1x400}
@@ -25,7 +25,7 @@ tests:
   - {eval_time: 18m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyOperatorErrors", reason="api_forbidden"}', value: 1}]}
   - {eval_time: 40m, expr: *firing}
 
-- name: scrapes of the nodes that fail at a standby, then at the leader, and then with all others
+- name: node scrapes that fail on a standby, then on the leader, and then along with all other scrapes
   interval: 30s
   input_series:
   - {series: 'valkey_operator_leader{instance="x"}', values: 1x119 stale}

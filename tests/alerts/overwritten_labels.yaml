@@ -1,4 +1,4 @@
-# Alerts keep clusters apart and name them where others have overwritten the usual labels.
+# Alerts still identify each cluster when other tools overwrite the usual labels.
 rule_files: [rules.yaml]
 evaluation_interval: 30s
 tests:
@@ -45,8 +45,8 @@ tests:
     - exp_labels:
         {severity: critical, namespace: shop, cluster: orders, shard: "0", valkey_namespace: shop, valkey_cluster: orders}
       exp_annotations:
-        summary: The memory of shard 0 of shop/orders is full
-        description: Writes fail, or will in a moment. Reads are not affected.
+        summary: Shard 0 of shop/orders is out of memory
+        description: Writes are failing or soon will. Reads are not affected.
         runbook_url: docs/runbooks/ValkeyMemoryFull.md
 
 - name: OpenShift has written the operator's namespace and Pod into `namespace` and `pod`

@@ -1,4 +1,4 @@
-# What raises no alert: planned changes, and faults that are repaired in time.
+# Planned changes, and failures that are repaired in time, fire no alerts.
 rule_files: [rules.yaml]
 evaluation_interval: 30s
 tests:
@@ -18,7 +18,7 @@ tests:
   - {eval_time: 30m, expr: *firing}
   - {eval_time: 50m, expr: *firing}
 
-- name: more replicas for large shards, which copy for 25 minutes
+- name: more replicas for large shards, which sync for 25 minutes
   interval: 30s
   input_series:
   - *leader

@@ -62,9 +62,9 @@ impl Replication {
     /// Returns the reason why this replica is not in sync, as it reports it; `None` if it is.
     pub fn behind(&self) -> Option<&'static str> {
         match self {
-            Self { primary: true, .. } => Some("takes itself for a primary"),
+            Self { primary: true, .. } => Some("reports that it is a primary"),
             Self { loading: true, .. } => Some("is loading its data set"),
-            Self { syncing: true, .. } => Some("is receiving a full copy"),
+            Self { syncing: true, .. } => Some("is in a full sync"),
             Self { link_up: false, .. } => Some("has no link to its primary"),
             _ => None,
         }
@@ -110,8 +110,8 @@ mod tests {
         };
         assert_eq!(with("x:0"), None);
         assert_eq!(with("master_link_status:down"), Some("has no link to its primary"));
-        assert_eq!(with("master_sync_in_progress:1"), Some("is receiving a full copy"));
+        assert_eq!(with("master_sync_in_progress:1"), Some("is in a full sync"));
         assert_eq!(with("loading:1"), Some("is loading its data set"));
-        assert_eq!(with("role:master"), Some("takes itself for a primary"));
+        assert_eq!(with("role:master"), Some("reports that it is a primary"));
     }
 }

@@ -61,7 +61,7 @@ impl ClusterCheck {
             if begun.elapsed() >= limit {
                 let more = problems.len().saturating_sub(NAMED);
                 let named = problems.into_iter().take(NAMED).collect::<Vec<_>>().join("\n  ");
-                bail!("after {limit:?} the cluster is still not whole:\n  {named}\n  and {more} more");
+                bail!("after {limit:?} the cluster is still not healthy:\n  {named}\n  and {more} more");
             }
             sleep(PAUSE).await;
         }

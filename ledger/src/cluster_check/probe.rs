@@ -108,7 +108,7 @@ const COMMANDS: [&[&str]; 5] = [
 
 fn facts(replies: &[Reply]) -> Result<NodeFacts, String> {
     let [nodes, info, shard, replication, config] = replies else {
-        return Err(format!("{} answers to {} questions", replies.len(), COMMANDS.len()));
+        return Err(format!("{} replies to {} commands", replies.len(), COMMANDS.len()));
     };
     let view = View::read(text(nodes)?)?;
     if view.myself().is_none() {
@@ -125,6 +125,6 @@ fn facts(replies: &[Reply]) -> Result<NodeFacts, String> {
 }
 
 fn text(reply: &Reply) -> Result<&str, String> {
-    let otherwise = || reply.error().map_or_else(|| format!("an unexpected answer {reply:?}"), str::to_owned);
+    let otherwise = || reply.error().map_or_else(|| format!("unexpected reply {reply:?}"), str::to_owned);
     reply.text().ok_or_else(otherwise)
 }

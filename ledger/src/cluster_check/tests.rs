@@ -100,11 +100,11 @@ fn doubts_of_one_node_about_another_are_named() {
 #[test]
 fn holes_double_owners_and_open_slots_are_found() {
     let seen = problems(|nodes| (1..=4).for_each(|viewer| edit(nodes, viewer, " 8192-16383", " 8193-16383")));
-    assert_eq!(seen, ["1 slots have no owner that answers"]);
+    assert_eq!(seen, ["1 slots have no responsive owner"]);
     let seen = problems(|nodes| (1..=4).for_each(|viewer| edit(nodes, viewer, " 8192-16383", " 8191-16383")));
     assert_eq!(seen, ["1 slots have several owners, e.g. 8191: [127.0.1.1:7000, 127.0.1.2:7000]"]);
     let seen = problems(|nodes| edit(nodes, 1, " 0-8191", " 0-8191 [7->-id2]"));
-    assert_eq!(seen, ["127.0.1.1:7000 has slots on their way: [7->-id2]"]);
+    assert_eq!(seen, ["127.0.1.1:7000 has migrating slots: [7->-id2]"]);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn shared_epochs_and_bad_states_are_found() {
     });
     assert_eq!(seen.len(), 2, "{seen:?}");
     assert!(seen[0].starts_with("config epoch 1 is shared"), "{seen:?}");
-    assert_eq!(seen[1], "127.0.1.3:7000 says that the cluster state is not ok");
+    assert_eq!(seen[1], "127.0.1.3:7000 reports that the cluster state is not ok");
 }
 
 #[test]
@@ -144,5 +144,5 @@ fn a_silent_primary_leaves_a_shard_without_copies_under_the_same_id() {
     assert_eq!(found, [("shard1".to_owned(), None, 0), ("shard2".to_owned(), Some(addr(2)), 2)]);
     assert!(!check.formed());
     assert_eq!(check.covered(), 8192);
-    assert!(check.problems()[0].contains("does not answer: connection refused"));
+    assert!(check.problems()[0].contains("is not responding: connection refused"));
 }

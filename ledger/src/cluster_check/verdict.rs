@@ -160,12 +160,12 @@ impl ClusterCheck {
         let mut problems = self.problems();
         let shards = self.shards();
         if let Some(wanted) = expected.shards.filter(|wanted| *wanted != shards.len()) {
-            problems.push(format!("{} shards own slots, expected are {wanted}", shards.len()));
+            problems.push(format!("{} shards own slots, expected {wanted}", shards.len()));
         }
         if let Some(wanted) = expected.replicas {
             for shard in shards.iter().filter(|shard| shard.copies() != wanted + 1) {
                 let (id, copies) = (short_id(&shard.id), shard.copies());
-                problems.push(format!("shard {id} has {copies} copies in sync, expected are {}", wanted + 1));
+                problems.push(format!("shard {id} has {copies} copies in sync, expected {}", wanted + 1));
             }
         }
         if let Some(wanted) = expected.node_timeout_ms {
@@ -174,7 +174,7 @@ impl ClusterCheck {
             {
                 let value =
                     facts.node_timeout_ms.map_or_else(|| "unreadable".to_owned(), |ms| ms.to_string());
-                problems.push(format!("cluster-node-timeout on {addr} is {value}, expected is {wanted}"));
+                problems.push(format!("cluster-node-timeout on {addr} is {value}, expected {wanted}"));
             }
         }
         problems
@@ -182,7 +182,7 @@ impl ClusterCheck {
 
     fn unreachable(&self) -> Vec<String> {
         let unreachable = self.seen.iter().filter_map(|(addr, seen)| match seen {
-            Answer::Silent(why) => Some(format!("{addr} does not answer: {why}")),
+            Answer::Silent(why) => Some(format!("{addr} is not responding: {why}")),
             Answer::Answered(_) => None,
         });
         unreachable.collect()
@@ -204,7 +204,7 @@ impl ClusterCheck {
                     unmatched.place.as_ref().map_or_else(|| "no address".to_owned(), Endpoint::to_string);
                 let (id, flags) = (short_id(&unmatched.id), unmatched.trouble.join(","));
                 problems.push(format!(
-                    "{viewer} knows {id} at {place}, which did not answer under that id ({flags})"
+                    "{viewer} knows {id} at {place}, which did not respond with that ID ({flags})"
                 ));
             }
         }
@@ -216,7 +216,7 @@ impl ClusterCheck {
         let mut problems = Vec::new();
         let unowned = counts.iter().filter(|count| **count == 0).count();
         if unowned > 0 {
-            problems.push(format!("{unowned} slots have no owner that answers"));
+            problems.push(format!("{unowned} slots have no responsive owner"));
         }
         if let Some((slot, _)) = (0_u16..).zip(&counts).find(|(_, count)| **count > 1) {
             let count = counts.iter().filter(|count| **count > 1).count();
@@ -226,7 +226,7 @@ impl ClusterCheck {
             problems.push(format!("{count} slots have several owners, e.g. {slot}: {twice:?}"));
         }
         for (addr, _, me) in self.answered().filter(|(_, _, me)| !me.open.is_empty()) {
-            problems.push(format!("{addr} has slots on their way: {}", me.open.join(" ")));
+            problems.push(format!("{addr} has migrating slots: {}", me.open.join(" ")));
         }
         problems
     }
@@ -261,7 +261,7 @@ impl ClusterCheck {
 
     fn states(&self) -> Vec<String> {
         let bad = self.answered().filter(|(_, facts, _)| !facts.state_ok);
-        bad.map(|(addr, _, _)| format!("{addr} says that the cluster state is not ok")).collect()
+        bad.map(|(addr, _, _)| format!("{addr} reports that the cluster state is not ok")).collect()
     }
 }
 

@@ -88,7 +88,7 @@ impl SlotMap {
     /// # Errors
     /// If the reply does not have the format of CLUSTER SLOTS.
     pub fn read(reply: &Reply, said_by: &str) -> Result<Self, String> {
-        let rows = reply.items().ok_or_else(|| format!("CLUSTER SLOTS answered {reply:?}"))?;
+        let rows = reply.items().ok_or_else(|| format!("CLUSTER SLOTS returned {reply:?}"))?;
         let mut ranges = BTreeMap::new();
         for row in rows {
             let (first, last, places) =

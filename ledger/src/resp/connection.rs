@@ -118,13 +118,13 @@ pub enum Fault {
     #[error("connection refused")]
     Refused,
     /// The connection broke.
-    #[error("connection closed by the other side")]
+    #[error("connection closed by peer")]
     Reset,
     /// No reply in time.
-    #[error("no answer within {0:?}")]
+    #[error("no reply within {0:?}")]
     Timeout(Duration),
     /// The node refused the credentials.
-    #[error("login refused: {0}; give a user and password that the server knows")]
+    #[error("authentication failed: {0}; check the user and password")]
     Denied(String),
     /// The received bytes are not RESP2.
     #[error("not a Valkey server: it sent {0}")]

@@ -160,7 +160,7 @@ fn length(text: &str, limit: usize) -> Result<Option<usize>, String> {
     }
     match text.parse::<usize>() {
         Ok(length) if length <= limit => Ok(Some(length)),
-        Ok(length) => Err(format!("a length of {length}, more than the {limit} taken")),
+        Ok(length) => Err(format!("a length of {length}, above the limit of {limit}")),
         Err(_) => Err(format!("{text:?} as a length")),
     }
 }

@@ -61,5 +61,5 @@ pub async fn presented_certificate(
     let stream = TlsConnector::from(config).connect(name, over(addr).await?).await?;
     let (_, session) = stream.get_ref();
     let first = session.peer_certificates().and_then(|chain| chain.first());
-    first.map(|c| c.clone().into_owned()).ok_or_else(|| io::Error::other("it has shown no certificate"))
+    first.map(|c| c.clone().into_owned()).ok_or_else(|| io::Error::other("it presented no certificate"))
 }

@@ -74,7 +74,7 @@ impl ClientLane {
             let result = tokio::select! {
                 result = self.attempt(&mut connection, field) => result,
                 () = stopped_for_long(&stop) => {
-                    self.recorder.failed(ErrorKind::Timeout, "stopped while the library was at work", Some(field));
+                    self.recorder.failed(ErrorKind::Timeout, "stopped while the library was busy", Some(field));
                     break;
                 }
             };
@@ -110,7 +110,7 @@ impl ClientLane {
         command.arg(&self.lane.key).arg(field).arg(1);
         let Ok(result) = tokio::time::timeout(GIVE_UP, command.query_async(&mut connection)).await else {
             // The library hangs: drop the client, and create a new one for the next attempt.
-            let sentence = format!("the library gave no answer within {GIVE_UP:?}");
+            let sentence = format!("the library did not respond within {GIVE_UP:?}");
             return Err(Attempt { kind: ErrorKind::Timeout, sentence, sent: true });
         };
         *slot = Some(connection);

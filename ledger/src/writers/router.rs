@@ -185,7 +185,7 @@ impl Router {
     async fn open_owner(&mut self) -> Result<Wire, Miss> {
         let hinted = self.routes.hints.current.borrow().owner(self.slot);
         let Some(addr) = self.owner.or(hinted) else {
-            let sentence = format!("no reachable node names an owner of slot {}", self.slot);
+            let sentence = format!("no reachable node reports an owner for slot {}", self.slot);
             return Err(Miss { kind: ErrorKind::Other, sentence, sent: None, at_once: false });
         };
         self.owner = Some(addr);

@@ -1,9 +1,9 @@
 apiVersion: v2
 name: valkey-cluster
-description: A cluster for the operator valkey-cluster-operator
+description: A Valkey cluster managed by valkey-cluster-operator
 type: application
 kubeVersion: ">=1.29.0-0"
-# `cargo xtask generate` sets both versions to that of Cargo.toml, and writes values.schema.json.
+# `cargo xtask generate` sets both versions from Cargo.toml, and writes values.schema.json.
 # All other files are written by hand.
 version: "0.2.0"
 appVersion: "0.2.0"

@@ -1,21 +1,20 @@
-# Values of the chart for one cluster. The comment directly above a value is its description in
-# values.schema.json and in the manual: run `cargo xtask generate` after a change.
+# Default values for the cluster chart. The comment directly above a value becomes its description in
+# values.schema.json and the manual, so run `cargo xtask generate` after editing.
 
-# Name of the ValkeyCluster. If it is empty, it is the name of the release. An upgrade with another
-# name creates an empty cluster, and deletes the former one with its data.
+# Name of the ValkeyCluster. Defaults to the release name. Changing it in an upgrade creates an empty
+# cluster and deletes the previous one, including its data.
 name: ""
 
-# Labels of the ValkeyCluster.
+# Labels for the ValkeyCluster.
 labels: {}
 
-# Annotations of the ValkeyCluster. With `helm.sh/resource-policy: keep`, Helm never deletes the
-# cluster and its data.
+# Annotations for the ValkeyCluster. With `helm.sh/resource-policy: keep`, Helm never deletes the
+# cluster or its data.
 annotations: {}
 
-# The spec of the ValkeyCluster. `kubectl explain vkc.spec` explains its fields. `shards` applies to
-# a new cluster, and whenever you change it here. All other upgrades keep the number that
-# `kubectl scale` or an autoscaler has set. With `shards: null` every upgrade keeps it, and a new
-# cluster has 3 shards.
+# The ValkeyCluster spec; see `kubectl explain vkc.spec`. `shards` is applied on install and whenever
+# you change it here. Other upgrades keep the count set by `kubectl scale` or an autoscaler. With
+# `shards: null`, every upgrade keeps the current count, and a new cluster gets 3 shards.
 spec:
   shards: 3
   replicas: 1

@@ -24,7 +24,7 @@ impl Cache {
     /// # Errors
     /// If none of the three variables is set, or the directory cannot be created.
     pub fn open() -> Result<Self> {
-        let dir = start::cache().context("no place for the cache: set SANDBOX_CACHE to a directory")?;
+        let dir = start::cache().context("cannot find a cache location: set SANDBOX_CACHE to a directory")?;
         Self::at(&dir)
     }
 
@@ -33,7 +33,7 @@ impl Cache {
     /// # Errors
     /// If the directory cannot be created.
     pub fn at(dir: &Path) -> Result<Self> {
-        fs::create_dir_all(dir).with_context(|| format!("cannot make the cache {}", dir.display()))?;
+        fs::create_dir_all(dir).with_context(|| format!("cannot create the cache {}", dir.display()))?;
         Ok(Self { dir: fs::canonicalize(dir)? })
     }
 

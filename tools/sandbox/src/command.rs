@@ -82,7 +82,7 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
             Err(RecvTimeoutError::Timeout) if begun.elapsed() >= limit => {
                 // The process may have just ended. Then there is nothing to kill.
                 let _ = kill(pid, Signal::SIGKILL);
-                bail!("`{line}` was not over after {} s and was killed", limit.as_secs());
+                bail!("`{line}` timed out after {} s and was killed", limit.as_secs());
             }
             Err(RecvTimeoutError::Timeout) => {
                 if let Some(step) = step {
@@ -176,7 +176,7 @@ mod tests {
         let begun = Instant::now();
         let error = run_for_stdout(Command::new("sleep").arg("60"), Duration::from_millis(100)).unwrap_err();
         assert!(begun.elapsed() < Duration::from_secs(30));
-        assert!(error.to_string().starts_with("`sleep 60` was not over"), "{error}");
+        assert!(error.to_string().starts_with("`sleep 60` timed out"), "{error}");
     }
 
     #[test]

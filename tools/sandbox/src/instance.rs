@@ -72,7 +72,7 @@ impl Instance {
     pub fn named(name: &str) -> Result<Self> {
         let fits = (1..=LONGEST).contains(&name.len());
         if !fits || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
-            bail!("`{name}` cannot name a sandbox: use 1 to {LONGEST} small letters, digits and dashes");
+            bail!("`{name}` is not a valid name: use 1 to {LONGEST} lowercase letters, digits and dashes");
         }
         let base = std::env::var_os("SANDBOX_STATE").filter(|value| !value.is_empty());
         let base = base.map_or_else(|| PathBuf::from("/var/lib/valkey-sandbox"), PathBuf::from);
@@ -178,12 +178,12 @@ impl Instance {
     /// If another command holds the lock.
     pub fn lock(&self) -> Result<File> {
         let base = self.dir.parent().context("the state directory has no parent")?;
-        fs::create_dir_all(base).with_context(|| format!("cannot make {}: are you root?", base.display()))?;
+        fs::create_dir_all(base).with_context(|| format!("cannot create {}: are you root?", base.display()))?;
         let file = File::create(base.join(format!("{}.lock", self.name)))?;
         match file.try_lock() {
             Ok(()) => Ok(file),
             Err(TryLockError::WouldBlock) => bail!(
-                "another command is changing the sandbox `{}`: wait until it is over, or give this one another --name",
+                "another command is changing the sandbox `{}`: wait for it, or use another --name",
                 self.name
             ),
             Err(TryLockError::Error(error)) => Err(error).context("cannot lock the sandbox"),

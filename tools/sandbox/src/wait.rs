@@ -44,7 +44,7 @@ fn wait<T>(
             Ok(value) => return Ok(value),
             Err(error) if begun.elapsed() >= limit => {
                 return Err(error)
-                    .with_context(|| format!("waited {} s in vain for {what}", limit.as_secs()));
+                    .with_context(|| format!("timed out after {} s waiting for {what}", limit.as_secs()));
             }
             Err(error) => {
                 if let Some(step) = step {
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn the_error_says_what_was_waited_for_and_why_it_did_not_come() {
         let error = wait_for("rain", Duration::ZERO, || -> Result<()> { anyhow::bail!("the sky is blue") });
-        assert_eq!(format!("{:#}", error.unwrap_err()), "waited 0 s in vain for rain: the sky is blue");
+        assert_eq!(format!("{:#}", error.unwrap_err()), "timed out after 0 s waiting for rain: the sky is blue");
     }
 
     #[test]

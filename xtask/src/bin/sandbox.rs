@@ -19,7 +19,7 @@ use sandbox::valkey_releases;
 use sandbox::{DEFAULT_NAME, IpFamily, Kubernetes, Sandbox, UpOptions, images, init, logs, run_relay, suite};
 use xtask::ci;
 
-/// A real Kubernetes of several workers on this machine, in seconds.
+/// Run a local Kubernetes cluster with several worker nodes, in seconds.
 #[derive(Parser)]
 #[command(name = "cargo sandbox", version, arg_required_else_help = true)]
 struct Arguments {
@@ -34,25 +34,25 @@ struct Arguments {
 enum Action {
     /// Start the sandbox, or repair the one that is running.
     Up {
-        /// Number of workers (initially 3, then unchanged).
+        /// Number of worker nodes (default: 3, or the existing sandbox's count).
         #[arg(long)]
         workers: Option<u8>,
         /// Distribute the workers over this many zones (0 = none).
         #[arg(long)]
         zones: Option<u8>,
-        /// Version of Kubernetes (initially the newest, then unchanged).
+        /// Kubernetes version (default: the latest, or the existing sandbox's version).
         #[arg(long, value_enum, value_name = "VERSION")]
         kubernetes: Option<Kubernetes>,
-        /// Address families of Pods, Services, workers and API server (initially ipv4, then
-        /// unchanged).
+        /// IP family for Pods, Services, workers and the API server (default: ipv4, or the existing
+        /// sandbox's family).
         #[arg(long, value_enum, value_name = "FAMILY")]
         ip_family: Option<IpFamily>,
     },
     /// Remove the sandbox completely.
     Down,
-    /// Show what runs and what does not; fails if anything does not run.
+    /// Show the status of each component; fails if any is not running.
     Status,
-    /// Run the kubectl of the sandbox.
+    /// Run kubectl against the sandbox.
     #[command(disable_help_flag = true)]
     Kubectl {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -64,7 +64,7 @@ enum Action {
         /// Follow the log as it grows.
         #[arg(short, long)]
         follow: bool,
-        /// Without a name: list the logs of the components.
+        /// Omit to list the available component logs.
         #[arg(value_name = "COMPONENT|POD")]
         what: Option<String>,
     },
@@ -72,7 +72,7 @@ enum Action {
     Load,
     /// Build every image without a sandbox, and print where each one is.
     Images {
-        /// Ask Debian again which versions of Valkey exist.
+        /// Refresh the list of Valkey versions available from Debian.
         #[arg(long)]
         refresh: bool,
     },
@@ -82,37 +82,36 @@ enum Action {
         #[command(flatten)]
         cluster: Options,
     },
-    /// Run scenarios under a write load: those named, or all of the suite.
+    /// Run the named scenarios, or the entire suite, under a write load.
     Test {
-        /// Names of scenarios; a wrong name lists all of them.
+        /// Scenarios to run; an unknown name lists them all.
         #[arg(value_name = "SCENARIO")]
         names: Vec<String>,
-        /// Extent of the tests.
+        /// Test suite to run.
         #[arg(long, value_enum, default_value = "ci")]
         suite: Suite,
         /// Use TLS in every cluster of every scenario.
         #[arg(long)]
         tls: bool,
-        /// Run up to this many scenarios at a time, each on a sandbox of its own: NAME, NAME-2, …
+        /// Run up to this many scenarios at a time, each in its own sandbox: NAME, NAME-2, …
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
         jobs: u8,
         #[command(flatten)]
         cluster: Options,
     },
-    /// Cause random faults under a write load, round after round. Fails if the cluster does not
-    /// become whole after a round, or if a write is lost that two nodes had.
+    /// Inject rounds of random failures under a write load. Fails if the cluster does not fully
+    /// recover after a round, or loses a write that had reached two nodes.
     Chaos {
-        /// Selects the faults; the same number repeats the same run.
+        /// Random seed; reuse it to reproduce a run.
         #[arg(long)]
         seed: Option<u64>,
         /// Duration in minutes.
         #[arg(long, default_value_t = 5)]
         minutes: u64,
-        /// Repeat only this round; the first is 1.
+        /// Replay only this round, counting from 1.
         #[arg(long)]
         round: Option<std::num::NonZeroUsize>,
-        /// Run only the cluster of this size, such as 2x0. Sizes other than 3x1 get only planned
-        /// work.
+        /// Test only this cluster size, such as 2x0. Sizes other than 3x1 only get planned changes.
         #[arg(long)]
         shape: Option<scenarios::Size>,
         /// Fill the nodes to their memory limit and overwrite their keys as fast as possible. Also
@@ -120,18 +119,16 @@ enum Action {
         #[arg(long)]
         full: bool,
     },
-    /// Measure failures and changes against baselines of the same run, and print a table. Fails if
-    /// a write is lost, and not if a goal is missed.
+    /// Benchmark failures and changes against baselines from the same run, and print a table. Fails
+    /// on a lost write, but not on a missed target.
     Bench(BenchmarkOptions),
-    /// Check whether the API server code of every supported Kubernetes accepts a
-    /// `CustomResourceDefinition`.
+    /// Validate a CRD against every supported Kubernetes version.
     Crd {
-        /// One definition in YAML or JSON.
+        /// A YAML or JSON file with one CRD.
         #[arg(default_value = ci::CRD)]
         file: PathBuf,
     },
-    /// Run formatting, lints, tests and all scenarios, with one count at the end; removes the
-    /// sandbox.
+    /// Run format checks, lints, tests and all scenarios, print the totals, and remove the sandbox.
     Ci {
         /// Run only formatting, lints, the tests that need no server, a short simulation and a few
         /// scenarios.
@@ -148,12 +145,12 @@ enum Action {
         /// w1, w2, …
         worker: Worker,
     },
-    /// Switch a worker off: everything on it stops.
+    /// Power off a worker, stopping everything on it.
     Kill {
         /// w1, w2, …
         worker: Worker,
     },
-    /// Switch a worker on, and wait until it is Ready.
+    /// Power on a worker and wait until it is Ready.
     Start {
         /// w1, w2, …
         worker: Worker,
@@ -185,7 +182,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
             let sandbox = Sandbox::up(&arguments.name, options, &progress)?;
             println!("{}", sandbox.status());
             println!(
-                "up in {:.1} s; the longest steps: {}",
+                "up in {:.1} s; slowest steps: {}",
                 progress.elapsed().as_secs_f64(),
                 longest_steps(&progress)
             );
@@ -214,7 +211,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
             let targets = match selected_target(&arguments.name, cluster)? {
                 Target::Sandbox(name) => ci::sandbox_names(&name, jobs).map(Target::Sandbox).collect(),
                 Target::External(_) if jobs > 1 => {
-                    bail!("scenarios cannot share a cluster: leave out --jobs")
+                    bail!("scenarios cannot share a cluster: omit --jobs")
                 }
                 other @ Target::External(_) => vec![other],
             };
@@ -332,9 +329,9 @@ fn namespace_of(sandbox: &Sandbox, pod: &str) -> Result<String> {
     match found.split_whitespace().collect::<Vec<_>>().as_slice() {
         [namespace] => Ok((*namespace).to_owned()),
         [] => {
-            bail!("neither a component nor a pod is called {pod}: `cargo sandbox logs` lists the components")
+            bail!("no component or Pod is named {pod}: `cargo sandbox logs` lists the components")
         }
-        several => bail!("pods called {pod} are in {}: write NAMESPACE/{pod}", several.join(", ")),
+        several => bail!("Pods named {pod} exist in {}: use NAMESPACE/{pod}", several.join(", ")),
     }
 }
 

@@ -4,14 +4,13 @@ use anyhow::{Result, bail};
 use clap::Parser;
 use xtask::{crdgen, files, generate, manifests, root};
 
-/// Tasks in this repository. `cargo sandbox` runs the scenarios, and `cargo ci` all checks.
+/// Repository tasks. Use `cargo sandbox` to run scenarios and `cargo ci` to run all checks.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Task {
-    /// Write all generated files: CRD, manifests, alerts, dashboards, reference pages, and the data
-    /// of the Helm charts.
+    /// Generate the CRD, manifests, alerts, dashboards, reference pages and Helm chart data.
     Generate,
-    /// Print or write single generated files. `cargo crdgen` is short for this.
+    /// Print or write individual generated files. `cargo crdgen` is short for this.
     Crdgen(crdgen::Arguments),
 }
 

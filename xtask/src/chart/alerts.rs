@@ -48,7 +48,7 @@ pub(super) fn groups_with_placeholders() -> Result<Value> {
             let text = expression.as_deref().and_then(Value::as_str).unwrap_or_default();
             ensure!(
                 text.matches(&comparison).count() == 1,
-                "the alert {user} does not have `{comparison}` once: correct {}",
+                "the alert {user} must contain `{comparison}` exactly once: fix {}",
                 file!()
             );
             let text = text.replace(&comparison, &format!("{operator} ${{{alert}}}"));

@@ -15,7 +15,7 @@ const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 /// admission for its objects.
 const MAY_BE_DELETED: &str = "!has(oldObject.spec) || !has(oldObject.spec.deletionProtection) \
     || !oldObject.spec.deletionProtection || has(namespaceObject.metadata.deletionTimestamp)";
-const REFUSAL: &str = "spec.deletionProtection is true. To delete this ValkeyCluster with all its data, \
+const REFUSAL: &str = "spec.deletionProtection is true. To delete this ValkeyCluster and all its data, \
     set spec.deletionProtection to false first";
 
 /// Returns the policy and its binding.

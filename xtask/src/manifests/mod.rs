@@ -18,19 +18,19 @@ use variants::{objects_for_one_namespace, uninstalled_objects, with_image};
 
 /// Begins the manifests for one namespace.
 const NAMESPACED: &str = "\
-# An operator that manages the clusters of its own namespace. Once: kubectl apply --server-side -f crds
-# For each namespace, with your image:
+# An operator that watches only its own namespace. Install the CRD once: kubectl apply --server-side -f crds
+# Then run this for each namespace, using your image:
 # sed 's/my-namespace/NAMESPACE/g; s#localhost/valkey-cluster-operator:dev#IMAGE#' manifests/namespaced.yaml |
 #   kubectl apply --server-side -f -
 ";
 /// Begins the list for an uninstall.
 const UNINSTALL: &str = "\
-# kubectl delete -f manifests/uninstall.yaml removes the operator. The CRD and all clusters stay.
+# kubectl delete -f manifests/uninstall.yaml removes the operator, but keeps the CRD and all clusters.
 ";
 /// Begins the manifests of the protection against deletion.
 const PROTECTION: &str = "\
-# Makes the API server refuse to delete a ValkeyCluster with spec.deletionProtection. It needs Kubernetes 1.30 or
-# newer, serves all operators, and stays after an uninstall. The Helm chart contains it. Without Helm, once:
+# Blocks deletion of a ValkeyCluster with spec.deletionProtection. Requires Kubernetes 1.30 or later, covers
+# all operators, and is kept on uninstall. The Helm chart includes it. Without Helm, apply it once:
 # kubectl apply --server-side -f manifests/deletion-protection.yaml
 ";
 

@@ -56,7 +56,7 @@ fn priority_class() -> PriorityClass {
         value: PRIORITY,
         global_default: Some(false),
         description: Some(
-            "The Valkey Cluster operator: members are bare pods and not replaced while it is not running."
+            "For the Valkey Cluster operator. Valkey runs in bare Pods, which only the operator replaces."
                 .to_owned(),
         ),
         preemption_policy: None,

@@ -18,13 +18,13 @@ use super::metadata::global_metadata;
 
 /// What the standard role `view` may do in addition.
 pub(crate) const VIEW: &[Right] = &[
-    Right::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "See clusters."),
-    Right::new(api::GROUP, &["valkeyclusters/status", "valkeyclusters/scale"], &["get"], "See their state."),
+    Right::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "View clusters."),
+    Right::new(api::GROUP, &["valkeyclusters/status", "valkeyclusters/scale"], &["get"], "View their status."),
 ];
 
 /// What the standard role `edit` may do in addition to [`VIEW`].
 pub(crate) const EDIT: &[Right] = &[
-    Right::new(api::GROUP, &["valkeyclusters"], &["create", "patch", "update", "delete"], "Change clusters."),
+    Right::new(api::GROUP, &["valkeyclusters"], &["create", "patch", "update", "delete"], "Edit clusters."),
     Right::new(api::GROUP, &["valkeyclusters/scale"], &["patch", "update"], "kubectl scale."),
 ];
 

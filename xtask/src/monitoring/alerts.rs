@@ -25,9 +25,9 @@ const CLUSTERS: &[Alert] = &[
         severity: Critical,
         minutes: 1,
         expression: r#"max by (@) (valkey_operator_shards{state="lost"}) > 0"#,
-        summary: "{{ $value }} shards of @ have no primary",
-        description: "Their keys can be neither read nor written. The status of the ValkeyCluster names \
-                      the shards and the reason.",
+        summary: "{{ $value }} shards in @ have no primary",
+        description: "Their keys cannot be read or written. Check the ValkeyCluster status for the affected \
+                      shards and the reason.",
     },
     // A new leader may count a loss before Prometheus has read its counter. Then the counter has no
     // increase, but it is new and not 0.
@@ -38,9 +38,9 @@ const CLUSTERS: &[Alert] = &[
         expression: "max by (@) (increase(valkey_operator_shards_lost_total[15m]) > 0 \
                      or valkey_operator_shards_lost_total > 0 \
                      unless max_over_time(valkey_operator_shards_lost_total[60m] offset 15m))",
-        summary: "A shard of @ has lost its data",
-        description: "All copies of the shard were lost, and it has started again without keys; or its last \
-                      writes were lost in a failover. status.lastLoss says which, and names the backup to restore.",
+        summary: "A shard in @ has lost data",
+        description: "The shard either lost all its copies and restarted empty, or lost its latest writes in \
+                      a failover. Check status.lastLoss for details and the backup to restore.",
     },
     // While a large cluster is upgraded, some Pod is always pending, but others become ready.
     Alert {
@@ -52,9 +52,9 @@ const CLUSTERS: &[Alert] = &[
                      and max by (@) \
                      (changes(valkey_operator_members{state=\"ready\"}[5m])) == 0 \
                      unless max by (@) (valkey_operator_shards{state=\"lost\"}) > 0",
-        summary: "{{ $value }} Pods of @ do not start",
-        description: "No worker can take them, or an image cannot be pulled. The other members serve on, \
-                      but a change or a repair is not complete.",
+        summary: "{{ $value }} Pods in @ cannot start",
+        description: "They cannot be scheduled, or an image cannot be pulled. The other Pods keep serving, \
+                      but a change or repair is incomplete.",
     },
     // The first copy of a large shard takes minutes.
     Alert {
@@ -63,8 +63,8 @@ const CLUSTERS: &[Alert] = &[
         minutes: 30,
         expression: "max by (@) (valkey_operator_shards{state=\"short\"}) > 0 \
                      unless max by (@) (valkey_operator_members{state=\"pending\"}) > 0",
-        summary: "{{ $value }} shards of @ have too few replicas in sync",
-        description: "The shards serve, but the failure of another node may lose their data.",
+        summary: "{{ $value }} shards in @ have too few replicas in sync",
+        description: "The shards are still serving, but another node failure could cause data loss.",
     },
     // A step that fails is repeated after at most 30 s. It is not blocked while it is tried.
     Alert {
@@ -75,9 +75,9 @@ const CLUSTERS: &[Alert] = &[
                      (max_over_time(valkey_operator_blocked{code=~\"AddressInUse|BackingOff|CrashLoop|\
                      CredentialsLost|ForeignOperator|MigrationFailed|NotEmpty|PrimariesUneven|\
                      RestoreFailed|SettingRefused|Unseen|UserRefused|WouldNotFit\"}[2m])) > 0",
-        summary: "A change of @ is blocked: {{ $labels.code }}",
-        description: "The cluster serves on as it was; shards that wait for a restore stay closed. The \
-                      status of the ValkeyCluster has the reason and what to correct.",
+        summary: "A change to @ is blocked: {{ $labels.code }}",
+        description: "The cluster keeps serving, but shards waiting for a restore stay closed to clients. \
+                      Check the ValkeyCluster status for the reason and the fix.",
     },
     // A planned change may take hours, but then slots move or members come and go.
     Alert {
@@ -90,8 +90,8 @@ const CLUSTERS: &[Alert] = &[
                      unless max by (@) (ALERTS{alertstate=\"firing\", alertname=~\"ValkeyShardDown|\
                      ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|ValkeyMemoryFull|\
                      ValkeyCertificateRefused\"})",
-        summary: "@ is not Ready and makes no progress",
-        description: "No other alert explains it. The condition Ready of the ValkeyCluster has the reason.",
+        summary: "@ is not Ready and is not making progress",
+        description: "No other alert explains this. Check the ValkeyCluster's Ready condition.",
     },
     Alert {
         name: "ValkeyClusterPaused",
@@ -99,7 +99,7 @@ const CLUSTERS: &[Alert] = &[
         minutes: 1440,
         expression: r#"max by (@) (valkey_operator_condition{condition="Paused"}) == 1"#,
         summary: "@ is still paused",
-        description: "The operator neither repairs it nor backs it up. Resume it when your work is done.",
+        description: "Repairs and backups are suspended. Resume the cluster when maintenance is complete.",
     },
     // The cluster was reported during the last day, is not now, and was not seen to be deleted.
     // Without any leader, that is true of all clusters.
@@ -111,9 +111,9 @@ const CLUSTERS: &[Alert] = &[
                      unless max by (@) (valkey_operator_condition{condition=\"Ready\"}) \
                      unless max by (@) (max_over_time(valkey_operator_cluster_deleted[1440m])) \
                      and on () valkey_operator_leader == 1",
-        summary: "No operator manages @ any more",
-        description: "It serves on, but lost Pods are not replaced and its other alerts are silent. Check \
-                      that its operator runs and watches its namespace.",
+        summary: "@ is no longer managed by an operator",
+        description: "The cluster keeps serving, but lost Pods are not replaced and its other alerts cannot \
+                      fire. Check that its operator is running and watching its namespace.",
     },
 ];
 
@@ -127,8 +127,8 @@ const NODES: &[Alert] = &[
                      redis_memory_used_bytes{valkey_cluster!=\"\", role=\"master\"} \
                      / redis_memory_max_bytes and on (@, valkey_pod) \
                      redis_instance_info{maxmemory_policy=\"noeviction\"}) > 0.85 < 0.95",
-        summary: "Shard {{ $labels.shard }} of @ uses {{ $value | humanizePercentage }} of its memory",
-        description: "Its maxmemory-policy is noeviction: writes fail as soon as the memory is full.",
+        summary: "Shard {{ $labels.shard }} of @ is using {{ $value | humanizePercentage }} of its memory",
+        description: "Its maxmemory-policy is noeviction, so writes will fail once memory is full.",
     },
     Alert {
         name: "ValkeyMemoryFull",
@@ -138,8 +138,8 @@ const NODES: &[Alert] = &[
                      redis_memory_used_bytes{valkey_cluster!=\"\", role=\"master\"} \
                      / redis_memory_max_bytes and on (@, valkey_pod) \
                      redis_instance_info{maxmemory_policy=\"noeviction\"}) >= 0.95 < Inf",
-        summary: "The memory of shard {{ $labels.shard }} of @ is full",
-        description: "Writes fail, or will in a moment. Reads are not affected.",
+        summary: "Shard {{ $labels.shard }} of @ is out of memory",
+        description: "Writes are failing or soon will. Reads are not affected.",
     },
     Alert {
         name: "ValkeyConnectionsRejected",
@@ -147,8 +147,8 @@ const NODES: &[Alert] = &[
         minutes: 5,
         expression: "max by (@, valkey_pod) \
                      (increase(redis_rejected_connections_total{valkey_cluster!=\"\"}[5m])) > 0",
-        summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_pod }} rejects connections",
-        description: "It has as many clients as maxclients allows.",
+        summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_pod }} is rejecting connections",
+        description: "The node has reached its maxclients limit.",
     },
 ];
 
@@ -159,7 +159,7 @@ const CERTIFICATES: &[Alert] = &[
         minutes: 60,
         expression: "min by (@) (valkey_operator_certificate_expires_timestamp_seconds - \
                      time()) / 86400 < 14 >= 2",
-        summary: "The certificate of @ expires in {{ $value | printf \"%.0f\" }} days",
+        summary: "The certificate for @ expires in {{ $value | printf \"%.0f\" }} days",
         description: "The Secret in spec.networking.tls.certificates.server.secretName has not been \
                       renewed. With cert-manager, see kubectl describe certificate. The nodes load a \
                       renewed Secret without a restart.",
@@ -169,19 +169,19 @@ const CERTIFICATES: &[Alert] = &[
         severity: Critical,
         minutes: 0,
         expression: "min by (@) (valkey_operator_certificate_expires_timestamp_seconds - time()) / 3600 < 48",
-        summary: "The certificate of @ expires in {{ $value | printf \"%.0f\" }} hours",
-        description: "After that, clients and nodes refuse new connections to each other. Renew the \
-                      Secret in spec.networking.tls.certificates.server.secretName. The nodes load it \
-                      within about a minute.",
+        summary: "The certificate for @ expires in {{ $value | printf \"%.0f\" }} hours",
+        description: "Once it expires, new connections from clients and between nodes will fail. Renew the \
+                      Secret in spec.networking.tls.certificates.server.secretName. The nodes reload it in \
+                      about a minute.",
     },
     Alert {
         name: "ValkeyCertificateRefused",
         severity: Warning,
         minutes: 5,
         expression: r#"max by (@) (valkey_operator_blocked{code="CertificateRefused"}) > 0"#,
-        summary: "The new certificate of @ cannot be used",
-        description: "The status of the ValkeyCluster has the reason. The nodes keep their current \
-                      certificate.",
+        summary: "The new certificate for @ cannot be used",
+        description: "The nodes keep their current certificate. Check the ValkeyCluster status for the \
+                      reason.",
     },
 ];
 
@@ -196,8 +196,9 @@ const BACKUPS: &[Alert] = &[
                  or 0 * max by (@) (valkey_operator_backup_due)) \
                  and max by (@) (valkey_operator_backup_due) == 1",
         summary: "A backup of @ is overdue",
-        description: "{{ if $value }}The newest good backup is {{ $value | humanizeDuration }} old.{{ else }}\
-                  There is no good backup.{{ end }} The status of the ValkeyCluster has the reason.",
+        description: "{{ if $value }}The last successful backup is {{ $value | humanizeDuration }} \
+                      old.{{ else }}There is no successful backup.{{ end }} Check the ValkeyCluster status \
+                      for the reason.",
     },
     // The longest interval of the journal is a minute.
     Alert {
@@ -205,9 +206,9 @@ const BACKUPS: &[Alert] = &[
         severity: Warning,
         minutes: 5,
         expression: "max by (@) (valkey_operator_journal_lag_seconds) > 90",
-        summary: "The continuous backup of @ is behind",
-        description: "The writes of the last {{ $value | humanizeDuration }} cannot be restored, and WAITAOF times out. \
-                  The condition ContinuousBackupReady has the reason.",
+        summary: "Continuous backup of @ is lagging",
+        description: "Writes from the last {{ $value | humanizeDuration }} cannot be restored, and WAITAOF \
+                      times out. Check the ContinuousBackupReady condition.",
     },
 ];
 
@@ -218,7 +219,7 @@ const OPERATOR: &[Alert] = &[
         minutes: 2,
         expression: "absent(valkey_operator_leader == 1)",
         summary: "No Valkey operator is active",
-        description: "Clusters serve on, but lost Pods are not replaced and changes are not applied.",
+        description: "Clusters keep serving, but lost Pods are not replaced and changes are not applied.",
     },
     // Conflicts are part of normal work, and a standby does not lead.
     Alert {
@@ -228,8 +229,8 @@ const OPERATOR: &[Alert] = &[
         expression: "sum by (reason) \
                      (increase(valkey_operator_reconcile_errors_total{reason!~\"api_conflict|\
                      not_leading\"}[10m])) > 10",
-        summary: "The Valkey operator fails again and again: {{ $labels.reason }}",
-        description: "It cannot observe or change some clusters. Its log names them, with the error.",
+        summary: "The Valkey operator keeps failing to reconcile: {{ $labels.reason }}",
+        description: "It cannot observe or update some clusters. Check its log for their names and errors.",
     },
     Alert {
         name: "ValkeyNodeMetricsMissing",
@@ -237,8 +238,8 @@ const OPERATOR: &[Alert] = &[
         minutes: 15,
         expression: "count(up{metrics_path=\"/metrics/nodes\"} == 0 \
                      and on (instance) valkey_operator_leader == 1)",
-        summary: "Prometheus cannot scrape the metrics of the Valkey nodes",
-        description: "The alerts about memory and connections are silent, and autoscalers have no data. \
-                      The list of targets in Prometheus has the error.",
+        summary: "Prometheus cannot scrape Valkey node metrics",
+        description: "Memory and connection alerts cannot fire, and autoscalers have no data. Check the \
+                      Prometheus targets page for the error.",
     },
 ];

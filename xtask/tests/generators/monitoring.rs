@@ -131,7 +131,7 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
         assert!(pages.remove(&page), "there is no docs/runbooks/{page}");
         let text = fs::read_to_string(folder.join(&page)).unwrap();
         assert!(text.starts_with(&format!("# {}\n", alert.name)), "title of {page}");
-        for part in ["**Meaning", "**Impact", "**Diagnosis", "**Remedy"] {
+        for part in ["**Meaning", "**Impact", "**Diagnosis", "**What to do"] {
             assert!(text.contains(part), "{page} has no part {part}");
         }
         let severity = format!("{:?}", alert.severity).to_lowercase();
@@ -262,7 +262,7 @@ fn panels_show_what_is_reported_and_nothing_else() {
         ],
         "promql_expr_test": [
             shown("Roles", r#"{shard="0", valkey_pod="p"}"#, 1.0),
-            shown("Memory of the limit", r#"{valkey_pod="p"}"#, 0.25),
+            shown("Memory utilisation", r#"{valkey_pod="p"}"#, 0.25),
             shown("Keys", r#"{shard="0"}"#, 0.0),
             shown("Failovers and purges", "{}", 1.0),
         ],

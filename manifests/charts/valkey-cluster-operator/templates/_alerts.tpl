@@ -1,4 +1,4 @@
-{{/* The groups of alerts, with the changes that the values below `monitoring` ask for. */}}
+{{/* The alert groups, with the overrides from `monitoring` applied. */}}
 {{- define "valkey-cluster-operator.alert-groups" -}}
 {{- $changes := .Values.monitoring.alerts | default dict }}
 {{- $thresholds := include "valkey-cluster-operator.thresholds" . | fromYaml }}
@@ -34,7 +34,7 @@
 {{- range $alert, $change := .Values.monitoring.alerts }}
   {{- if hasKey $change "threshold" }}
     {{- if not (hasKey $thresholds $alert) }}
-      {{- fail (printf "The alert %s has no threshold: set its expr instead. These have one: %s." $alert (keys $thresholds | sortAlpha | join ", ")) }}
+      {{- fail (printf "The alert %s has no threshold: set its expr instead. Alerts with a threshold: %s." $alert (keys $thresholds | sortAlpha | join ", ")) }}
     {{- end }}
     {{- $_ := set $thresholds $alert (float64 $change.threshold) }}
   {{- end }}

@@ -1,9 +1,9 @@
-{{/* A value as text. JSON writes a large number of a values file without an exponent. */}}
+{{/* A value as a string. toJson avoids scientific notation for large numbers. */}}
 {{- define "valkey-cluster-operator.text" -}}
 {{- if kindIs "string" . }}{{ . }}{{ else if not (kindIs "invalid" .) }}{{ toJson . }}{{ end -}}
 {{- end }}
 
-{{/* Joins a list of maps into one map of texts, in which each key stands once. The last map wins. */}}
+{{/* Merges a list of maps into one string map without duplicate keys. The last map wins. */}}
 {{- define "valkey-cluster-operator.merge" -}}
 {{- $all := dict }}
 {{- range $map := . }}
@@ -15,8 +15,8 @@
 {{- end }}
 
 {{/*
-The operator's image. The default registry gives way to a repository with a host of its own, and
-the default digest to another tag.
+The operator's image. The default registry is ignored if the repository includes a host, and
+the default digest is ignored if the tag is overridden.
 */}}
 {{- define "valkey-cluster-operator.image" -}}
 {{- $default := .Files.Get "generated/default-image.yaml" | fromYaml }}
@@ -38,7 +38,7 @@ the default digest to another tag.
 {{- end }}
 
 {{/*
-The end of the names of cluster-scoped objects. Several operators for selected namespaces can be
+The name suffix for cluster-scoped objects. Several namespace-scoped operators can be
 installed side by side, and each needs objects of its own.
 */}}
 {{- define "valkey-cluster-operator.suffix" -}}
@@ -90,7 +90,7 @@ app.kubernetes.io/name: valkey-cluster-operator
 app.kubernetes.io/instance: valkey-cluster-operator
 {{- end }}
 
-{{/* The labels of the Pods. No value replaces one that a selector needs. */}}
+{{/* The Pod labels. Values cannot override selector labels. */}}
 {{- define "valkey-cluster-operator.pod-labels" -}}
 {{- $operator := include "valkey-cluster-operator.operator-label" . | fromYaml }}
 {{- $selector := include "valkey-cluster-operator.deployment-selector" . | fromYaml }}
@@ -99,20 +99,20 @@ app.kubernetes.io/instance: valkey-cluster-operator
 {{- end }}
 
 {{/*
-Refuses the installation, before anything is changed, if another operator owns the CRD. Argo CD
-renders without `lookup`, but names the kinds of the cluster. ValkeyNode is one of the valkey-io
+Aborts the installation, before anything is changed, if another operator owns the CRD. Argo CD
+renders without `lookup`, but passes in the available kinds. ValkeyNode belongs to the valkey-io
 operator.
 */}}
 {{- define "valkey-cluster-operator.refuse-foreign-crd" -}}
 {{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "valkeyclusters.valkey.io" }}
 {{- if and $found (ne (dig "metadata" "labels" "valkey.io/operator" "" $found) "valkey-cluster-operator") }}
-{{- fail "The CustomResourceDefinition valkeyclusters.valkey.io belongs to another operator: it has no label valkey.io/operator=valkey-cluster-operator. Nothing was changed, because this chart would take over the clusters of that operator. Remove that operator and its CustomResourceDefinition first, or use another Kubernetes cluster." }}
+{{- fail "The CustomResourceDefinition valkeyclusters.valkey.io belongs to another operator: it is missing the label valkey.io/operator=valkey-cluster-operator. Nothing was changed, because this chart would take over that operator's clusters. Remove that operator and its CustomResourceDefinition first, or use another Kubernetes cluster." }}
 {{- else if and (not $found) (.Capabilities.APIVersions.Has "valkey.io/v1alpha1/ValkeyNode") }}
-{{- fail "This Kubernetes cluster has the kind ValkeyNode, which belongs to another operator. Nothing was changed, because this chart would take over the clusters of that operator. Remove that operator and all its CustomResourceDefinitions first, or use another Kubernetes cluster." }}
+{{- fail "This Kubernetes cluster has the ValkeyNode CRD, which belongs to another operator. Nothing was changed, because this chart would take over that operator's clusters. Remove that operator and all its CustomResourceDefinitions first, or use another Kubernetes cluster." }}
 {{- end }}
 {{- end }}
 
-{{/* Not empty if the chart installs the policy for spec.deletionProtection. Kubernetes 1.29 lacks its kind. */}}
+{{/* Not empty if the chart installs the policy for spec.deletionProtection. Kubernetes 1.29 does not support it. */}}
 {{- define "valkey-cluster-operator.protects-from-deletion" -}}
 {{- if and .Values.deletionProtection (.Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") }}true{{ end -}}
 {{- end }}

@@ -1,9 +1,9 @@
 {{/*
 One limit of the policy for shared clusters, as an item of `validations`.
 
-`found` is a CEL expression over a spec `s`, and gives lists of the values that need a permission.
+`found` is a CEL expression over a spec `s`, and returns lists of the restricted values.
 Each value has to match one of the patterns in `allowed`, followed by the regular expression `suffix`, or
-be in the stored object already. An empty text stands for a field that is not set. A `*` inside a pattern
+be in the stored object already. An empty string means that the field is unset. A `*` inside a pattern
 stays within one part of a URL or an image name, so that `https://*.example.com` cannot match a path.
 */}}
 {{- define "valkey-cluster-operator.limit" }}
@@ -19,12 +19,12 @@ stays within one part of a URL or an image name, so that `https://*.example.com`
     found[0].all(values, values.all(value,
     string(value).matches({{ $pattern }}) || found[1].exists(before, value in before))))
   reason: Forbidden
-  message: {{ printf "This Kubernetes cluster limits %s. Allowed: %s. Use that, or ask your platform team to extend sharedCluster.%s" .what $listed .value | quote }}
+  message: {{ printf "This Kubernetes cluster restricts %s. Allowed: %s. Use an allowed value, or ask your platform team to extend sharedCluster.%s" .what $listed .value | quote }}
 {{- end }}
 
 {{/*
-One part of the spec that the policy refuses. `found` is a CEL expression over a spec `s`, and gives a
-list of such parts. Those of the stored object stay allowed, and all are allowed if `unless` is true.
+One part of the spec that the policy rejects. `found` is a CEL expression over a spec `s`, and returns a
+list of such parts. Parts already in the stored object stay allowed, and all are allowed if `unless` is true.
 */}}
 {{- define "valkey-cluster-operator.refusal" }}
 - expression: >-

@@ -1,6 +1,6 @@
 {{- if include "valkey-cluster-operator.protects-from-deletion" . }}
 {{- $name := print "valkey-deletion-protection" (include "valkey-cluster-operator.suffix" .) }}
-# Refuses to delete a ValkeyCluster with spec.deletionProtection. It stays as long as the clusters do.
+# Blocks deletion of a ValkeyCluster with spec.deletionProtection. Kept as long as the clusters are.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -95,7 +95,7 @@ spec:
             failureThreshold: 3
           {{- with .Values.resources }}
           {{- $resources := deepCopy . }}
-          {{- /* The published schema of a quantity is a text, so validators refuse `cpu: 0.5`. */}}
+          {{- /* The published schema of a quantity is a string, so validators reject `cpu: 0.5`. */}}
           {{- range $kind, $quantities := pick . "requests" "limits" }}
           {{- $_ := set $resources $kind (include "valkey-cluster-operator.merge" (list $quantities) | fromYaml) }}
           {{- end }}

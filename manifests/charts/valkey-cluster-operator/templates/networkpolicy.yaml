@@ -1,5 +1,5 @@
 {{- $egress := (.Values.networkPolicy | default dict).egress | default dict -}}
-# Admits only health checks and requests for metrics.
+# Allows only health checks and metrics scrapes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -26,7 +26,7 @@ spec:
     - ports:
         - {port: 443, protocol: TCP}
         - {port: 6443, protocol: TCP}
-    # The members, and the Pods of backups, restores and imports.
+    # Valkey Pods, and backup, restore and import Pods.
     - to:
         - namespaceSelector: {}
           podSelector:

@@ -5,8 +5,8 @@ metadata:
   name: {{ include "valkey-cluster-operator.cluster-scoped-name" . }}
   labels:
     {{- include "valkey-cluster-operator.labels" . | nindent 4 }}
-description: "The Valkey Cluster operator: members are bare pods and not replaced while it is not running."
-# Above ordinary workloads, and below the classes of the system.
+description: "For the Valkey Cluster operator. Valkey runs in bare Pods, which only the operator replaces."
+# Above ordinary workloads, and below the system classes.
 value: 1000000
 globalDefault: false
 {{- end }}

@@ -78,7 +78,7 @@ cluster already has cannot be moved into a container. A user without the name of
 {{- $security := print `
 ` $containers `.filter(c, has(c.securityContext) || !(c.name in ['server', 'metrics-exporter']))
 + [s.?podSecurityContext, s.?exporter.?securityContext].filter(x, x.hasValue()).map(x, x.value())` }}
-# Limits what the author of a ValkeyCluster can obtain through the operator.
+# Restricts what ValkeyCluster authors can access through the operator.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -108,38 +108,38 @@ spec:
   validations:
     {{- include $limit (dict "what" "spec.image" "value" "images" "found" "[[s.?image.orValue('')]]"
           "allowed" (append $limits.images .Values.defaultImage | compact)) | indent 4 }}
-    {{- include $limit (dict "what" "the images of added containers and of exporters" "value" "sidecarImages" "found" $sidecars
+    {{- include $limit (dict "what" "sidecar and exporter images" "value" "sidecarImages" "found" $sidecars
           "allowed" $limits.sidecarImages) | indent 4 }}
     {{- range list $pullSecrets $userSecrets $tlsSecrets $caSecrets $transferSecrets $containerSecrets }}
     {{- include $limit (dict "what" "the Secrets and ConfigMaps that a spec refers to, including NAME-users for a user without passwordSecret.name"
           "value" "secrets" "found" . "allowed" $limits.secrets) | indent 4 }}
     {{- end }}
     {{- range list $memberAccounts $transferAccounts }}
-    {{- include $limit (dict "what" "serviceAccountName, which is default for a bucket without a Secret" "value" "serviceAccounts"
+    {{- include $limit (dict "what" "serviceAccountName (if unset, a bucket without a Secret uses the default ServiceAccount)" "value" "serviceAccounts"
           "found" . "allowed" $limits.serviceAccounts) | indent 4 }}
     {{- end }}
     {{- include $limit (dict "what" "claimName" "value" "claims" "allowed" $limits.claims
           "found" (print "[" $storages ".map(t, t.?persistentVolumeClaim.?claimName.orValue(''))]")) | indent 4 }}
     {{- include $limit (dict "what" "spec.networking.external.mode" "value" "serviceTypes" "allowed" (prepend $limits.serviceTypes "SNI")
           "found" "[[s.?networking.?external.?mode.orValue('')]]") | indent 4 }}
-    {{- include $limit (dict "what" "the endpoints of storages, proxies and imported servers" "value" "endpoints" "found" $endpoints
+    {{- include $limit (dict "what" "storage, proxy and import source endpoints" "value" "endpoints" "found" $endpoints
           "allowed" $limits.endpoints) | indent 4 }}
-    {{- include $limit (dict "what" "the keys of labels and annotations on Pods and Services" "value" "metadataKeys" "found" $keys
+    {{- include $limit (dict "what" "label and annotation keys on Pods and Services" "value" "metadataKeys" "found" $keys
           "allowed" $limits.metadataKeys "suffix" "=(?s:.*)") | indent 4 }}
     {{- include $limit (dict "what" "priorityClassName" "value" "priorityClasses" "allowed" $limits.priorityClasses
           "found" "[[s.?scheduling.?priorityClassName.orValue('')]]") | indent 4 }}
-    {{- include $limit (dict "what" "the keys of tolerations" "value" "taints" "found" $taints "allowed" $limits.taints) | indent 4 }}
+    {{- include $limit (dict "what" "toleration keys" "value" "taints" "found" $taints "allowed" $limits.taints) | indent 4 }}
     {{- include $refusal (dict "found" $security "unless" "variables.isRestricted"
-          "message" "Security contexts and added containers need a namespace with the label pod-security.kubernetes.io/enforce=restricted. Remove them, or ask your platform team for that label") | indent 4 }}
+          "message" "Security contexts and sidecars require a namespace with the label pod-security.kubernetes.io/enforce=restricted. Remove them, or ask your platform team to add the label") | indent 4 }}
     {{- include $refusal (dict "found" "s.?scheduling.?affinity.?podAntiAffinity.?requiredDuringSchedulingIgnoredDuringExecution.orValue([])"
-          "message" "A required podAntiAffinity could keep the Pods of others from workers. Use spec.scheduling.node.spread or a preferred one") | indent 4 }}
+          "message" "A required podAntiAffinity could keep other teams' Pods off worker nodes. Use spec.scheduling.node.spread or a preferred anti-affinity") | indent 4 }}
     {{- if not $limits.egressRules }}
     {{- include $refusal (dict "found" "s.?networking.?egress.?members.orValue([]) + s.?networking.?egress.?transfers.orValue([])"
-          "message" "This Kubernetes cluster allows no rules in spec.networking.egress. Ask your platform team for a NetworkPolicy, or to set sharedCluster.egressRules") | indent 4 }}
+          "message" "This Kubernetes cluster does not allow rules in spec.networking.egress. Ask your platform team for a NetworkPolicy, or to set sharedCluster.egressRules") | indent 4 }}
     {{- end }}
     {{- if not $limits.foreignClients }}
     {{- include $refusal (dict "found" "s.?networking.?allowedClients.orValue([]).filter(p, has(p.namespaceSelector) || has(p.ipBlock))"
-          "message" "In this Kubernetes cluster, spec.networking.allowedClients may have only a podSelector. Ask your platform team for a NetworkPolicy, or to set sharedCluster.foreignClients") | indent 4 }}
+          "message" "In this Kubernetes cluster, spec.networking.allowedClients may only use podSelector. Ask your platform team for a NetworkPolicy, or to set sharedCluster.foreignClients") | indent 4 }}
     {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -4,8 +4,8 @@
 {{- end }}
 
 {{/*
-Joins a list of maps into one map of texts, in which each key stands once. The last map wins. JSON
-writes a large number of a values file without an exponent.
+Merges a list of maps into one string map without duplicate keys. The last map wins. toJson
+avoids scientific notation for large numbers.
 */}}
 {{- define "valkey-cluster.merge" -}}
 {{- $all := dict }}
@@ -18,8 +18,8 @@ writes a large number of a values file without an exponent.
 {{- end }}
 
 {{/*
-Turns each fraction in a map into a text, in place. Fields such as `cpu` take an integer or a text,
-so the API server would refuse 0.5.
+Converts each decimal in a map to a string, in place. Fields such as `cpu` take an integer or a string,
+so the API server would reject 0.5.
 */}}
 {{- define "valkey-cluster.quote-fractions" -}}
 {{- range $key, $value := . }}
@@ -32,8 +32,8 @@ so the API server would refuse 0.5.
 {{- end }}
 
 {{/*
-The number of shards. The annotation valkey.io/chart-shards has the value `spec.shards` of the last
-release. While that value stays the same, the cluster keeps the number that it has now. Helm 4 would
+The number of shards. The annotation valkey.io/chart-shards records `spec.shards` from the last
+release. While that value stays the same, the cluster keeps its current shard count. Helm 4 would
 otherwise fail with a conflict after `kubectl scale`, and the field is required, so the chart cannot
 leave it out.
 */}}

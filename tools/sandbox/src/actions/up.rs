@@ -68,7 +68,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
         finish(instance, &shape, &started, progress)?;
         let own = own.join().unwrap_or_else(|_| bail!("the thread that builds the operator died"));
         own.context(
-            "Kubernetes is up, but without this repository's programs: `cargo sandbox load` tries again",
+            "Kubernetes is up, but this repository's images are missing: run `cargo sandbox load` to retry",
         )
     })?;
     Ok(shape)
@@ -209,7 +209,7 @@ fn finish(
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, "ctl-kube-controller-manager"))?;
     addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;
     cluster::wait_dns(instance, shape.workers, &step).context(
-        "see `sandbox kubectl -n kube-system get pods` and `sandbox kubectl -n kube-system get events`",
+        "see `cargo sandbox kubectl -n kube-system get pods,events`",
     )?;
     step.done("");
     Ok(())

@@ -40,7 +40,8 @@ pub(crate) fn apply_metrics(instance: &Instance) -> Result<()> {
     let limit = format!("--timeout={}s", ANSWERS.as_secs());
     wait.args(["wait", "--for=condition=Available", &limit, "apiservice/v1beta1.metrics.k8s.io"]);
     run_for_stdout(&mut wait, ANSWERS + APPLY).context(
-        "the metrics server does not answer: see `sandbox kubectl -n kube-system logs deploy/metrics-server`",
+        "the metrics server is not responding: see \
+         `cargo sandbox kubectl -n kube-system logs deploy/metrics-server`",
     )?;
     Ok(())
 }

@@ -38,7 +38,7 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 pub(crate) async fn admin_client(instance: &Instance) -> Result<Client> {
     let path = instance.kubeconfig();
     let kubeconfig =
-        Kubeconfig::read_from(&path).context("there is no sandbox of this name: `sandbox up` makes it")?;
+        Kubeconfig::read_from(&path).context("there is no sandbox with this name: run `cargo sandbox up`")?;
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     config.connect_timeout = Some(REQUEST);
     config.default_retry = false;
@@ -77,7 +77,7 @@ async fn ready(instance: &Instance) -> Result<()> {
     let request = http::Request::get("/readyz").body(Vec::new())?;
     let answer = admin_client(instance).await?.request_text(request).await.context("no answer")?;
     if answer != "ok" {
-        bail!("it says {answer}");
+        bail!("it returned {answer}");
     }
     Ok(())
 }
@@ -101,7 +101,7 @@ pub(crate) fn wait_workers(
                 Some(NodeState { reported, .. })
                     if since.is_some_and(|since| reported.as_second() <= since.as_second()) =>
                 {
-                    Some(format!("{worker} (not heard of since its start)"))
+                    Some(format!("{worker} (no heartbeat since it started)"))
                 }
                 Some(NodeState { why: None, .. }) => None,
                 Some(NodeState { why: Some(why), .. }) => Some(format!("{worker} ({why})")),
@@ -181,7 +181,7 @@ pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<(
 /// # Errors
 /// If this takes too long.
 pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<()> {
-    wait_shown("the name service", DNS, step, || {
+    wait_shown("cluster DNS", DNS, step, || {
         block_on(bounded(async {
             let sets: Api<DaemonSet> = Api::namespaced(admin_client(instance).await?, "kube-system");
             let status = sets.get("coredns").await?.status.unwrap_or_default();
@@ -194,5 +194,5 @@ pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<
 }
 
 async fn bounded<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::time::timeout(REQUEST, future).await.context("no answer in time")?
+    tokio::time::timeout(REQUEST, future).await.context("timed out")?
 }

@@ -40,7 +40,7 @@ fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Res
     wait_for(&format!("containerd of {worker}"), LISTEN, || {
         let path = containerd_socket(instance, worker);
         std::os::unix::net::UnixStream::connect(&path).map(drop).with_context(|| {
-            format!("{} does not answer: see `sandbox logs {worker}-containerd`", path.display())
+            format!("{} is not responding: see `cargo sandbox logs {worker}-containerd`", path.display())
         })
     })?;
     let mut known = imported_images(instance, worker);
@@ -54,7 +54,7 @@ fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Res
             .args(["images", "import", "--snapshotter", snapshotter_for(&instance.worker(worker))])
             .arg(&archive.path);
         run_for_stdout(&mut import, IMPORT)
-            .with_context(|| format!("{worker} cannot take {}", archive.names.join(", ")))?;
+            .with_context(|| format!("{worker} cannot import {}", archive.names.join(", ")))?;
         known.extend(archive.names.iter().map(|name| (name.clone(), archive.digest.clone())));
         count += 1;
         write_atomically(&record(instance, worker), &serde_json::to_vec_pretty(&known)?)?;

@@ -34,7 +34,7 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
         for part in &below {
             dir.push(part);
             if !dir.is_dir() {
-                fs::create_dir(&dir).with_context(|| format!("cannot make the cgroup {}", dir.display()))?;
+                fs::create_dir(&dir).with_context(|| format!("cannot create the cgroup {}", dir.display()))?;
                 inherit_cpuset(&dir)?;
             }
             hand_down(&dir)?;
@@ -228,7 +228,7 @@ fn hand_down(dir: &Path) -> Result<()> {
     let all = fs::read_to_string(dir.join("cgroup.controllers"))?;
     let words: Vec<String> = all.split_whitespace().map(|name| format!("+{name}")).collect();
     fs::write(dir.join("cgroup.subtree_control"), words.join(" "))
-        .with_context(|| format!("cannot hand down controllers in {}", dir.display()))
+        .with_context(|| format!("cannot delegate cgroup controllers in {}", dir.display()))
 }
 
 /// Copies the cpuset of the parent. With cgroup v1, a new cpuset is empty and accepts no process.

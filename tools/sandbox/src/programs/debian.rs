@@ -137,7 +137,7 @@ pub(super) fn unpack_packages(
 
 /// Sets up an apt in this folder that knows the packages of the suites, and has installed none.
 fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
-    ensure!(Path::new(KEYRING).exists(), "Debian's keys are missing: apt-get install debian-archive-keyring");
+    ensure!(Path::new(KEYRING).exists(), "the Debian keyring is missing: run apt-get install debian-archive-keyring");
     for sub in ["etc/apt/preferences.d", "lists/partial", "cache/archives/partial", "dpkg"] {
         fs::create_dir_all(apt.join(sub))?;
     }
@@ -147,7 +147,7 @@ fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
     fs::write(apt.join("etc/apt/sources.list"), suites.iter().map(source).collect::<String>())?;
     step.note("reading the package lists");
     run_shown(apt_get(apt).args(["update", "-qq"]), DOWNLOAD, step)
-        .with_context(|| format!("cannot read {site}: set {MIRROR} to a mirror of Debian"))?;
+        .with_context(|| format!("cannot read {site}: set {MIRROR} to a Debian mirror"))?;
     Ok(())
 }
 

@@ -183,7 +183,7 @@ fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archi
     cached(cache, &format!("image-valkey-{}", root.line), &id, |_| {
         let step = progress.step(&format!("image of Valkey {}", root.version));
         let image =
-            valkey_image(root).with_context(|| format!("cannot make an image of Valkey {}", root.version))?;
+            valkey_image(root).with_context(|| format!("cannot create an image of Valkey {}", root.version))?;
         step.done("");
         Ok(image)
     })
@@ -256,7 +256,7 @@ pub(super) fn interpreter() -> Result<&'static str> {
     match std::env::consts::ARCH {
         "x86_64" => Ok("lib64/ld-linux-x86-64.so.2"),
         "aarch64" => Ok("lib/ld-linux-aarch64.so.1"),
-        other => bail!("images of Valkey for {other} are not supported: use x86_64 or aarch64"),
+        other => bail!("Valkey images for {other} are not supported: use x86_64 or aarch64"),
     }
 }
 

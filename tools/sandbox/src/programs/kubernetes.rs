@@ -97,7 +97,7 @@ impl Kubernetes {
                     });
                 }
                 Err(error) => progress
-                    .line(format_args!("Kubernetes is compiled, since its download failed: {error:#}")),
+                    .line(format_args!("compiling Kubernetes because the download failed: {error:#}")),
             }
         }
         golang::build_program(source, cache, progress).map(Programs::Compiled)

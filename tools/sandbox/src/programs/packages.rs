@@ -42,7 +42,7 @@ pub(crate) fn install_missing(progress: &Progress) -> Result<()> {
         } else {
             format!(" (it will also install the missing packages {})", missing.join(" "))
         };
-        bail!("the sandbox makes network namespaces and cgroups: run this as root{also}");
+        bail!("the sandbox creates network namespaces and cgroups: run this as root{also}");
     }
     if missing.is_empty() {
         return Ok(());
@@ -56,7 +56,7 @@ pub(crate) fn install_missing(progress: &Progress) -> Result<()> {
     };
     apt(&["update", "-qq"], &[])?;
     apt(&["install", "-y", "-qq", "--no-install-recommends"], &missing)
-        .with_context(|| format!("install these by hand: {}", missing.join(" ")))?;
+        .with_context(|| format!("install these packages manually: {}", missing.join(" ")))?;
     step.done("");
     let left = self::missing_packages();
     if !left.is_empty() {

@@ -22,7 +22,7 @@ pub(super) const DASHBOARD: Dashboard = Dashboard {
 const STATE: &[Panel] = &[
     Panel {
         title: "Shards by state",
-        about: "short: fewer replicas in sync than the spec asks for; lost: no primary responds",
+        about: "short: fewer in-sync replicas than the spec requires; lost: no responsive primary",
         view: View::Numbers(&[("lost", "red"), ("short", "orange")]),
         columns: 8,
         unit: "short",
@@ -30,7 +30,7 @@ const STATE: &[Panel] = &[
     },
     Panel {
         title: "Pods by state",
-        about: "Members of the cluster",
+        about: "Valkey Pods in the cluster",
         view: View::Numbers(POD_COLOURS),
         columns: 10,
         unit: "short",
@@ -69,7 +69,7 @@ const STATE: &[Panel] = &[
 const LOAD: &[Panel] = &[
     Panel {
         title: "Commands",
-        about: "Commands in a second",
+        about: "Commands per second",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -80,7 +80,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Hit rate",
-        about: "Share of the reads that found their key",
+        about: "Percentage of reads that found their key",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -93,7 +93,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Clients",
-        about: "Connections of clients",
+        about: "Client connections",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -108,9 +108,9 @@ const LOAD: &[Panel] = &[
         queries: &[("max by (valkey_pod) (redis_memory_used_bytes{@})", BY_POD)],
     },
     Panel {
-        title: "Memory of the limit",
-        about: "Used memory as a share of maxmemory, or of the memory of the worker if there is no \
-                maxmemory",
+        title: "Memory utilisation",
+        about: "Used memory as a percentage of maxmemory, or of the worker node's memory if maxmemory is not \
+                set",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -121,8 +121,8 @@ const LOAD: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Processor time of the main thread",
-        about: "At 1 the node is as busy as it can be",
+        title: "Main thread CPU usage",
+        about: "At 100%, the node is saturated",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -134,7 +134,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Network input",
-        about: "Bytes that a node receives in a second, with the replication stream",
+        about: "Bytes received per second, including replication traffic",
         view: View::Lines,
         columns: 12,
         unit: "Bps",
@@ -142,7 +142,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Network output",
-        about: "Bytes that a node sends in a second, with the replication stream",
+        about: "Bytes sent per second, including replication traffic",
         view: View::Lines,
         columns: 12,
         unit: "Bps",
@@ -153,7 +153,7 @@ const LOAD: &[Panel] = &[
 const KEYS: &[Panel] = &[
     Panel {
         title: "Keys",
-        about: "Keys of each primary, in all databases",
+        about: "Keys on each primary, across all databases",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -165,7 +165,7 @@ const KEYS: &[Panel] = &[
     },
     Panel {
         title: "Evicted and expired keys",
-        about: "Keys that the primaries remove in a second: for lack of memory, or at the end of their time",
+        about: "Keys removed per second on the primaries, due to memory pressure or TTL expiry",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -176,7 +176,7 @@ const KEYS: &[Panel] = &[
     },
     Panel {
         title: "Errors",
-        about: "Error replies in a second, by their first word. MOVED and ASK redirect a client",
+        about: "Error replies per second, by prefix. MOVED and ASK are client redirects",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -186,16 +186,16 @@ const KEYS: &[Panel] = &[
 
 const BALANCE: &[Panel] = &[
     Panel {
-        title: "Load of the shards",
-        about: "Load as a share of the mean of all shards; empty without spec.balance",
+        title: "Shard load",
+        about: "Load relative to the average shard; empty without spec.balance",
         view: View::Lines,
         columns: 12,
         unit: "percentunit",
         queries: &[("max by (shard) (valkey_operator_shard_load_ratio{@})", "shard {{shard}}")],
     },
     Panel {
-        title: "Load of the hottest slot",
-        about: "Load as a share of the mean of all shards. No move takes the busiest shard below it",
+        title: "Hottest slot load",
+        about: "Load relative to the average shard. Rebalancing cannot bring the busiest shard below this",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -203,7 +203,7 @@ const BALANCE: &[Panel] = &[
     },
     Panel {
         title: "Hottest slot",
-        about: "Number of the slot with the highest load; empty without spec.balance",
+        about: "The slot with the highest load; empty without spec.balance",
         view: View::Numbers(&[]),
         columns: 4,
         unit: "none",
@@ -225,7 +225,7 @@ const REPLICATION: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Links to the primary",
+        title: "Replication links",
         about: "Whether a replica is connected to its primary",
         view: View::States([("down", "red"), ("up", "green")]),
         columns: 12,
@@ -237,7 +237,7 @@ const REPLICATION: &[Panel] = &[
 const CHANGES: &[Panel] = &[
     Panel {
         title: "Slots moved",
-        about: "Slots that changed their shard, in a second",
+        about: "Slots migrated per second",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -246,8 +246,8 @@ const CHANGES: &[Panel] = &[
     // `increase` extrapolates, and would show one event as up to two.
     Panel {
         title: "Failovers and purges",
-        about: "Replicas that replaced a dead primary; shards that lost all copies; intended deletions of \
-                all keys",
+        about: "Replicas that replaced a dead primary, shards that lost all copies, and intentional \
+                deletions of all keys",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -271,7 +271,7 @@ const CHANGES: &[Panel] = &[
     },
     Panel {
         title: "Blocked steps",
-        about: "What the operator does not do at present, by reason",
+        about: "Steps that are currently blocked, by reason",
         view: View::Lines,
         columns: 8,
         unit: "short",

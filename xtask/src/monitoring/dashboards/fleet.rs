@@ -10,13 +10,13 @@ const BY_CLUSTER: &str = "{{valkey_namespace}}/{{valkey_cluster}}";
 pub(super) const DASHBOARD: Dashboard = Dashboard {
     uid: "valkey-fleet",
     title: "Valkey / Fleet",
-    about: "All clusters of the Valkey Cluster operator, and the operator itself",
+    about: "All clusters managed by the Valkey Cluster operator, and the operator itself",
     several: true,
     rows: &[
         Row { title: "Clusters", panels: CLUSTERS },
         Row { title: "Load", panels: LOAD },
         Row { title: "Changes", panels: CHANGES },
-        Row { title: "Operator, for all clusters", panels: OPERATOR },
+        Row { title: "Operator (all clusters)", panels: OPERATOR },
     ],
 };
 
@@ -24,7 +24,7 @@ const CLUSTERS: &[Panel] = &[
     Panel {
         title: "Clusters by state",
         about: "Complete: every shard has a primary and all its replicas in sync",
-        view: View::Numbers(&[("shard down", "red"), ("short of replicas", "orange")]),
+        view: View::Numbers(&[("shard down", "red"), ("missing replicas", "orange")]),
         columns: 12,
         unit: "short",
         queries: &[
@@ -38,7 +38,7 @@ const CLUSTERS: &[Panel] = &[
                 "count(max by (valkey_namespace, valkey_cluster) (valkey_operator_shards{@, \
                  state=\"short\"}) > 0 unless max by (valkey_namespace, valkey_cluster) \
                  (valkey_operator_shards{@, state=\"lost\"}) > 0) or 0 * count(valkey_operator_shards{@})",
-                "short of replicas",
+                "missing replicas",
             ),
             (
                 "count(max by (valkey_namespace, valkey_cluster) (valkey_operator_shards{@, \
@@ -54,7 +54,7 @@ const CLUSTERS: &[Panel] = &[
     },
     Panel {
         title: "Pods by state",
-        about: "Members of all selected clusters",
+        about: "Valkey Pods in all selected clusters",
         view: View::Numbers(POD_COLOURS),
         columns: 12,
         unit: "short",
@@ -62,7 +62,7 @@ const CLUSTERS: &[Panel] = &[
     },
     Panel {
         title: "Shards without a primary",
-        about: "Their keys can be neither read nor written",
+        about: "Their keys cannot be read or written",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -72,8 +72,8 @@ const CLUSTERS: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Shards short of replicas",
-        about: "They serve, with fewer replicas in sync than the spec asks for",
+        title: "Shards missing replicas",
+        about: "Still serving, but with fewer in-sync replicas than the spec requires",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -83,8 +83,8 @@ const CLUSTERS: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Pods that are not ready",
-        about: "Pending, joining, silent, ended or leaving",
+        title: "Pods not ready",
+        about: "Pending, joining, unresponsive, exited or leaving",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -98,7 +98,7 @@ const CLUSTERS: &[Panel] = &[
 const LOAD: &[Panel] = &[
     Panel {
         title: "Commands",
-        about: "Commands in a second, on all nodes of a cluster",
+        about: "Commands per second, on all nodes of a cluster",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -110,7 +110,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Memory",
-        about: "Memory that the primaries use: the data once",
+        about: "Memory used by primaries, excluding replicas",
         view: View::Lines,
         columns: 8,
         unit: "bytes",
@@ -121,8 +121,8 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Fullest shard",
-        about: "Used memory of the fullest primary of each cluster, as a share of maxmemory, or of the \
-                memory of the worker if there is no maxmemory",
+        about: "Memory used by each cluster's fullest primary, as a percentage of maxmemory, or of the \
+                worker node's memory if maxmemory is not set",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -136,8 +136,8 @@ const LOAD: &[Panel] = &[
 
 const CHANGES: &[Panel] = &[
     Panel {
-        title: "Clusters that are not Ready",
-        about: "1 while the condition Ready is false, as during a change or a repair",
+        title: "Clusters not Ready",
+        about: "1 while the Ready condition is false, for example during a change or repair",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -149,7 +149,7 @@ const CHANGES: &[Panel] = &[
     },
     Panel {
         title: "Blocked steps",
-        about: "What the operator does not do at present, by reason",
+        about: "Steps that are currently blocked, by reason",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -178,7 +178,7 @@ const CHANGES: &[Panel] = &[
 const OPERATOR: &[Panel] = &[
     Panel {
         title: "Leader",
-        about: "Exactly one Pod leads",
+        about: "Exactly one Pod should be the leader",
         view: View::States([("standby", "text"), ("leader", "green")]),
         columns: 8,
         unit: "short",
@@ -186,8 +186,7 @@ const OPERATOR: &[Panel] = &[
     },
     Panel {
         title: "Operations",
-        about: "Steps that the operator carries out in a second, by reason: Upgrade, Scale, Evacuate, \
-                Repair, …",
+        about: "Steps completed per second, by reason: Upgrade, Scale, Evacuate, Repair, …",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -197,8 +196,8 @@ const OPERATOR: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Failed passes",
-        about: "In a second, by reason. Names that begin with api_ are failed requests to the API server",
+        title: "Reconciliation errors",
+        about: "Errors per second, by reason. Reasons starting with api_ are failed API server requests",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -210,8 +209,8 @@ const OPERATOR: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Duration of a pass",
-        about: "99 of 100 passes over a cluster are quicker",
+        title: "Reconciliation duration",
+        about: "99th percentile, by phase",
         view: View::Lines,
         columns: 6,
         unit: "s",
@@ -222,16 +221,16 @@ const OPERATOR: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Passes",
-        about: "Passes over a cluster in a second",
+        title: "Reconciliations",
+        about: "Reconciliations per second",
         view: View::Lines,
         columns: 6,
         unit: "ops",
         queries: &[("sum by (pod) (rate(valkey_operator_reconciles_total[$__rate_interval]))", "{{pod}}")],
     },
     Panel {
-        title: "Processor time",
-        about: "Processors that the operator uses",
+        title: "Operator CPU usage",
+        about: "CPU cores used by the operator",
         view: View::Lines,
         columns: 6,
         unit: "short",
@@ -242,7 +241,7 @@ const OPERATOR: &[Panel] = &[
         )],
     },
     Panel {
-        title: "Memory of the operator",
+        title: "Operator memory",
         about: "Resident memory",
         view: View::Lines,
         columns: 6,
