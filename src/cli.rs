@@ -23,11 +23,11 @@ use crate::valkey::protocol::node_metrics::Detail;
 /// The end of `--help`.
 const EXIT_CODES: &str = "\
 Exit codes:
-- 0: The program has stopped in order after a signal.
-- 1: It could not start, or one of its parts has ended unexpectedly.
-- 2: The command line is wrong.
-- 3: Another process holds the Lease that this one held.
-- 4: The API server refuses the token of this Pod. Delete the Pod, so that a new one gets a valid token.";
+- 0: Graceful shutdown after a signal.
+- 1: Startup failed, or a component stopped unexpectedly.
+- 2: Invalid command line.
+- 3: The Lease was lost to another process.
+- 4: The API server rejected this Pod's token. Delete the Pod so that its replacement gets a valid one.";
 
 /// A list that is one value of an option. clap would read a `Vec` as an option that is repeated.
 type Peers = Vec<NetworkPolicyPeer>;
@@ -36,63 +36,61 @@ type Peers = Vec<NetworkPolicyPeer>;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "valkey-cluster-operator", version, after_help = EXIT_CODES)]
 pub struct Flags {
-    /// The namespaces to watch, separated by commas. By default the operator watches all
-    /// namespaces, which needs a ClusterRole.
+    /// Comma-separated namespaces to watch. Defaults to all namespaces, which requires a
+    /// ClusterRole.
     #[arg(long, env = "VALKEY_OPERATOR_NAMESPACES", default_value = "", value_parser = watched_namespaces, hide_default_value = true)]
     pub namespaces: Namespaces,
 
-    /// The clients of a cluster without `spec.networking.allowedClients`, as a JSON list of the peers
-    /// of a NetworkPolicy. With `[]`, only your own policies admit clients. Without this option, all
-    /// may connect.
+    /// Allowed clients for clusters without `spec.networking.allowedClients`, as a JSON list of
+    /// NetworkPolicy peers. With `[]`, only your own policies allow clients. If unset, any client
+    /// can connect.
     #[arg(long, env = "VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS", value_name = "JSON", value_parser = parse_default_clients)]
     pub default_allowed_clients: Option<Peers>,
 
-    /// The format of the log.
+    /// Log format.
     #[arg(long, env = "VALKEY_OPERATOR_LOG_FORMAT", value_enum, default_value = "json")]
     pub log_format: Format,
 
-    /// The log level: `error`, `warn`, `info`, `debug` or `trace`. You can also give levels by
-    /// target, such as `info,kube=debug`.
+    /// Log level: `error`, `warn`, `info`, `debug` or `trace`. Also accepts per-target levels, such
+    /// as `info,kube=debug`.
     #[arg(long, env = "VALKEY_OPERATOR_LOG_LEVEL", default_value = "info,kube=warn", value_parser = Level::parse)]
     pub log_level: Level,
 
-    /// The highest number of ValkeyClusters that are reconciled at the same time. Those that have
-    /// just lost a node or lack a primary have as many places again.
+    /// Maximum number of ValkeyClusters reconciled concurrently. Clusters that just lost a node or
+    /// are missing a primary get an additional pool of the same size.
     #[arg(long, env = "VALKEY_OPERATOR_CONCURRENCY", default_value = "32")]
     pub concurrency: NonZeroU16,
 
-    /// The highest number of requests per second to the API server. Watches, the Lease, and
-    /// clusters that have just lost a node or lack a primary do not count.
+    /// Maximum API server requests per second. Watches, the Lease, and clusters that just lost a
+    /// node or are missing a primary are exempt.
     #[arg(long, env = "VALKEY_OPERATOR_API_QPS", default_value = "200")]
     pub api_qps: NonZeroU32,
 
-    /// The address that serves `/metrics`, `/livez` and `/readyz`.
+    /// Listen address for `/metrics`, `/livez` and `/readyz`.
     #[arg(long, env = "VALKEY_OPERATOR_LISTEN", default_value = "[::]:8080")]
     pub listen: SocketAddr,
 
-    /// The name of the Lease for the leader election.
+    /// Name of the leader election Lease.
     #[arg(long, env = "VALKEY_OPERATOR_LEASE_NAME", default_value = "valkey-cluster-operator")]
     pub lease_name: String,
 
-    /// The namespace of the Lease. The default is the namespace of the Pod, or that of the
-    /// kubeconfig.
+    /// Namespace of the Lease. Defaults to the Pod's or the kubeconfig's namespace.
     #[arg(long, env = "POD_NAMESPACE")]
     pub lease_namespace: Option<String>,
 
-    /// The name of this process in the leader election. The default is the host name, which in a
-    /// Pod is the name of the Pod.
+    /// Leader election identity. Defaults to the hostname, which in a Pod is the Pod name.
     #[arg(long, env = "POD_NAME")]
     pub identity: Option<String>,
 
-    /// Run without leader election. This is for development, and only one such process may run.
+    /// Disable leader election, for development. Run only one instance in this mode.
     #[arg(long, env = "VALKEY_OPERATOR_NO_LEASE")]
     pub no_lease: bool,
 
-    /// Which metrics of the Valkey nodes the operator serves at `/metrics/nodes`.
+    /// Which Valkey node metrics to serve at `/metrics/nodes`.
     #[arg(long, env = "VALKEY_OPERATOR_NODE_METRICS", value_enum, default_value = "basic")]
     pub node_metrics: NodeMetricsLevel,
 
-    /// Another program than the operator.
+    /// Subcommand to run instead of the operator.
     #[command(subcommand)]
     pub command: Option<Command>,
 }
@@ -100,12 +98,12 @@ pub struct Flags {
 /// Extent of the metrics of Valkey nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum NodeMetricsLevel {
-    /// The metrics that dashboards and alerts need.
+    /// The metrics used by dashboards and alerts.
     Basic,
-    /// Also all others that `INFO` has, including those of each command. They are about 90 KB for a
-    /// node, which takes 1.5 to 2.5 times as long to reply (Valkey 8.0.1 and 9.1.2).
+    /// All `INFO` metrics, including per-command statistics. Each node produces about 90 KB and
+    /// takes 1.5 to 2.5 times as long to reply (Valkey 8.0.1 and 9.1.2).
     All,
-    /// No metrics of nodes. Their pages do not exist.
+    /// Disable the node metrics endpoints.
     Off,
 }
 
@@ -123,34 +121,34 @@ impl NodeMetricsLevel {
 /// Programs besides the operator.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// Serve the metrics of the Valkey node in the same Pod. The flags and variables are those of
+    /// Serve metrics for the Valkey node in the same Pod. Flags and environment variables match
     /// redis_exporter.
     Exporter(ExporterFlags),
-    /// Make a backup, restore one, or import a server. Only the operator starts this, in a Pod that
-    /// has its task as a file. The exit code is 0 after a success, and 1 otherwise.
+    /// Run a backup, restore or import. Only the operator starts this, in a Pod that reads its task
+    /// from a file. Exits with 0 on success and 1 otherwise.
     Transfer,
 }
 
 /// Flags of the exporter.
 #[derive(Clone, Debug, Args)]
 pub struct ExporterFlags {
-    /// The address of the node: `redis://HOST:PORT`, or `rediss://HOST:PORT` for TLS.
+    /// Node address: `redis://HOST:PORT`, or `rediss://HOST:PORT` for TLS.
     #[arg(long = "redis.addr", env = "REDIS_ADDR", default_value = "redis://127.0.0.1:6379", value_parser = NodeAddressParser, hide_env_values = true)]
     pub node: NodeAddress,
 
-    /// The user that logs in to the node.
+    /// User to authenticate as.
     #[arg(long = "redis.user", env = "REDIS_USER")]
     pub user: Option<String>,
 
-    /// The password of that user.
+    /// Password for that user.
     #[arg(long = "redis.password", env = "REDIS_PASSWORD", hide_env_values = true)]
     pub password: Option<Password>,
 
-    /// The address that serves `/metrics`.
+    /// Listen address for `/metrics`.
     #[arg(long = "web.listen-address", env = "REDIS_EXPORTER_WEB_LISTEN_ADDRESS", default_value = ":9121")]
     pub listen: ListenAddress,
 
-    /// Has no effect: the exporter never reads the configuration of the node.
+    /// Ignored: the exporter never reads the node's configuration.
     #[arg(long = "config-command", hide = true)]
     pub config_command: Option<String>,
 }
@@ -183,13 +181,13 @@ impl FromStr for NodeAddress {
         let tls = match scheme {
             "redis" | "valkey" => false,
             "rediss" | "valkeys" => true,
-            _ => return Err("write redis://HOST:PORT, or rediss://HOST:PORT for TLS".to_owned()),
+            _ => return Err("use redis://HOST:PORT, or rediss://HOST:PORT for TLS".to_owned()),
         };
         if rest.contains('@') {
-            return Err("write user and password to REDIS_USER and REDIS_PASSWORD".to_owned());
+            return Err("put the credentials in REDIS_USER and REDIS_PASSWORD".to_owned());
         }
         let (host, port) = rest.trim_end_matches('/').rsplit_once(':').ok_or("the port is missing")?;
-        let port = port.parse().map_err(|_| "the port is no number from 0 to 65535")?;
+        let port = port.parse().map_err(|_| "the port must be a number from 0 to 65535")?;
         Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port, tls })
     }
 }
@@ -227,7 +225,7 @@ impl FromStr for ListenAddress {
             Some(port) => port.parse().ok().map(|port| SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))),
             None => text.parse().ok(),
         };
-        address.map(Self).ok_or_else(|| "write :PORT or IP:PORT".to_owned())
+        address.map(Self).ok_or_else(|| "use :PORT or IP:PORT".to_owned())
     }
 }
 
@@ -260,7 +258,7 @@ impl Flags {
         }
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         match host.trim() {
-            "" => anyhow::bail!("this host has no name; set the name of this replica with --identity"),
+            "" => anyhow::bail!("cannot determine the hostname; name this replica with --identity"),
             host => Ok(host.to_owned()),
         }
     }
@@ -320,10 +318,10 @@ mod tests {
         assert_eq!(flags.listen.0, "[::]:9121".parse().unwrap());
         assert!(!format!("{flags:?}").contains("geheim"));
         for (odd, remedy) in [
-            ("http://u:geheim@x:1", "write redis://HOST:PORT"),
-            ("redis://u:geheim@127.0.0.1:1", "write user and password to REDIS_USER and REDIS_PASSWORD"),
+            ("http://u:geheim@x:1", "use redis://HOST:PORT"),
+            ("redis://u:geheim@127.0.0.1:1", "put the credentials in REDIS_USER and REDIS_PASSWORD"),
             ("127.0.0.1", "the port is missing"),
-            ("redis://x:geheim", "the port is no number"),
+            ("redis://x:geheim", "the port must be a number"),
         ] {
             let refusal = parse(&["exporter", "--redis.addr", odd]).unwrap_err();
             assert!(refusal.contains(remedy) && !refusal.contains("geheim"), "{refusal}");
@@ -335,6 +333,6 @@ mod tests {
         assert!(parse(&["--api-qps", "0"]).is_err());
         assert!(parse(&["--concurrency", "0"]).is_err());
         let refusal = parse(&["--log-level", "info,x=loud"]).unwrap_err();
-        assert!(refusal.contains("levels by target"), "{refusal}");
+        assert!(refusal.contains("per-target levels"), "{refusal}");
     }
 }

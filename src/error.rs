@@ -17,7 +17,7 @@ pub enum Error {
     #[error("the object has no {0}: it was not read from the API server")]
     Incomplete(&'static str),
     /// A Pod of the cluster exists but cannot be read. Nothing is decided without its state.
-    #[error("Pod {0} cannot be read, so the cluster is not changed; an earlier log line has the reason")]
+    #[error("Pod {0} cannot be read, so the cluster is left unchanged; an earlier log entry shows why")]
     Unreadable(String),
     /// This process may not act now: its lease is not valid.
     #[error("the lease is not valid: changes are suspended")]

@@ -82,8 +82,8 @@ fn start_runtime(flags: &Flags) -> anyhow::Result<ExitCode> {
 /// containerd 2 starts containers with a soft limit of 1024.
 fn raise_open_files_limit() {
     match rlimit::increase_nofile_limit(u64::MAX) {
-        Ok(limit) => tracing::info!(limit, "open files are limited"),
-        Err(error) => tracing::warn!(%error, "failed to raise the limit of open files"),
+        Ok(limit) => tracing::info!(limit, "set the limit on open files"),
+        Err(error) => tracing::warn!(%error, "failed to raise the open file limit"),
     }
 }
 
@@ -197,7 +197,8 @@ async fn supervise_controllers(
             acting.abort();
             stop_guards(&ctx).await;
             if matches!(ended, Ok(Ended::Unauthorized)) {
-                tracing::error!("the API server refuses the token of this Pod; delete the Pod, so that a new one gets a valid token");
+                tracing::error!("the API server rejected this Pod's token; delete the Pod so that its \
+                    replacement gets a valid one");
                 return Ok(ExitCode::from(TOKEN_REFUSED));
             }
             tracing::error!(?ended, "lost leadership");
@@ -229,7 +230,7 @@ async fn supervise_controllers(
 /// Ends the guards of forks. Their pauses would otherwise hold writers until the next operator acts.
 async fn stop_guards(ctx: &Ctx) {
     if tokio::time::timeout(GUARDS_END, ctx.memory.stop_guards()).await.is_err() {
-        tracing::warn!(timeout = ?GUARDS_END, "fork guards did not end, leaving them to the next operator");
+        tracing::warn!(timeout = ?GUARDS_END, "fork guards still running, leaving them to the next leader");
     }
 }
 

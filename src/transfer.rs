@@ -64,7 +64,7 @@ pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
         tokio::time::sleep(grace).await;
     };
     let result = tokio::select! {
-        result = result => result.context("the transfer has panicked")?,
+        result = result => result.context("the transfer panicked")?,
         () = stopped => Err(Error::Interrupted("its Pod was stopped".to_owned())),
     };
     match &result {
@@ -104,7 +104,7 @@ fn members_tls(mounts: &Mounts) -> Result<Tls, Error> {
         .retain(|_, authority| store.leaves.values().any(|leaf| is_issued_by(&leaf.chain, &authority.der)));
     let tls = tls_client(&store, &authorities, &published.current.leaf);
     let tls =
-        tls.ok_or_else(|| Error::Refused("the certificate of the members cannot be used".to_owned()))?;
+        tls.ok_or_else(|| Error::Refused("the node certificate cannot be used".to_owned()))?;
     Ok(Tls { config: Arc::clone(tls.config()), name: ServerName::IpAddress(Ipv6Addr::UNSPECIFIED.into()) })
 }
 

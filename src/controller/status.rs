@@ -142,7 +142,8 @@ async fn write_status(
                 if lock(&ctx.crd_outdated).replace((now, crd)).is_none() {
                     tracing::warn!(
                         %error,
-                        "the installed CRD is of an earlier release, so that the status lacks newer fields, such as held backups or the last loss; apply the CRD of this release"
+                        "the installed CRD is from an earlier release, so the status is missing newer \
+                         fields, such as held backups or the last data loss; apply this release's CRD"
                     );
                 }
             }

@@ -83,7 +83,7 @@ impl Executor<'_> {
             (Step::Api(step), _) => self.run_api_step(step).await,
             (Step::Node(step), Some(nodes)) => nodes.run(step).await,
             (Step::Node(_), None) => Outcome::Stale(
-                "the passwords of the system users, or the certificates, are not known yet".to_owned(),
+                "the system user passwords or the certificates are not known yet".to_owned(),
             ),
         }
     }

@@ -64,7 +64,7 @@ impl Recorder {
     /// the queue is full or the API server refuses it.
     pub fn publish(&self, note: &EventNote, regarding: &ObjectReference, related: Option<&ObjectReference>) {
         if self.queue.len() >= if note.warning { 2 * QUEUED } else { QUEUED } {
-            tracing::debug!(reason = note.reason, "dropped an event, too many are waiting");
+            tracing::debug!(reason = note.reason, "event queue is full, dropped an event");
             return;
         }
         let text = note.note.get(..note.note.floor_char_boundary(LONGEST)).unwrap_or_default();

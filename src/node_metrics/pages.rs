@@ -94,7 +94,7 @@ impl<I: Inventory> NodePages<I> {
             Some(cluster) => self.metrics(vec![cluster], detail).await,
             None => error_page(
                 StatusCode::SERVICE_UNAVAILABLE,
-                &format!("there is no access to the nodes of {shown} yet; try again after a few seconds"),
+                &format!("the nodes of {shown} are not accessible yet; try again in a few seconds"),
             ),
         }
     }
@@ -103,7 +103,7 @@ impl<I: Inventory> NodePages<I> {
         let nodes: usize = clusters.iter().map(|cluster| cluster.nodes.len()).sum();
         let nodes = u32::try_from(nodes).unwrap_or(u32::MAX).min(most_nodes(detail));
         let Ok(Ok(turn)) = timeout(TURN, Arc::clone(&self.turns).acquire_many_owned(nodes)).await else {
-            return error_page(StatusCode::SERVICE_UNAVAILABLE, "too many scrapes at the same time");
+            return error_page(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent scrapes");
         };
         let text = scrape_nodes(&clusters, self.inventory.connector(), detail).await;
         Page::metrics(Bytes::from_owner(Held { text, _turn: turn }))
@@ -116,10 +116,10 @@ impl<I: Inventory> Pages for NodePages<I> {
     }
 }
 
-const OFF: &str = "metrics of nodes are switched off; start the operator with --node-metrics=basic";
-const NO_LOAD: &str = "the load of this cluster is not known; only the leader measures it, with spec.balance";
+const OFF: &str = "node metrics are disabled; start the operator with --node-metrics=basic";
+const NO_LOAD: &str = "no load data for this cluster; only the leader measures load, if spec.balance is set";
 /// A page without series: a scrape of it succeeds.
-const STANDBY: &str = "# This replica of the operator does not lead. The leader shows the nodes.\n";
+const STANDBY: &str = "# This operator replica is on standby. The leader serves the node metrics.\n";
 
 /// Returns how many nodes all pages may have together.
 fn most_nodes(detail: Detail) -> u32 {
@@ -155,7 +155,7 @@ fn unknown_cluster_message(wanted: &str, names: &[Name]) -> String {
     similar.sort();
     let similar: Vec<String> = similar.into_iter().take(SIMILAR).map(|(_, name)| name).collect();
     match similar.as_slice() {
-        [] => format!("there is no ValkeyCluster {wanted:?}, and no other"),
+        [] => format!("there is no ValkeyCluster {wanted:?}, and no others exist"),
         _ => format!("there is no ValkeyCluster {wanted:?}; similar names: {}", similar.join(", ")),
     }
 }
@@ -167,7 +167,7 @@ fn discovery_targets(names: &[Name], host: &str) -> Page {
     if host.is_empty() {
         return error_page(
             StatusCode::BAD_REQUEST,
-            "the header Host is missing; it is the address of the targets",
+            "the Host header is missing; it is used as the target address",
         );
     }
     let target = |(namespace, cluster): &Name| {

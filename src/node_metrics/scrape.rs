@@ -78,7 +78,7 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
     }
     let left_out = parallel::join_limited(asks, AT_ONCE).await.into_iter().filter(|unknown| *unknown).count();
     if left_out > 0 {
-        tracing::warn!(left_out, "no time to ask all nodes for their metrics; scrape one cluster a target");
+        tracing::warn!(left_out, "scrape timed out and skipped nodes; use one target per cluster");
     }
     page.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner).text()
 }
@@ -102,7 +102,7 @@ impl Cluster {
         match timeout(left, replies).await {
             Ok(Ok((info, cluster))) => Answer::Replies(info, cluster),
             Ok(Err(why)) => {
-                tracing::debug!(%address, %why, "no metrics of a node");
+                tracing::debug!(%address, %why, "failed to scrape a node");
                 Answer::Silent
             }
             Err(_) => too_late,

@@ -130,7 +130,7 @@ pub async fn refresh_certificates(
     let given = if shown == known { Ok(()) } else { read_node_secret(ctx, desired, memory).await };
     let source = read_source(ctx, desired, now, memory).await;
     for error in [given, source].into_iter().filter_map(std::result::Result::err) {
-        tracing::warn!(cluster = desired.key.name, %error, "failed to read the certificates again");
+        tracing::warn!(cluster = desired.key.name, %error, "failed to reload the certificates");
     }
     memory.credentials.certificates.update_transport(pods);
 }
@@ -191,7 +191,8 @@ async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut Clu
     let mut held = match live {
         Some(secret) => certificates::read_wanted_certificates(&secret, names, now),
         None => Err(format!(
-            "there is no Secret {name} in this namespace: create it with ca.crt, tls.crt and tls.key, or correct spec.networking.tls"
+            "there is no Secret {name} in this namespace: create it with ca.crt, tls.crt and tls.key, or \
+             fix spec.networking.tls"
         )),
     };
     let mut only_clients = BTreeSet::new();
@@ -228,7 +229,8 @@ async fn read_client_authorities(
     };
     Ok(text.ok_or_else(|| {
         format!(
-            "there is no {kind} {} with the key {} in this namespace: create it, or correct spec.networking.tls.clientAuth.ca",
+            "there is no {kind} {} with the key {} in this namespace: create it, or fix \
+             spec.networking.tls.clientAuth.ca",
             source.name, source.key
         )
     }))

@@ -62,7 +62,7 @@ async fn read_warnings(ctx: &Ctx, namespace: &str, pods: &[&PodUid]) -> Vec<Even
     match api.list(&ListParams::default().fields(&about)).await {
         Ok(list) => list.items,
         Err(error) => {
-            tracing::debug!(%error, "failed to read the events of pods");
+            tracing::debug!(%error, "failed to read pod events");
             Vec::new()
         }
     }

@@ -76,7 +76,7 @@ async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOpti
             seen.reported().and_then(NodeReport::pod).filter(|name| !s.kubernetes.pods.contains_key(name));
         let Some(name) = name else { continue };
         let live = api.get_opt(name.as_str()).await.unwrap_or_else(|error| {
-            tracing::debug!(%error, pod = %name, "failed to read a pod that no watch shows");
+            tracing::debug!(%error, pod = %name, "failed to read a pod missing from the watch cache");
             None
         });
         let ours = live.filter(|p| owning_cluster(p).is_some_and(|o| o.uid == s.desired.key.uid));

@@ -152,7 +152,7 @@ async fn read_summary(
     burst.push(config_get_command(asked));
     let answers: Result<Vec<Reply>, ValkeyError> = node.call_many(&burst).await.into_iter().collect();
     let mut answers = answers?.into_iter();
-    let mut next = || answers.next().ok_or_else(|| ValkeyError::Protocol("an answer is missing".to_owned()));
+    let mut next = || answers.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
     let id = NodeId::new(next()?.text()?);
     let cluster = ClusterInfo::parse(next()?.text()?)?;
     let info = Info::parse(&next()?.lossy_text()?)?;

@@ -85,10 +85,10 @@ async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut Cluste
     match read_system_secret(ctx, desired).await {
         Ok(Some(secret)) => match Credentials::from_secret(&secret) {
             Ok(found) => memory.store_system_secret(secret, found),
-            Err(why) => tracing::warn!(%why, "failed to read the passwords of the system users"),
+            Err(why) => tracing::warn!(%why, "failed to read the system user passwords"),
         },
         Ok(None) => {}
-        Err(error) => tracing::warn!(%error, "failed to read the passwords of the system users"),
+        Err(error) => tracing::warn!(%error, "failed to read the system user passwords"),
     }
 }
 
@@ -107,16 +107,16 @@ fn system_user_hashes(desired: &Desired, memory: &ClusterMemory) -> Option<Syste
         .any(|(k, v)| live(k) != Some(v));
     let renew = if !known.missing.is_empty() {
         let list: Vec<&str> = known.missing.iter().copied().collect();
-        Some(format!("the Secret lacks a password for {}", list.join(" and ")))
+        Some(format!("the Secret is missing a password for {}", list.join(" and ")))
     } else if known.former.is_some() {
         // Complete the running change of passwords first: only one previous password is kept.
         None
     } else if asked {
         Some(format!("the annotation {} requests new passwords", annotations::ROTATE))
     } else if labels::looks_like_part_of_an_application(&secret.metadata) {
-        Some("with a label of an earlier release, Argo CD could delete it".to_owned())
+        Some("a label from an earlier release could cause Argo CD to delete it".to_owned())
     } else {
-        differs.then(|| "the files for the servers differ from the spec".to_owned())
+        differs.then(|| "the server files differ from the spec".to_owned())
     };
     let since = note(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
     known
@@ -158,7 +158,7 @@ async fn user_passwords(
         let Passwords::In { secret, keys } = &wish.passwords else { continue };
         let found = match (troubles.get(secret), known.get(secret)) {
             (Some(why), _) => {
-                Err(format!("spec.users: {user} has no password: {why} (the user stays as it was)"))
+                Err(format!("spec.users: {user} has no password: {why} (the user is left unchanged)"))
             }
             (None, Some(known)) => password_digests(user, secret, keys, known),
             (None, None) => continue,
@@ -229,8 +229,9 @@ fn password_warnings(desired: &Desired, known: &BTreeMap<String, UserSecret>) ->
             |key: &&String| matches!(known.passwords.get(*key), Some(Ok(Kept { trimmed: Some(_), .. })));
         odd.extend(keys.iter().filter(ends).map(|key| {
             format!(
-                "spec.users: the password of {user} under the key {key} of the Secret {secret} ends with a newline and is accepted with \
-                 and without it; to store it without: printf %s PASSWORD > {key}, or kubectl create secret generic {secret} --from-literal"
+                "spec.users: the password for {user} in key {key} of Secret {secret} ends with a newline \
+                 and is accepted with or without it; to omit the newline, use printf %s PASSWORD > {key}, \
+                 or kubectl create secret generic {secret} --from-literal"
             )
         }));
     }
@@ -247,8 +248,8 @@ fn password_digests(
         let found = known.passwords.get(key).cloned().unwrap_or(Err("is missing"));
         found.map_err(|what| {
             format!(
-                "spec.users: {user} has no password: the key {key} of the Secret {secret} {what}; add it \
-                 (the user stays as it was)"
+                "spec.users: {user} has no password: key {key} in Secret {secret} {what}; add it (the user \
+                 is left unchanged)"
             )
         })
     };
@@ -302,7 +303,7 @@ mod tests {
         let odd = password_warnings(&desired, &[("logins".to_owned(), known)].into());
         assert_eq!(odd.len(), 1, "{odd:?}");
         assert!(
-            odd.first().unwrap().contains("of app under the key a of the Secret logins ends with a newline")
+            odd.first().unwrap().contains("for app in key a of Secret logins ends with a newline")
         );
     }
 
@@ -311,7 +312,7 @@ mod tests {
         let known = UserSecret { version: None, passwords: BTreeMap::from([("a".into(), Ok(plain(b"1")))]) };
         let keys = ["a".to_owned(), "b".to_owned()];
         let error = password_digests("app", "c-users", &keys, &known).unwrap_err();
-        assert!(error.contains("the key b of the Secret c-users is missing"), "{error}");
+        assert!(error.contains("key b in Secret c-users is missing"), "{error}");
         assert_eq!(password_digests("app", "c-users", &keys[..1], &known), Ok(vec![password_digest(b"1")]));
     }
 }

@@ -110,7 +110,7 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     }
     // The kubelet has not admitted the Pod, or has evicted it.
     if status.phase.as_deref() == Some("Failed") {
-        let why = format!("Pod {name} has failed: {}", words(&status.reason, &status.message));
+        let why = format!("Pod {name} failed: {}", words(&status.reason, &status.message));
         return TransferState::Ended(TransferResult::Failed(why));
     }
     if container.running.is_some() {
@@ -132,10 +132,10 @@ fn result_of(name: &str, end: &ContainerStateTerminated) -> TransferResult {
     let message = end.message.as_deref().unwrap_or_default();
     serde_json::from_str(message).unwrap_or_else(|_| {
         TransferResult::Failed(if end.reason.as_deref() == Some("OOMKilled") {
-            format!("Pod {name} has run out of memory; raise resources.limits.memory in spec.backup or spec.restore")
+            format!("Pod {name} ran out of memory; raise resources.limits.memory in spec.backup or spec.restore")
         } else {
             let last: String = message.trim_end().lines().next_back().unwrap_or_default().chars().take(300).collect();
-            format!("Pod {name} has ended with exit code {}: {last}", end.exit_code)
+            format!("Pod {name} exited with code {}: {last}", end.exit_code)
         })
     })
 }
@@ -172,7 +172,7 @@ mod tests {
         );
         assert_eq!(
             failure(ended(json!({ "exitCode": 0, "message": "a\nb\n" }))),
-            "Pod p has ended with exit code 0: b"
+            "Pod p exited with code 0: b"
         );
         assert_eq!(failure(json!({ "phase": "Failed", "reason": "Evicted" })), "Pod p has failed: Evicted");
     }

@@ -207,7 +207,7 @@ pub(super) async fn read_report_and_counters(
     }
     let answers: Result<Vec<Reply>, ValkeyError> = answers.into_iter().collect();
     let mut answers = answers?.into_iter();
-    let mut next = || answers.next().ok_or_else(|| ValkeyError::Protocol("an answer is missing".to_owned()));
+    let mut next = || answers.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
     let nodes = parse_cluster_nodes(next()?.text()?)?;
     let cluster = ClusterInfo::parse(next()?.text()?)?;
     let info = Info::parse(&next()?.lossy_text()?)?;
@@ -247,7 +247,7 @@ fn assemble_report(
     let (own, others): (Vec<NodeLine>, Vec<NodeLine>) =
         nodes.into_iter().partition(|n| n.has_flag(Flag::Myself));
     let [own] = <[NodeLine; 1]>::try_from(own).map_err(|lines| {
-        ValkeyError::Protocol(format!("CLUSTER NODES has {} lines of its own", lines.len()))
+        ValkeyError::Protocol(format!("CLUSTER NODES has {} myself lines", lines.len()))
     })?;
     let replication = info.replication()?;
     let online_replicas = replication.online_replicas().into_iter().collect();

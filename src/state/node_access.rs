@@ -132,7 +132,7 @@ impl CertificateState {
             (None, Some(held), _) => held.map_err(Clone::clone),
             // The spec names no Secret any more: the nodes keep their certificates.
             (None, None, Some(given)) => Ok(given.current.clone()),
-            (None, None, None) => Err("the spec names no Secret with certificates".to_owned()),
+            (None, None, None) => Err("the spec does not specify a certificate Secret".to_owned()),
         };
         let stock = self.known_certificates();
         let expires = given.as_ref().and_then(|g| stock.earliest_expiry(&g.current));
@@ -306,7 +306,7 @@ mod tests {
         let shown = state.observed(Some("nodes.ns.svc"));
         assert_eq!(shown.wanted, Ok(trust));
         let why = shown.without_names.unwrap();
-        assert!(why.contains("lacks the DNS name *.nodes.ns.svc"), "{why}");
+        assert!(why.contains("is missing the DNS name *.nodes.ns.svc"), "{why}");
         assert_eq!(state.observed(None).without_names, None);
     }
 
@@ -325,7 +325,7 @@ mod tests {
             let published = Some(PublishedCertificates { current, previous: None });
             state.with_external_names(Certificates { published, ..state.observed(None) }, "example.com")
         };
-        assert!(after(with).wanted.unwrap_err().contains("lacks the DNS name *.example.com"));
+        assert!(after(with).wanted.unwrap_err().contains("is missing the DNS name *.example.com"));
         let never_had = after(without.clone());
         assert_eq!(never_had.wanted, Ok(without));
         assert!(never_had.without_external_names.is_some());

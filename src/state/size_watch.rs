@@ -40,7 +40,7 @@ impl SizeWatch {
         for sample in self.running.try_join_next().and_then(Result::ok).unwrap_or_default() {
             match sample {
                 Ok((reading, sizes)) => self.survey.record(&reading, &PerSlot::from_iter(sizes)),
-                Err(why) => tracing::warn!(%why, "failed to measure the sizes of the slots"),
+                Err(why) => tracing::warn!(%why, "failed to measure slot sizes"),
             }
         }
         let due = if self.running.is_empty() { self.survey.take_due(s) } else { Vec::new() };

@@ -13,33 +13,21 @@ use crate::model::Shard;
 use crate::util::mutex::lock;
 
 // Help texts, which docs/reference/metrics.md shows, too.
-const CONDITION_HELP: &str = "\
-    This is 1 if the condition in `status.conditions` is true, and 0 otherwise. Every managed \
-    cluster has `Ready`. Some others, such as `Paused`, exist only while they are true.";
-const SPREAD_HELP: &str = "\
-    The difference between the highest and the lowest number of primaries on a worker.";
-const BLOCKED_HELP: &str = "\
-    The steps that the operator does not take now, as in `status.refused`. The code is their \
-    reason.";
-const SHARDS_HELP: &str = "\
-    The shards by state. A shard is `ready` with a primary and all replicas in sync, `short` with \
-    fewer replicas in sync, and `lost` if no primary responds. A primary that is silent for less \
-    than 5 s is not lost, unless the other nodes suspect it. While a cluster is being deleted, \
-    `short` and `lost` are 0.";
-const MEMBERS_HELP: &str = "\
-    The members by state. A member is `pending` until its Pod runs, `joining` until it is `ready`, \
-    and `silent` while its node does not respond. It is `leaving` while its Pod terminates, and \
-    `ended` if its Pod has finished.";
-const EXPIRES_HELP: &str = "\
-    The time at which the certificate of the nodes expires, or its CA if that is earlier.";
-const LAST_BACKUP_HELP: &str = "\
-    The time at which the newest good backup was complete. Subtract it from `time()` for its age.";
-const BACKUP_DUE_HELP: &str = "\
-    This is 1 from the time when a backup is scheduled or requested until one has succeeded, and 0 \
-    otherwise.";
-const JOURNAL_LAG_HELP: &str = "\
-    The age of the oldest write that the continuous backup cannot restore yet. While a shard is not recorded, \
-    or a gap waits for the next backup, it is the time since the last restorable moment.";
+const CONDITION_HELP: &str = "1 if the condition in `status.conditions` is true, otherwise 0. Every \
+    managed cluster has `Ready`. Some others, such as `Paused`, exist only while true.";
+const SPREAD_HELP: &str = "Difference between the highest and lowest number of primaries per worker node.";
+const BLOCKED_HELP: &str = "Currently blocked steps, as listed in `status.refused`, by reason code.";
+const SHARDS_HELP: &str = "Shards by state: `ready` (a primary with all replicas in sync), `short` (fewer \
+    replicas in sync) or `lost` (no primary responds). An unresponsive primary counts as lost after 5 s, \
+    or sooner if other nodes suspect it. `short` and `lost` are 0 during cluster deletion.";
+const MEMBERS_HELP: &str = "Members by state: `pending` (Pod not running yet), `joining` (not ready yet), \
+    `ready`, `silent` (node unresponsive), `leaving` (Pod terminating) or `ended` (Pod finished).";
+const EXPIRES_HELP: &str = "Expiry time of the node certificate or its CA, whichever is earlier.";
+const LAST_BACKUP_HELP: &str = "Completion time of the latest successful backup. Subtract it from `time()` to get its age.";
+const BACKUP_DUE_HELP: &str = "1 from when a backup is scheduled or requested until one succeeds, otherwise 0.";
+const JOURNAL_LAG_HELP: &str = "Age of the oldest write that continuous backup cannot restore yet. While a \
+    shard is not being recorded, or after a gap until the next backup, this is the time since the last \
+    recovery point.";
 
 /// Gauges of one cluster after a pass. They replace those of the previous pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

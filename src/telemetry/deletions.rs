@@ -15,9 +15,8 @@ use crate::util::mutex::lock;
 /// How long a mark stays: also a Prometheus that restarts meanwhile has to read it.
 const MARKED: Duration = Duration::from_mins(15);
 
-const HELP: &str = "\
-    This is 1 for 15 minutes after a cluster was deleted, while its other series end at once. A \
-    standby reports it, too.";
+const HELP: &str = "1 for 15 minutes after a cluster is deleted; its other series disappear immediately. \
+    Standbys also report it.";
 
 /// The marks. Clones share them.
 #[derive(Clone)]

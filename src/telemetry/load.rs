@@ -9,13 +9,11 @@ use super::naming::{cluster_label_names, cluster_labels, metric_opts};
 use crate::model::balance::{LoadFacts, part_of};
 use crate::model::{SLOTS, Shard};
 
-const SHARD_HELP: &str = "\
-    The load of a shard divided by the mean of all shards, over the last window of `spec.balance`. \
-    The series are missing for a moment after a failover or a move of slots.";
-const HOTTEST_RATIO_HELP: &str = "\
-    The load of the hottest slot divided by the mean of all shards. No layout takes the busiest shard \
-    below this.";
-const HOTTEST_HELP: &str = "The number of the hottest slot, from 0 to 16383.";
+const SHARD_HELP: &str = "Shard load divided by the mean shard load, over the last `spec.balance` window. \
+    Briefly absent after a failover or slot migration.";
+const HOTTEST_RATIO_HELP: &str = "Load of the hottest slot divided by the mean shard load. Rebalancing \
+    cannot bring the busiest shard below this.";
+const HOTTEST_HELP: &str = "The hottest slot's number, from 0 to 16383.";
 
 /// The load of one cluster, in thousandths of the mean of its shards.
 #[derive(Clone, Debug, PartialEq, Eq)]

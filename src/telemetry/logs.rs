@@ -9,7 +9,7 @@ use tracing_subscriber::EnvFilter;
 pub enum Format {
     /// One JSON object per line, for log collectors.
     Json,
-    /// Plain text, for people.
+    /// Human-readable text.
     Text,
 }
 
@@ -26,7 +26,7 @@ impl Level {
         match EnvFilter::try_new(text) {
             Ok(_) => Ok(Self(text.to_owned())),
             Err(e) => Err(format!(
-                "{e}; write error, warn, info, debug or trace, or levels by target as in info,kube=debug"
+                "{e}; use error, warn, info, debug or trace, or per-target levels such as info,kube=debug"
             )),
         }
     }
@@ -59,6 +59,6 @@ mod tests {
         assert!(Level::parse("info").is_ok());
         assert!(Level::parse("info,kube=debug").is_ok());
         let refusal = Level::parse("info,kube=loud").unwrap_err();
-        assert!(refusal.contains("write error, warn, info"), "{refusal}");
+        assert!(refusal.contains("use error, warn, info"), "{refusal}");
     }
 }

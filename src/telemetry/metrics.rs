@@ -21,12 +21,8 @@ use super::slot_migrations::Migrations;
 use super::slot_traffic::Moved;
 
 // Help texts, which docs/reference/metrics.md shows, too. Short ones stand beside their names.
-const RECONCILE_ERRORS_HELP: &str = "\
-    The passes that have failed. The reason is the kind of error, such as `api_conflict` or \
-    `valkey`.";
-const STEPS_HELP: &str = "\
-    The steps that the operator has tried. The outcome is `done`, `failed`, or `stale` if the step \
-    no longer applied.";
+const RECONCILE_ERRORS_HELP: &str = "Failed reconciliations. The reason is the error type, such as `api_conflict` or `valkey`.";
+const STEPS_HELP: &str = "Steps attempted, by outcome: `done`, `failed` or `stale` (the step no longer applied).";
 
 /// Part of a pass that is timed separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,43 +97,43 @@ impl Metrics {
         let this = Self {
             reconciles: count(
                 "reconciles_total",
-                "The passes over a cluster that have ended, including failed ones.",
+                "Completed reconciliations, including failed ones.",
             )?,
             reconcile_errors: by("reconcile_errors_total", RECONCILE_ERRORS_HELP, &["reason"])?,
             reconcile_seconds: Histogram::with_opts(seconds_histogram(
                 "reconcile_duration_seconds",
-                "The duration of a pass over a cluster.",
+                "Reconciliation duration.",
             ))?,
             part_seconds: HistogramVec::new(
                 seconds_histogram(
                     "reconcile_part_duration_seconds",
-                    "The duration of one part of a pass: `observe`, `plan` or `execute`.",
+                    "Duration of each reconciliation phase: `observe`, `plan` or `execute`.",
                 ),
                 &["part"],
             )?,
             steps: by("steps_total", STEPS_HELP, &["step", "why", "outcome"])?,
-            link_losses: count("link_losses_total", "The connections to Valkey nodes that were lost.")?,
+            link_losses: count("link_losses_total", "Lost connections to Valkey nodes.")?,
             unreadable: by(
                 "unreadable_objects_total",
-                "The Kubernetes objects that could not be read. The log names each of them.",
+                "Kubernetes objects that could not be read. Each one is logged.",
                 &["kind"],
             )?,
             forced_failovers: lossy(
                 "forced_failovers_total",
-                "The failovers that the operator has forced. A standby also counts those that it forces.",
+                "Failovers forced by this operator Pod, whether leader or standby.",
             )?,
             shards_lost: lossy(
                 "shards_lost_total",
-                "The times that a shard lost its keys or its last writes. Alert on every increase.",
+                "Number of times a shard lost its keys or latest writes. Alert on any increase.",
             )?,
             purges: lossy(
                 "purges_total",
-                "The deletions of all keys because of `spec.purgeKeysOnRebalance`.",
+                "Number of times `spec.purgeKeysOnRebalance` deleted all keys.",
             )?,
             migrations: Migrations::new()?,
             leader: IntGauge::with_opts(metric_opts(
                 "leader",
-                "This is 1 while the process holds the Lease and may change clusters, and 0 otherwise.",
+                "1 while this process holds the Lease and may modify clusters, otherwise 0.",
             ))?,
             gauges: GaugeFamilies::new()?,
             deletions: Deletions::new()?,
@@ -155,7 +151,7 @@ impl Metrics {
     /// If a name is not valid, which is a mistake in this file.
     pub fn collectors(&self) -> prometheus::Result<Vec<Box<dyn Collector>>> {
         let version = IntGaugeVec::new(
-            metric_opts("build_info", "This is always 1. The label has the version of the operator."),
+            metric_opts("build_info", "Always 1. The label gives the operator version."),
             &["version"],
         )?;
         version.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);

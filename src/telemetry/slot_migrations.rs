@@ -25,18 +25,18 @@ impl Migrations {
         let of_cluster =
             |name: &str, help: &str| IntCounterVec::new(metric_opts(name, help), &cluster_label_names(&[]));
         Ok(Self {
-            slots: of_cluster("migrated_slots_total", "The slots that have moved to another shard.")?,
+            slots: of_cluster("migrated_slots_total", "Slots migrated to another shard.")?,
             bytes: of_cluster(
                 "migrated_bytes_total",
-                "The data in the migrated slots, estimated from their average size.",
+                "Bytes migrated, estimated from the average slot size.",
             )?,
             seconds: Histogram::with_opts(seconds_histogram(
                 "migration_job_duration_seconds",
-                "The duration of a slot migration by Valkey, until the operator observes its end.",
+                "Duration of Valkey's native slot migrations, as observed by the operator.",
             ))?,
             failures: of_cluster(
                 "migration_job_failures_total",
-                "The slot migrations by Valkey that have failed. Their slots did not move.",
+                "Native slot migrations that failed, leaving their slots in place.",
             )?,
         })
     }

@@ -339,12 +339,12 @@ pub async fn keys_in_slots(
     let mut last = || answers.pop().unwrap_or(Err(ValkeyError::Reset));
     let leads = match last()? {
         Reply::List(role) => matches!(role.first(), Some(Reply::Text(t)) if t == "master"),
-        _ => return Err(ValkeyError::Protocol("ROLE is no list".to_owned())),
+        _ => return Err(ValkeyError::Protocol("ROLE did not return a list".to_owned())),
     };
     let databases = Info::parse(&last()?.lossy_text()?)?.used_databases();
     let listed = answers.into_iter().map(|answer| match answer? {
         Reply::List(keys) => keys.iter().map(Reply::bytes).collect(),
-        _ => Err(ValkeyError::Protocol("GETKEYSINSLOT is no list".to_owned())),
+        _ => Err(ValkeyError::Protocol("GETKEYSINSLOT did not return a list".to_owned())),
     });
     Ok(Listed { keys: listed.collect::<Result<_, ValkeyError>>()?, leads, databases })
 }
@@ -409,7 +409,7 @@ pub async fn migrate_keys(
     let burst: Vec<Vec<&[u8]>> = lines.map(Iterator::collect).collect();
     in_database(node, database, burst).await?.into_iter().try_for_each(|answer| match answer?.text()? {
         "OK" | "NOKEY" => Ok(()),
-        other => Err(ValkeyError::Protocol(format!("MIGRATE answers {other:?}"))),
+        other => Err(ValkeyError::Protocol(format!("MIGRATE returned {other:?}"))),
     })
 }
 
@@ -446,5 +446,5 @@ pub async fn cluster_reset(node: &dyn Connection, kind: Reset) -> Result<(), Val
 /// `DBSIZE`: the number of keys in database 0.
 pub async fn dbsize(node: &dyn Connection) -> Result<u64, ValkeyError> {
     let count = node.call(&["DBSIZE"]).await?.int()?;
-    u64::try_from(count).map_err(|_| ValkeyError::Protocol(format!("DBSIZE is {count}")))
+    u64::try_from(count).map_err(|_| ValkeyError::Protocol(format!("DBSIZE returned {count}")))
 }

@@ -43,12 +43,12 @@ async fn run_command(node: &dyn Connection, argv: Vec<&[u8]>) -> Result<(), Valk
 
 fn parse_sources(reply: &Reply) -> Result<Sources, ValkeyError> {
     let Reply::List(items) = reply else {
-        return Err(ValkeyError::Protocol("FUNCTION LIST is no list".to_owned()));
+        return Err(ValkeyError::Protocol("FUNCTION LIST did not return a list".to_owned()));
     };
     let one = |item: &Reply| {
         let fields = item.fields()?;
         let field = |name: &str| {
-            fields.get(name).ok_or_else(|| ValkeyError::Protocol(format!("FUNCTION LIST without {name}")))
+            fields.get(name).ok_or_else(|| ValkeyError::Protocol(format!("FUNCTION LIST reply is missing {name}")))
         };
         Ok((field("library_name")?.text()?.to_owned(), field("library_code")?.bytes()?))
     };

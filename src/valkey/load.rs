@@ -38,7 +38,7 @@ async fn read_slot_counters(
     ];
     let replies = node.call_many(&burst).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let [id, info, slots] = replies.as_slice() else {
-        return Err(ValkeyError::Protocol("an answer is missing".to_owned()));
+        return Err(ValkeyError::Protocol("a reply is missing".to_owned()));
     };
     let info = Info::parse(&info.lossy_text()?)?;
     Ok(Reading {

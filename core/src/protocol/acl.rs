@@ -31,7 +31,7 @@ impl AclUser {
         let fields = reply.fields()?;
         let list = |name: &str| match fields.get(name) {
             Some(Reply::List(items)) => items.iter().map(|i| i.text().map(str::to_owned)).collect(),
-            _ => Err(ValkeyError::Protocol(format!("ACL GETUSER without {name}"))),
+            _ => Err(ValkeyError::Protocol(format!("ACL GETUSER reply is missing {name}"))),
         };
         let commands = fields.get("commands").map_or(Ok(""), Reply::text)?.to_owned();
         Ok(Some(Self { flags: list("flags")?, passwords: list("passwords")?, commands }))
@@ -41,7 +41,7 @@ impl AclUser {
 /// Parses the reply to `ACL LIST`.
 pub fn parse_acl_list(reply: &Reply) -> Result<AclList, ValkeyError> {
     let Reply::List(lines) = reply else {
-        return Err(ValkeyError::Protocol("ACL LIST is no list".to_owned()));
+        return Err(ValkeyError::Protocol("ACL LIST did not return a list".to_owned()));
     };
     // Patterns of keys may contain any bytes.
     let lines: Vec<_> = lines.iter().map(Reply::lossy_text).collect::<Result<_, _>>()?;

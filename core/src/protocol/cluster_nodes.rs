@@ -133,7 +133,7 @@ pub fn parse_cluster_nodes(text: &str) -> Result<Vec<NodeLine>, ValkeyError> {
 fn parse_line(text: &str) -> Result<NodeLine, ValkeyError> {
     read_line(text).ok_or_else(|| {
         let start: String = text.chars().take(120).collect();
-        ValkeyError::Protocol(format!("a line of CLUSTER NODES: {start:?}"))
+        ValkeyError::Protocol(format!("invalid CLUSTER NODES line: {start:?}"))
     })
 }
 

@@ -51,7 +51,7 @@ impl Info {
     /// Returns a number that every node reports.
     pub fn number<N: FromStr>(&self, name: &str) -> Result<N, ValkeyError> {
         let text = self.text(name)?;
-        text.parse().map_err(|_| ValkeyError::Protocol(format!("{name} is {text:?} and no number in range")))
+        text.parse().map_err(|_| ValkeyError::Protocol(format!("{name} is {text:?}, which is not a number in the valid range")))
     }
 
     /// Whether a value is 1; `false` if the node does not report it.
@@ -190,7 +190,7 @@ pub(super) fn parse_field<T: FromStr>(name: &str, line: &str, key: &str) -> Resu
         .filter_map(|pair| pair.split_once('='))
         .find(|(k, _)| *k == key)
         .and_then(|(_, value)| value.parse().ok())
-        .ok_or_else(|| ValkeyError::Protocol(format!("{key} of {name} in {line:?}")))
+        .ok_or_else(|| ValkeyError::Protocol(format!("missing or invalid {key} for {name} in {line:?}")))
 }
 
 #[cfg(test)]

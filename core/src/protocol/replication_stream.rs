@@ -156,7 +156,7 @@ fn read_length(bytes: &[u8], sign: u8) -> Result<Option<(u64, usize)>, ValkeyErr
 }
 
 fn not_a_command() -> ValkeyError {
-    ValkeyError::Protocol("the replication stream has bytes that are not a command".to_owned())
+    ValkeyError::Protocol("the replication stream contains data that is not a command".to_owned())
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ impl Reply {
     pub fn text(&self) -> Result<&str, ValkeyError> {
         match self {
             Self::Text(text) => Ok(text),
-            other => Err(other.unexpected("a text")),
+            other => Err(other.unexpected("a string")),
         }
     }
 
@@ -99,8 +99,8 @@ impl Reply {
             Self::Nil => "nothing".to_owned(),
             Self::Int(n) => format!("the number {n}"),
             // A reply can be long and can contain secrets (`ACL GETUSER`): its beginning is enough.
-            Self::Text(text) => format!("the text {:?}", text.chars().take(40).collect::<String>()),
-            Self::Bytes(bytes) => format!("{} bytes that are no text", bytes.len()),
+            Self::Text(text) => format!("the string {:?}", text.chars().take(40).collect::<String>()),
+            Self::Bytes(bytes) => format!("{} bytes of binary data", bytes.len()),
             Self::List(items) => format!("a list of {}", items.len()),
             Self::Map(map) => format!("a map of {}", map.len()),
         };

@@ -65,7 +65,7 @@ impl Segment {
 pub fn parse_header(line: &[u8], following: u64) -> Result<Header, String> {
     let (header, _): (Header, _) = first_line(line)?;
     let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
-    if listed == following { Ok(header) } else { Err("it has other bytes than its header lists".to_owned()) }
+    if listed == following { Ok(header) } else { Err("its size does not match its header".to_owned()) }
 }
 
 /// Returns a value as a line of JSON.

@@ -13,7 +13,7 @@ const ENDED: usize = 16;
 /// are compared.
 pub fn parse_slot_migrations(reply: &Reply, now_us: i64) -> Result<Vec<SlotMigration>, ValkeyError> {
     let Reply::List(items) = reply else {
-        return Err(ValkeyError::Protocol("CLUSTER GETSLOTMIGRATIONS is no list".to_owned()));
+        return Err(ValkeyError::Protocol("CLUSTER GETSLOTMIGRATIONS did not return a list".to_owned()));
     };
     let mut all = Vec::new();
     let mut ended = 0;

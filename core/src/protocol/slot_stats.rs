@@ -21,7 +21,7 @@ pub fn parse_slot_stats(reply: &Reply) -> Result<Vec<SlotStats>, ValkeyError> {
 
 fn lines(reply: &Reply) -> Result<&[Reply], ValkeyError> {
     let Reply::List(lines) = reply else {
-        return Err(ValkeyError::Protocol("CLUSTER SLOT-STATS is no list".to_owned()));
+        return Err(ValkeyError::Protocol("CLUSTER SLOT-STATS did not return a list".to_owned()));
     };
     Ok(lines)
 }
@@ -33,7 +33,7 @@ fn slot_and_fields(line: &Reply) -> Result<(u16, &Reply), ValkeyError> {
     {
         return Ok((slot, fields));
     }
-    Err(ValkeyError::Protocol("CLUSTER SLOT-STATS names no slot".to_owned()))
+    Err(ValkeyError::Protocol("CLUSTER SLOT-STATS entry has no slot".to_owned()))
 }
 
 fn parse_line(line: &Reply) -> Result<SlotStats, ValkeyError> {

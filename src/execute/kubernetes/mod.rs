@@ -155,7 +155,7 @@ impl Executor<'_> {
         let Some(mut wanted) =
             resources::tls::secret::build_certificate_secret(&self.snapshot.desired, &stock, given)
         else {
-            return Ok(Outcome::Stale("the certificates have changed meanwhile".to_owned()));
+            return Ok(Outcome::Stale("the certificates have since changed".to_owned()));
         };
         // Server-side apply from the first write on: it removes what the last apply had and this
         // one lacks, above all earlier files.
@@ -171,7 +171,7 @@ impl Executor<'_> {
                 Ok(Outcome::Done)
             }
             Err(kube::Error::Api(s)) if s.is_conflict() => {
-                Ok(Outcome::Stale("the Secret with the certificates has just changed".to_owned()))
+                Ok(Outcome::Stale("the certificate Secret has just changed".to_owned()))
             }
             Err(error) => Err(error),
         }
@@ -184,7 +184,7 @@ impl Executor<'_> {
         let cluster = self.api::<PartialObjectMeta<ValkeyCluster>>();
         let live = cluster.get_opt(&key.name).await?;
         let Some(live) = live.filter(|live| live.uid().as_deref() == Some(key.uid.as_str())) else {
-            return Ok(Outcome::Stale("the ValkeyCluster was deleted meanwhile".to_owned()));
+            return Ok(Outcome::Stale("the ValkeyCluster has since been deleted".to_owned()));
         };
         let mark = json!({ "metadata": { "annotations": { labels::FORMED: "true" } } });
         self.api::<Secret>()

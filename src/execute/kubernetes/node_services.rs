@@ -32,7 +32,7 @@ impl Executor<'_> {
             match self.apply(&node_services::with_known_address(service.clone(), known), &[]).await {
                 Err(kube::Error::Api(refusal)) if refusal.is_invalid() && known.is_awaited => {
                     return Ok(Outcome::Stale(format!(
-                        "its former address is not free: {}",
+                        "its previous address is not available: {}",
                         refusal.message
                     )));
                 }

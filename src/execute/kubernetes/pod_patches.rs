@@ -30,7 +30,7 @@ impl Executor<'_> {
         match self.api::<Pod>().patch_status(name.as_str(), &patch_params(), &Patch::Strategic(&body)).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() || s.is_invalid() => {
-                Ok(Outcome::Stale(format!("{name} is another Pod by now")))
+                Ok(Outcome::Stale(format!("{name} has since been replaced")))
             }
             Err(error) => Err(error),
         }
@@ -64,7 +64,7 @@ impl Executor<'_> {
         match self.api::<Pod>().patch_metadata(name.as_str(), &patch_params(), &Patch::Merge(&body)).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() || s.is_invalid() => {
-                Ok(Outcome::Stale(format!("{name} is another Pod by now")))
+                Ok(Outcome::Stale(format!("{name} has since been replaced")))
             }
             Err(error) => Err(error),
         }
@@ -77,7 +77,7 @@ impl Executor<'_> {
         let Some(live) =
             api.get_opt(name.as_str()).await?.filter(|live| live.uid().as_deref() == Some(uid.as_str()))
         else {
-            return Ok(Outcome::Stale(format!("{name} is another Pod by now")));
+            return Ok(Outcome::Stale(format!("{name} has since been replaced")));
         };
         let before = live
             .annotations()
@@ -119,7 +119,7 @@ impl Executor<'_> {
             .await?
             .filter(|live| live.uid().as_deref() == Some(uid.as_str()))
         else {
-            return Ok(Outcome::Stale(format!("{name} is another Pod by now")));
+            return Ok(Outcome::Stale(format!("{name} has since been replaced")));
         };
         let mut changes = BTreeMap::new();
         for (key, value) in before {

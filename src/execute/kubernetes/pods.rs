@@ -51,7 +51,7 @@ impl Executor<'_> {
             if !altered.is_empty() {
                 self.merge_pod_metadata(name, json!({ "uid": live.uid(), "labels": altered })).await?;
             }
-            return Ok(Outcome::Stale(format!("{name} exists already")));
+            return Ok(Outcome::Stale(format!("{name} already exists")));
         }
         lock(&self.memory).taken_names.insert(name.clone());
         Ok(Outcome::Stale(format!("the name {name} is taken")))
@@ -67,10 +67,10 @@ impl Executor<'_> {
         let api = self.api::<Pod>();
         let Some(live) = api.get_opt(name.as_str()).await? else { return Ok(Outcome::Done) };
         if live.uid().as_deref() != Some(uid.as_str()) {
-            return Ok(Outcome::Stale(format!("{name} is another Pod by now")));
+            return Ok(Outcome::Stale(format!("{name} has since been replaced")));
         }
         if let Err(why) = self.check_removable(&live, only_if).await {
-            return Ok(Outcome::Stale(format!("{name} stays: {why}")));
+            return Ok(Outcome::Stale(format!("{name} was not deleted: {why}")));
         }
         let exactly = Preconditions { uid: live.uid(), resource_version: live.resource_version() };
         let mut how = DeleteParams::default().preconditions(exactly);
@@ -87,7 +87,7 @@ impl Executor<'_> {
     }
 
     async fn check_removable(&self, live: &Pod, only_if: DeletionPrecondition) -> Result<(), String> {
-        let pod = read::observed_pod(live).ok_or("it lacks the labels of a member")?;
+        let pod = read::observed_pod(live).ok_or("it is missing the member labels")?;
         if only_if == DeletionPrecondition::NotRunning {
             if pod.phase == Phase::Running {
                 return Err("its server has started".to_owned());

@@ -29,7 +29,7 @@ pub(crate) fn is_purge_requested(
     shape: &DataLayout,
 ) -> Result<Option<()>, String> {
     if live.uid().as_deref() != Some(seen.key.uid.as_str()) {
-        return Err("the ValkeyCluster was deleted meanwhile".to_owned());
+        return Err("the ValkeyCluster has since been deleted".to_owned());
     }
     let mut desired = api::desired(live)?;
     if seen.template.tls.is_none() {
@@ -39,7 +39,7 @@ pub(crate) fn is_purge_requested(
         desired.template.at_start.clone_from(&seen.template.at_start);
     }
     if !desired.purge || desired.paused || desired.deleting {
-        return Err("the spec does not request it any more".to_owned());
+        return Err("the spec no longer requests it".to_owned());
     }
     let now = DataLayout { shards: desired.shards, revision: resources::pod_revision(&desired) };
     if now != *shape {
@@ -54,7 +54,7 @@ impl Executor<'_> {
         let key = &self.snapshot.desired.key;
         let api: Api<ValkeyCluster> = Api::namespaced(self.ctx.clients.api.clone(), &key.namespace);
         let Some(live) = api.get_opt(&key.name).await? else {
-            return Ok(Outcome::Stale("the ValkeyCluster was deleted meanwhile".to_owned()));
+            return Ok(Outcome::Stale("the ValkeyCluster has since been deleted".to_owned()));
         };
         match is_purge_requested(&live, &self.snapshot.desired, shape) {
             Ok(Some(())) => {}
@@ -62,7 +62,7 @@ impl Executor<'_> {
             Err(why) => return Ok(Outcome::Stale(why)),
         }
         let Some(nodes) = &self.nodes else {
-            return Ok(Outcome::Stale("the passwords of the system users are not known yet".to_owned()));
+            return Ok(Outcome::Stale("the system user passwords are not known yet".to_owned()));
         };
         match nodes.drop_keys(on).await {
             Outcome::Done => self.record_purge(&api, live.resource_version(), shape).await,

@@ -94,7 +94,7 @@ impl Executor<'_> {
         let key = &self.snapshot.desired.key;
         let live = self.secrets().get_opt(&labels::secret_name(&key.name)).await?;
         let Some(live) = live.filter(|l| l.annotations().get(labels::CLUSTER_UID) == Some(&key.uid)) else {
-            return Ok(Err("the Secret of the system users is gone".to_owned()));
+            return Ok(Err("the system user Secret no longer exists".to_owned()));
         };
         Ok(Credentials::from_secret(&live).map(|known| (live, known)))
     }
@@ -125,7 +125,7 @@ impl Executor<'_> {
                 Ok(Outcome::Done)
             }
             Err(kube::Error::Api(s)) if s.is_conflict() => {
-                Ok(Outcome::Stale("the Secret of the system users has just changed".to_owned()))
+                Ok(Outcome::Stale("the system user Secret has just changed".to_owned()))
             }
             Err(error) => Err(error),
         }

@@ -27,7 +27,7 @@ impl Executor<'_> {
         }
         let Some(image) = self.ctx.own_image().await? else {
             return Ok(Outcome::Failed(
-                "the operator does not run in a Pod whose image it can read".to_owned(),
+                "the operator cannot determine its own image from its Pod".to_owned(),
             ));
         };
         let pod =
@@ -60,9 +60,9 @@ impl Executor<'_> {
             labels::is_managed(pod) && kube::ResourceExt::labels(pod).contains_key(labels::TRANSFER_OF)
         };
         Ok(if live.as_ref().is_none_or(is_ours) {
-            Outcome::Stale(format!("{name} exists already"))
+            Outcome::Stale(format!("{name} already exists"))
         } else {
-            Outcome::Failed(format!("another Pod has the name {name}; delete it"))
+            Outcome::Failed(format!("another Pod is already named {name}; delete it"))
         })
     }
 

@@ -33,7 +33,7 @@ impl ValkeyExecutor {
                 return Ok(());
             }
         }
-        Err(stale_error(to, &format!("the Service at {service} does not lead to it yet")))
+        Err(stale_error(to, &format!("the Service at {service} does not route to it yet")))
     }
 
     /// Closes the connections of all users but the operator's own, once these Services lead to

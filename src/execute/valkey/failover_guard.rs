@@ -68,10 +68,10 @@ pub fn check_forced_failover(
     match &facts.candidate.own.primary {
         None if !facts.candidate.own.slots.is_empty() => return Ok(None),
         Some(primary) if primary == dead => {}
-        Some(_) | None => return Err(format!("it does not copy from {dead} any more")),
+        Some(_) | None => return Err(format!("it no longer replicates from {dead}")),
     }
     match facts.there {
-        AddressOwner::Itself => return Err(format!("{dead} answers: it is alive")),
+        AddressOwner::Itself => return Err(format!("{dead} is responding, so it is alive")),
         AddressOwner::Unclear => return Err(format!("an unknown process responds at the address of {dead}")),
         AddressOwner::Free | AddressOwner::Another => {}
     }
@@ -80,7 +80,7 @@ pub fn check_forced_failover(
         return Err("it is in the middle of a full sync".to_owned());
     }
     if link.offset < request.offset {
-        return Err("its data was replaced since it was seen in sync".to_owned());
+        return Err("its data has been replaced since it was last seen in sync".to_owned());
     }
     let claimed = listed_node(&facts.candidate, dead).map(|line| line.slots.clone()).unwrap_or_default();
     if let Some(owner) = facts.witnesses().find(|node| node.own.slots.overlaps(&claimed)) {
@@ -98,7 +98,7 @@ pub fn check_forced_failover(
         FailoverBasis::WithoutVotes(_) | FailoverBasis::WithoutData(_) => Ok(()),
     }?;
     if matches!(request.by, FailoverBasis::WithoutData(_)) && facts.candidate.keys > 0 {
-        return Err(format!("it holds {} keys by now", facts.candidate.keys));
+        return Err(format!("it now holds {} keys", facts.candidate.keys));
     }
     Ok(Some(()))
 }
@@ -119,9 +119,9 @@ fn check_connections_lost(facts: &FailoverFacts, link: ReplicationLink, dead: &N
         return Ok(());
     }
     if facts.others.is_empty() {
-        return Err("no other node responds in time".to_owned());
+        return Err("no other node responded in time".to_owned());
     }
-    Err(format!("no other node has lost {dead}"))
+    Err(format!("no other node has lost contact with {dead}"))
 }
 
 /// Checks that no node gets answers from the primary. Neither the Lease nor the declaration of a user
@@ -150,15 +150,15 @@ fn check_suspected(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
 fn check_unanswered(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     for node in facts.all_nodes() {
         if node.own.open_slots.iter().any(|open| node.is_replica_of(dead) || open.other == *dead) {
-            return Err(format!("slots of {dead} are migrating"));
+            return Err(format!("slots are migrating to or from {dead}"));
         }
     }
     for node in facts.all_nodes() {
         if node.is_replica_of(dead) && !is_waiting_for(node, dead) {
-            return Err(format!("{dead} still answers its replica {}", node.own.id));
+            return Err(format!("{dead} still responds to its replica {}", node.own.id));
         }
     }
-    check_majority(facts, &format!("wait for {dead}"), |node| is_waiting_for(node, dead))
+    check_majority(facts, &format!("are waiting for {dead}"), |node| is_waiting_for(node, dead))
 }
 
 /// Whether the node lists the primary, but gets no timely replies from it.
@@ -182,7 +182,7 @@ fn check_majority(
     if count >= quorum {
         return Ok(());
     }
-    Err(format!("{count} slot owners {what}, {quorum} are required"))
+    Err(format!("{count} slot owners {what}, but {quorum} are required"))
 }
 
 fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {
@@ -205,7 +205,7 @@ pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Optio
         return Err("it is that node".to_owned());
     }
     if facts.is_replica_of(id) {
-        return Err("it copies from that node: its data may be a copy".to_owned());
+        return Err("it replicates from that node and may hold a copy of its data".to_owned());
     }
     if listed_node(facts, id).is_some() { Ok(Some(())) } else { Ok(None) }
 }

@@ -75,13 +75,13 @@ impl ValkeyExecutor {
                 let mut theirs =
                     functions::list_libraries(source.as_ref()).await.map_err(|e| refusal_error(from, &e))?;
                 let code = theirs.remove(name);
-                Some(code.ok_or_else(|| stale_error(from, &format!("it has no library {name} any more")))?)
+                Some(code.ok_or_else(|| stale_error(from, &format!("it no longer has library {name}")))?)
             }
             None => None,
         };
         let own = functions::list_libraries(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
         if own.get(name).map(|code| library_digest(code)).as_ref() != was {
-            return Err(stale_error(on, &format!("its library {name} was changed meanwhile")));
+            return Err(stale_error(on, &format!("its library {name} has since changed")));
         }
         match code {
             Some(code) => functions::load_library(node.as_ref(), &code).await,

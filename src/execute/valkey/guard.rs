@@ -47,7 +47,7 @@ impl NodeFacts {
         let answers = node.call_many(&burst).await;
         let [Ok(nodes), Ok(info)] = answers.as_slice() else {
             let why = answers.into_iter().find_map(Result::err);
-            return Err(why.unwrap_or_else(|| ValkeyError::Protocol("an answer is missing".to_owned())));
+            return Err(why.unwrap_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned())));
         };
         let info = Info::parse(&info.lossy_text()?)?;
         let now_ms = info.number::<i64>("server_time_usec")? / 1000;
@@ -60,7 +60,7 @@ impl NodeFacts {
             view.into_iter().partition(|node| node.has_flag(Flag::Myself));
         let own = own.into_iter().next();
         let own =
-            own.ok_or_else(|| ValkeyError::Protocol("CLUSTER NODES has no line of its own".to_owned()))?;
+            own.ok_or_else(|| ValkeyError::Protocol("CLUSTER NODES has no myself line".to_owned()))?;
         Ok(Self { own, others, keys, now_ms: 0 })
     }
 
@@ -120,7 +120,7 @@ pub fn check_identity(facts: &NodeFacts, on: &Target) -> Result<(), String> {
     if facts.own.id == on.node {
         return Ok(());
     }
-    Err(format!("another node answers at the address of {}: {}, not {}", on.pod, facts.own.id, on.node))
+    Err(format!("a different node responds at the address of {}: {}, not {}", on.pod, facts.own.id, on.node))
 }
 
 /// Checks that slots may be assigned to this node: it must be an empty primary that lists no other
@@ -149,11 +149,11 @@ pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Option<u64>, Str
         return Ok(None);
     }
     if own != 0 {
-        return Err(format!("it has epoch {own} already"));
+        return Err(format!("it already has epoch {own}"));
     }
     let known = facts.others.len();
     if known > 0 {
-        return Err(format!("it knows {known} other nodes already"));
+        return Err(format!("it already knows {known} other nodes"));
     }
     Ok(Some(epoch))
 }
@@ -166,7 +166,7 @@ pub fn check_bump_epoch(facts: &NodeFacts) -> Result<(), String> {
     }
     for replica in facts.replicas() {
         if !facts.reaches(replica) {
-            return Err(format!("it does not reach its replica {}", replica.id));
+            return Err(format!("it cannot reach its replica {}", replica.id));
         }
     }
     Ok(())
@@ -242,7 +242,7 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
     match &facts.own.primary {
         None if facts.keys > 0 => Err(format!("it is a primary and holds {} keys", facts.keys)),
         Some(old) if facts.keys > 0 && facts.knows(old).is_some_and(|node| !node.slots.is_empty()) => {
-            Err(format!("its present primary {old} still owns slots"))
+            Err(format!("its current primary {old} still owns slots"))
         }
         None | Some(_) => Ok(Some(())),
     }
@@ -270,19 +270,19 @@ pub fn check_mark_stale(
     waits: bool,
 ) -> Result<(), String> {
     if !facts.is_replica_of(primary) {
-        return Err(format!("it does not copy from {primary} any more"));
+        return Err(format!("it no longer replicates from {primary}"));
     }
-    if deposed || (waits && facts.keys > 0) { Ok(()) } else { Err("it needs no second full sync".to_owned()) }
+    if deposed || (waits && facts.keys > 0) { Ok(()) } else { Err("it does not need a second full sync".to_owned()) }
 }
 
 /// Checks that a podless node may be shut down: it has this id, and has not just taken over slots.
 /// A former primary may still claim its slots, but no replica follows it.
 pub fn check_shutdown(facts: &NodeFacts, id: &NodeId) -> Result<(), String> {
     if facts.own.id != *id {
-        return Err(format!("another node answers at the address of {id}"));
+        return Err(format!("a different node responds at the address of {id}"));
     }
     if !facts.own.slots.is_empty() && facts.replicas().any(|replica| facts.reaches(replica)) {
-        return Err(format!("{id} owns slots, and a replica follows it"));
+        return Err(format!("{id} owns slots and has a replica"));
     }
     Ok(())
 }
@@ -295,12 +295,12 @@ pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<O
         return Err("it is that node".to_owned());
     }
     if facts.is_replica_of(id) {
-        return Err("it still copies from that node".to_owned());
+        return Err("it still replicates from that node".to_owned());
     }
     match facts.others.iter().find(|node| node.id == *id) {
         None => Ok(None),
         Some(listed) if !listed.slots.is_empty() && !all_empty => {
-            Err(format!("it lists that node with slots {}", listed.slots))
+            Err(format!("it lists that node as the owner of slots {}", listed.slots))
         }
         Some(_) => Ok(Some(())),
     }
@@ -316,7 +316,7 @@ pub fn check_all_pods_seen<'a>(
     for (name, uid) in live {
         let is_seen = seen.get(name).is_some_and(|pod| pod.uid == *uid);
         if !is_seen {
-            return Err(format!("{name} was not observed yet"));
+            return Err(format!("{name} has not been observed yet"));
         }
     }
     Ok(())
@@ -326,7 +326,7 @@ pub fn check_all_pods_seen<'a>(
 /// that holds keys.
 pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String> {
     if only_empty && facts.keys > 0 {
-        return Err(format!("it holds {} keys by now", facts.keys));
+        return Err(format!("it now holds {} keys", facts.keys));
     }
     Ok(())
 }
@@ -336,7 +336,7 @@ pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String
 pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
     let listed = facts.known().filter(|node| !node.has_flag(Flag::Failed)).chain([&facts.own]);
     match listed.into_iter().find(|node| node.hostname.is_none()) {
-        Some(other) => Err(format!("it does not know the host name of {} yet", other.id)),
+        Some(other) => Err(format!("it does not know the hostname of {} yet", other.id)),
         None => Ok(()),
     }
 }
@@ -346,7 +346,7 @@ pub fn check_refer_to_names(facts: &NodeFacts) -> Result<(), String> {
 /// the voters.
 pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), String> {
     if !replica.is_replica_of(&primary.own.id) {
-        return Err(format!("it does not copy from {} any more", primary.own.id));
+        return Err(format!("it no longer replicates from {}", primary.own.id));
     }
     if primary.own.slots.is_empty() {
         return Err(format!("{} owns no slots", primary.own.id));
@@ -356,17 +356,17 @@ pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), S
     }
     let reaches_primary = replica.knows(&primary.own.id).is_some_and(|listed| replica.reaches(listed));
     if !reaches_primary {
-        return Err("it has lost its primary on the cluster bus".to_owned());
+        return Err("it has lost contact with its primary on the cluster bus".to_owned());
     }
     let (reached, lost): (Vec<_>, Vec<_>) =
         replica.known().filter(|node| !node.slots.is_empty()).partition(|node| replica.reaches(node));
     if reached.len() <= lost.len() {
-        return Err("it does not reach the majority of the slot owners on the cluster bus".to_owned());
+        return Err("it cannot reach a majority of slot owners on the cluster bus".to_owned());
     }
     let listed = primary.knows(&replica.own.id).filter(|r| r.primary.as_ref() == Some(&primary.own.id));
     let listed = listed.ok_or_else(|| "its primary does not list it as its replica yet".to_owned())?;
     if !primary.reaches(listed) {
-        return Err("its primary does not reach it on the cluster bus: its vote would be lost".to_owned());
+        return Err("its primary cannot reach it on the cluster bus, so its vote would be lost".to_owned());
     }
     if primary.open_slots() == replica.open_slots() {
         return Ok(());
@@ -384,7 +384,7 @@ pub fn replication_lag(primary: &Replication, replica: &Replication) -> Result<u
         (Replication::Primary { .. }, Replication::Replica { .. }) => {
             Err("its replication link is down".to_owned())
         }
-        _ => Err("the two have changed their roles".to_owned()),
+        _ => Err("the two nodes have changed roles".to_owned()),
     }
 }
 

@@ -99,7 +99,7 @@ async fn wait_for_writes(
                 let late = CATCH_UP_LIMIT.as_millis();
                 return Err(stale_error(
                     on,
-                    &format!("{bytes} bytes of its primary have not arrived after {late} ms"),
+                    &format!("it is still {bytes} bytes behind its primary after {late} ms"),
                 ));
             }
             _ => sleep(POLL_INTERVAL).await,
@@ -203,7 +203,7 @@ mod tests {
         let Outcome::Stale(why) = outcome else { panic!("{outcome:?}") };
         assert_eq!(
             (why.as_str(), asked),
-            ("p: 30 bytes of its primary have not arrived after 200 ms", false)
+            ("p: it is still 30 bytes behind its primary after 200 ms", false)
         );
     }
 }

@@ -120,7 +120,7 @@ impl ValkeyExecutor {
         tokio::select! {
             biased;
             done = Box::pin(self.migrate_groups(on, to, slots, &turn)) => done,
-            () = turn.abandoned() => Err(stale_error(on, "a member was lost while its slots moved")),
+            () = turn.abandoned() => Err(stale_error(on, "a member was lost while its slots were migrating")),
         }
     }
 
@@ -379,9 +379,9 @@ fn transfer_time(bytes: u64) -> Duration {
 fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, allowed: Duration) -> String {
     let name = String::from_utf8_lossy(key.get(..SHOWN).unwrap_or(key));
     format!(
-        "{}: the key {name:?} has {bytes} bytes and is not migrated: Valkey 8 would block both nodes for about {stands:.1?}, which is \
-         longer than the allowed {allowed:.1?}. Set {NODE_TIMEOUT} to {} or more in spec.config during the migration, \
-         make the key smaller, or upgrade to 9.0 first",
+        "{}: the key {name:?} is {bytes} bytes and cannot be migrated: Valkey 8 would block both nodes for \
+         about {stands:.1?}, which is longer than the allowed {allowed:.1?}. Set {NODE_TIMEOUT} to {} or \
+         more in spec.config during the migration, make the key smaller, or upgrade to 9.0 first",
         on.pod,
         (stands.as_millis() * 3 / 2).max(NODE_TIMEOUT_MS.into())
     )

@@ -26,7 +26,7 @@ impl ValkeyExecutor {
                 .await
                 .map_err(|e| refusal_error(end, &e))?;
             if info.version().map_err(|e| refusal_error(end, &e))? < SLOT_MIGRATION_SINCE {
-                return Err(stale_error(end, "its version has no slot migrations"));
+                return Err(stale_error(end, "its version does not support atomic slot migration"));
             }
             // Writes during a slot migration arrive in the database with which its snapshot ended. The later
             // writes of the target do so on its replicas and in the journal (measured with Valkey 9.1.2).

@@ -252,7 +252,7 @@ impl ValkeyExecutor {
         };
         match answer {
             Ok(other) if other != *id => Ok(()),
-            Ok(_) => Err(StepError::Stale(format!("node {id} answers at {ip}: it is alive"))),
+            Ok(_) => Err(StepError::Stale(format!("node {id} is responding at {ip}, so it is alive"))),
             Err(ValkeyError::Loading | ValkeyError::Busy) => {
                 Err(StepError::Stale(format!("a server at {ip} is loading or busy and may be node {id}")))
             }
@@ -306,7 +306,7 @@ fn is_itself(on: &Target, id: &NodeId) -> Done {
     if *id == on.node {
         return Ok(());
     }
-    Err(StepError::Stale(format!("another node answers at the address of {}: {id}, not {}", on.pod, on.node)))
+    Err(StepError::Stale(format!("a different node responds at the address of {}: {id}, not {}", on.pod, on.node)))
 }
 
 #[cfg(test)]

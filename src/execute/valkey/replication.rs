@@ -70,8 +70,8 @@ impl ValkeyExecutor {
             taken = self.guards.start(on, primary, order).await;
         }
         taken.map_err(|refusal| match refusal {
-            Refusal::Failed(why) => StepError::Failed(format!("{} cannot be copied: {why}", on.pod)),
-            Refusal::Ended => stale_error(on, "it is no primary any more, or did not accept the guard"),
+            Refusal::Failed(why) => StepError::Failed(format!("cannot start a fork on {}: {why}", on.pod)),
+            Refusal::Ended => stale_error(on, "it is no longer a primary, or did not accept the fork guard"),
         })
     }
 
@@ -132,7 +132,7 @@ async fn is_replication_enabled(
 ) -> Result<bool, StepError> {
     let user = commands::acl_getuser(node, REPLICATION_USER).await.map_err(|e| refusal_error(on, &e))?;
     let Some(user) = user else {
-        let why = format!("{} has no user {REPLICATION_USER}: it runs with another configuration", on.pod);
+        let why = format!("{} has no user {REPLICATION_USER}: it is running with a different configuration", on.pod);
         return Err(StepError::Failed(why));
     };
     Ok(user.is_on() && (version < SLOT_MIGRATION_SINCE || user.commands.contains(IMPORT_RIGHT)))

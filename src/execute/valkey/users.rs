@@ -20,7 +20,7 @@ impl ValkeyExecutor {
             Ok(()) => {}
             Err(ValkeyError::Server(why)) => {
                 self.remember(on, user, rules, not_taken(&why));
-                return Err(StepError::Failed(format!("the node refuses the user {user}: {why}")));
+                return Err(StepError::Failed(format!("the node rejected user {user}: {why}")));
             }
             Err(other) => return Err(refusal_error(on, &other)),
         }

@@ -29,50 +29,50 @@ const fn counter_family(name: &'static str, help: &'static str) -> Family {
 }
 
 const INSTANCE: Family = gauge_family("redis_instance_info", "Always 1. The labels describe the node.");
-const KEYS: Family = gauge_family("redis_db_keys", "Keys of a database.");
+const KEYS: Family = gauge_family("redis_db_keys", "Keys per database.");
 const KEYS_EXPIRING: Family = gauge_family("redis_db_keys_expiring", "Keys with a time to live.");
 const KEYS_TTL: Family = gauge_family("redis_db_avg_ttl_seconds", "Average time to live.");
 const KEYS_ITEMS: Family =
     gauge_family("redis_db_keys_with_expiring_items", "Hashes with fields that expire.");
-const ERROR: Family = counter_family("redis_errors_total", "Error replies by their first word.");
+const ERROR: Family = counter_family("redis_errors_total", "Error replies by error prefix.");
 const LINK_UP: Family =
     gauge_family("redis_master_link_up", "1 while the replica is connected to its primary.");
 const LINK_IDLE: Family =
-    gauge_family("redis_master_last_io_seconds_ago", "Seconds since the primary last sent something.");
+    gauge_family("redis_master_last_io_seconds_ago", "Seconds since the primary last sent data.");
 const LINK_SYNCS: Family =
-    gauge_family("redis_master_sync_in_progress", "1 during a full copy of the primary.");
+    gauge_family("redis_master_sync_in_progress", "1 during a full sync from the primary.");
 const LINK_OFFSET: Family =
-    gauge_family("redis_slave_repl_offset", "Bytes of the replication stream that have arrived.");
+    gauge_family("redis_slave_repl_offset", "Replication stream bytes received.");
 const REPLICA: Family = gauge_family("redis_slave_info", "Always 1 on a replica.");
 const REPLICA_OFFSET: Family =
-    gauge_family("redis_connected_slave_offset_bytes", "Bytes that a replica has acknowledged.");
+    gauge_family("redis_connected_slave_offset_bytes", "Bytes acknowledged by a replica.");
 const REPLICA_LAG: Family =
-    gauge_family("redis_connected_slave_lag_seconds", "Seconds since the last acknowledgement of a replica.");
-const CALLS: Family = counter_family("redis_commands_total", "Calls of a command.");
+    gauge_family("redis_connected_slave_lag_seconds", "Seconds since a replica's last acknowledgement.");
+const CALLS: Family = counter_family("redis_commands_total", "Calls per command.");
 const CALLS_SECONDS: Family =
-    counter_family("redis_commands_duration_seconds_total", "Time spent in a command.");
+    counter_family("redis_commands_duration_seconds_total", "Time spent per command.");
 const CALLS_REJECTED: Family =
-    counter_family("redis_commands_rejected_calls_total", "Calls refused before the execution.");
+    counter_family("redis_commands_rejected_calls_total", "Calls rejected before execution.");
 const CALLS_FAILED: Family =
-    counter_family("redis_commands_failed_calls_total", "Calls that failed during the execution.");
+    counter_family("redis_commands_failed_calls_total", "Calls that failed during execution.");
 const LATENCY: Family = Family::new(
     "redis_latency_percentiles_usec",
     FamilyType::Summary,
-    Help::Text("Duration of a command in microseconds."),
+    Help::Text("Command latency in microseconds."),
 );
 const STARTED: Family =
-    gauge_family("redis_start_time_seconds", "Start of the process in seconds since 1970.");
+    gauge_family("redis_start_time_seconds", "Process start time as a Unix timestamp.");
 const FORK: Family = gauge_family("redis_latest_fork_seconds", "Duration of the last fork.");
 const CERTIFICATE: Family =
     gauge_family("redis_tls_certificate_info", "Always 1. The labels identify a certificate.");
 const ENGINE: Family =
     gauge_family("redis_scripting_engine_info", "Always 1. The labels describe a scripting engine.");
 const ENGINE_USED: Family =
-    gauge_family("redis_scripting_engine_memory_used_bytes", "Memory of a scripting engine.");
+    gauge_family("redis_scripting_engine_memory_used_bytes", "Scripting engine memory usage.");
 const ENGINE_OVERHEAD: Family =
-    gauge_family("redis_scripting_engine_memory_overhead_bytes", "Memory for the management of an engine.");
+    gauge_family("redis_scripting_engine_memory_overhead_bytes", "Scripting engine memory overhead.");
 const IO_THREAD: Family =
-    counter_family("redis_active_time_io_thread_seconds_total", "Time in which an I/O thread was active.");
+    counter_family("redis_active_time_io_thread_seconds_total", "Active time per I/O thread.");
 
 /// Adds all families of this file. `own` are the labels of the node.
 pub(super) fn add_families(page: &mut Exposition, own: &str, info: &Info, detail: Detail) {

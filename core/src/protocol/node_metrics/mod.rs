@@ -32,10 +32,10 @@ pub struct NodeLabels {
 const ERROR: Family = Family::new(
     "redis_exporter_last_scrape_error",
     FamilyType::Gauge,
-    Help::Text("1 if the exporter could not ask its node, else 0. The label has the reason."),
+    Help::Text("1 if the node could not be queried, otherwise 0. The label gives the reason."),
 );
 const UP: Family =
-    Family::new("redis_up", FamilyType::Gauge, Help::Text("1 if the node has replied in time, else 0."));
+    Family::new("redis_up", FamilyType::Gauge, Help::Text("1 if the node replied in time, otherwise 0."));
 
 /// Returns the fields of `INFO` and `CLUSTER INFO` that have a family of their own.
 pub fn field_names() -> impl Iterator<Item = &'static str> {

@@ -74,7 +74,7 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
         let packed = original.input.string()?;
         let mut elements = Listpack::new(&packed)?;
         while let Some(name) = elements.next()? {
-            let value = elements.next()?.ok_or(RdbError::Damaged("a field of a hash has no value"))?;
+            let value = elements.next()?.ok_or(RdbError::Damaged("a hash field has no value"))?;
             write_string(&mut fields.encoded, &name.text());
             write_string(&mut fields.encoded, &value.text());
             fields.end_field(elements.number()?);
@@ -87,7 +87,7 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
                 later => minimum.checked_add_unsigned(later - 1),
             };
             fields.encoded.extend_from_slice(original.part(|input| input.skip_strings(2))?);
-            fields.end_field(expires_ms.ok_or(RdbError::Damaged("a field expires at an impossible time"))?);
+            fields.end_field(expires_ms.ok_or(RdbError::Damaged("a field has an invalid expiry time"))?);
         }
     }
     Ok(fields.into_hash())

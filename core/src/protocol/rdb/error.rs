@@ -9,7 +9,7 @@ pub enum RdbError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The stream has ended too early.
-    #[error("the snapshot ends too early")]
+    #[error("the snapshot is truncated")]
     Truncated,
     /// The bytes are no RDB.
     #[error("the snapshot is damaged: {0}")]

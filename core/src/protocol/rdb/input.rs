@@ -142,7 +142,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
     pub(super) fn length(&mut self) -> Result<u64> {
         match self.encoding()? {
             Encoding::Plain(length) => Ok(length),
-            Encoding::Number(_) | Encoding::Lzf => Err(RdbError::Damaged("a string stands for a length")),
+            Encoding::Number(_) | Encoding::Lzf => Err(RdbError::Damaged("expected a length, found a string")),
         }
     }
 

@@ -30,12 +30,12 @@ pub const KNOWN_RELEASE: Version = Version::new(9, 2, 0);
 /// How many characters of a key a message shows.
 const SHOWN: usize = 80;
 
-const INLINE_COMMANDS: &str = "the snapshot has the inline commands of a forkless full sync, which cannot be loaded; \
-                               save it again with BGSAVE";
-const HASH_TEMPLATES: &str = "the snapshot has hash templates of Redis 8.10, which this release of the operator cannot \
-                              read; copy the data with a tool that uses SCAN";
-const EARLY_FUNCTIONS: &str = "the snapshot has functions in the format of the release candidates of Redis 7.0, which \
-                               Valkey cannot load; run FUNCTION FLUSH at the source, and save it again";
+const INLINE_COMMANDS: &str = "the snapshot contains inline commands from a forkless full sync, which \
+    cannot be loaded; save it again with BGSAVE";
+const HASH_TEMPLATES: &str = "the snapshot contains Redis 8.10 hash templates, which this operator release \
+    cannot read; copy the data with a tool that uses SCAN";
+const EARLY_FUNCTIONS: &str = "the snapshot contains functions in the Redis 7.0 release candidate format, \
+    which Valkey cannot load; run FUNCTION FLUSH on the source and save it again";
 
 /// One item of an RDB.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -94,7 +94,7 @@ pub fn check_version(version: u16) -> Result<()> {
         return Ok(());
     }
     Err(RdbError::Unsupported(format!(
-        "the snapshot has RDB version {version}, and this release of the operator reads 1 to {NEWEST_VERSION}"
+        "the snapshot has RDB version {version}, but this operator release only reads 1 to {NEWEST_VERSION}"
     )))
 }
 
@@ -104,8 +104,8 @@ pub fn unknown_release_warning(version: Version) -> Option<String> {
     let ((major, minor), (known_major, known_minor)) = (version.line(), KNOWN_RELEASE.line());
     (version.line() > KNOWN_RELEASE.line()).then(|| {
         format!(
-            "this operator reads the snapshots of Valkey up to {known_major}.{known_minor}, so one key of a type that \
-             is new in Valkey {major}.{minor} makes every snapshot fail; upgrade the operator"
+            "this operator reads snapshots up to Valkey {known_major}.{known_minor}, so a single key of a \
+             type introduced in Valkey {major}.{minor} makes every snapshot fail; upgrade the operator"
         )
     })
 }
@@ -138,7 +138,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let header = input.array::<9>()?;
         let digits = header.strip_prefix(b"REDIS").or(header.strip_prefix(b"VALKEY"));
         let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-        let version = version.ok_or(RdbError::Damaged("it does not begin with REDIS or VALKEY"))?;
+        let version = version.ok_or(RdbError::Damaged("it does not start with REDIS or VALKEY"))?;
         check_version(version)?;
         Ok(Self { input, version, database: 0, properties: Properties::default(), unread: None })
     }
@@ -213,7 +213,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         (key.name, key.database) = (self.input.string()?, self.database);
         let kind = Type::of(number, self.version).map_err(|what| {
             RdbError::Unsupported(format!(
-                "the key {} is {what} (type {number} of RDB version {}), which this release of the operator can \
+                "the key {} is {what} (type {number} of RDB version {}), which this operator release can \
                  neither load nor skip; copy the data with a tool that uses SCAN",
                 quoted_key(&key.name),
                 self.version

@@ -10,7 +10,7 @@ use crate::model::Version;
 /// The bytes of the version and the checksum.
 const FOOTER: usize = 10;
 /// Describes the one type that can be skipped but not converted.
-pub(super) const REDIS_ARRAY: &str = "an array of Redis 8.8";
+pub(super) const REDIS_ARRAY: &str = "a Redis 8.8 array";
 
 /// Turns the number of a type and a value into a payload that Valkey takes. It gets the oldest version that
 /// has its type, because Valkey refuses the versions of Redis 7.4 and newer.

@@ -40,7 +40,7 @@ impl Type {
         match number {
             15 | 19 | LAST_COMMON => Ok(Self::Stream(number)),
             0..=5 | MODULE | 9..=20 => Ok(Self::Native(number)),
-            6 => Err("a value of a module in the format of the release candidates of Redis 4.0"),
+            6 => Err("a module value in the Redis 4.0 release candidate format"),
             EXPIRING_HASH if version >= VALKEY_VERSION => Ok(Self::Native(number)),
             PATH_HASH if version >= NEWEST_VERSION => Ok(Self::Native(number)),
             22..=25 if is_of_redis => {
@@ -48,9 +48,9 @@ impl Type {
             }
             26 | 27 if is_of_redis => Ok(Self::Stream(number)),
             28 if is_of_redis => Ok(Self::RedisArray),
-            29..=32 if is_of_redis => Err("a hash with a template of Redis 8.10"),
+            29..=32 if is_of_redis => Err("a hash with a Redis 8.10 template"),
             33..=36 if is_of_redis => {
-                Err("a compressed bitmap, a rate limiter or a set with expiring members of a newer Redis")
+                Err("a compressed bitmap, a rate limiter or a set with expiring members from a newer Redis")
             }
             _ => Err("of an unknown type"),
         }

@@ -82,7 +82,7 @@ pub(super) fn skip_module_values<R: BufRead, W: Write>(input: &mut Input<R, W>) 
             3 => input.skip(4)?,
             4 => input.skip(8)?,
             5 => input.skip_string()?,
-            _ => return Err(RdbError::Damaged("a module has written an unknown kind of value")),
+            _ => return Err(RdbError::Damaged("a module wrote an unknown kind of value")),
         }
         count += 1;
     }

@@ -47,7 +47,7 @@ fn witnesses_that_do_not_answer_in_time_are_no_witnesses() {
     let pair = FailoverFacts { asked: 0, ..scene(&[]) };
     assert_eq!(go(&pair), Ok(Some(())), "there is no other node");
     let slow = FailoverFacts { asked: 2, ..scene(&[]) };
-    assert!(go(&slow).unwrap_err().starts_with("no other node responds"));
+    assert!(go(&slow).unwrap_err().starts_with("no other node responded"));
 }
 
 #[test]
@@ -101,10 +101,10 @@ fn only_data_that_was_seen_in_sync_takes_over() {
     let syncing = ReplicationLink { syncing: true, ..DOWN };
     assert!(stopped(&FailoverFacts { link: Some(syncing), ..fine.clone() }).contains("full sync"));
     let behind = ReplicationLink { offset: 49, ..DOWN };
-    assert!(stopped(&FailoverFacts { link: Some(behind), ..fine.clone() }).contains("was replaced"));
+    assert!(stopped(&FailoverFacts { link: Some(behind), ..fine.clone() }).contains("has been replaced"));
     assert!(stopped(&FailoverFacts { link: None, ..fine.clone() }).contains("replication"));
     let elsewhere = facts(9, &["b2 slave:d", "d4 master 10-19"]);
-    assert!(stopped(&FailoverFacts { candidate: elsewhere, ..fine.clone() }).contains("does not copy"));
+    assert!(stopped(&FailoverFacts { candidate: elsewhere, ..fine.clone() }).contains("no longer replicates"));
     let done = facts(9, &["b2 master 0-9", "d4 master 10-19"]);
     assert_eq!(
         check_forced_failover(
@@ -147,9 +147,9 @@ fn unreachable_host_needs_unanswered_pings_of_the_replicas_and_a_majority() {
         ..scene(&[])
     };
     assert_eq!(go(&with_waits([500; 4])), Ok(Some(())));
-    assert!(go(&with_waits([5, 500, 500, 500])).unwrap_err().contains("still answers its replica b"));
-    assert!(go(&with_waits([500, 5, 500, 500])).unwrap_err().contains("still answers its replica c"));
-    assert!(go(&with_waits([500, 500, 5, 500])).unwrap_err().starts_with("1 slot owners wait"));
+    assert!(go(&with_waits([5, 500, 500, 500])).unwrap_err().contains("still responds to its replica b"));
+    assert!(go(&with_waits([500, 5, 500, 500])).unwrap_err().contains("still responds to its replica c"));
+    assert!(go(&with_waits([500, 500, 5, 500])).unwrap_err().starts_with("1 slot owners are waiting"));
     let mut migrating = with_waits([500; 4]);
     let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };
     migrating.others[1].0.own.open_slots.push(open);
@@ -189,7 +189,7 @@ fn lost_primary_is_forgotten_only_by_nodes_without_its_data() {
     let dead = id('a');
     assert_eq!(check_forget_lost_primary(&facts(9, LOST), &dead), Ok(Some(())));
     assert_eq!(check_forget_lost_primary(&facts(9, &["d4 master 10-19"]), &dead), Ok(None));
-    assert!(check_forget_lost_primary(&facts(9, SIBLING), &dead).unwrap_err().contains("may be a copy"));
+    assert!(check_forget_lost_primary(&facts(9, SIBLING), &dead).unwrap_err().contains("may hold a copy"));
     assert!(check_forget_lost_primary(&facts(9, &["a1 master 0-9"]), &dead).is_err());
 }
 

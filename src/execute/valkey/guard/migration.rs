@@ -25,17 +25,17 @@ pub fn check_migrate_by_key(
         return Ok(None);
     }
     if !left.is_subset(&source.own.slots) {
-        return Err(format!("it does not own slots {} any more", left.minus(&source.own.slots)));
+        return Err(format!("it no longer owns slots {}", left.minus(&source.own.slots)));
     }
     let (Some(listed), Some(_)) = (source.knows(&target.own.id), target.knows(&source.own.id)) else {
         return Err("the two nodes do not know each other".to_owned());
     };
     if listed.has_flag(Flag::Replica) || listed.has_flag(Flag::Failed) {
-        return Err("its target is not a running primary in its view".to_owned());
+        return Err("it does not see its target as a running primary".to_owned());
     }
     let unowned = target.known().fold(left.clone(), |rest, node| rest.minus(&node.slots));
     if !unowned.is_empty() {
-        return Err(format!("its target does not list an owner of slots {unowned} yet"));
+        return Err(format!("its target does not list an owner for slots {unowned} yet"));
     }
     Ok(Some(left))
 }
@@ -61,7 +61,7 @@ pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slot
     let missing = slots.minus(&facts.own.slots);
     for slot in missing.iter() {
         if !is_importing(facts, slot, from) {
-            return Err(format!("it does not import slot {slot} from {from}"));
+            return Err(format!("it is not importing slot {slot} from {from}"));
         }
     }
     Ok(missing)

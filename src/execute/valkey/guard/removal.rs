@@ -41,7 +41,7 @@ pub fn check_empty(facts: &NodeFacts) -> Result<(), String> {
 pub fn check_obsolete(facts: &NodeFacts) -> Result<(), String> {
     let owner = facts.others.iter().find(|line| facts.is_replica_of(&line.id) && !line.slots.is_empty());
     if let Some(owner) = owner {
-        return Err(format!("its node copies {}, which owns {} slots", owner.id, owner.slots.len()));
+        return Err(format!("its node replicates from {}, which owns {} slots", owner.id, owner.slots.len()));
     }
     if facts.own.slots.is_empty() {
         return Ok(());
@@ -72,14 +72,14 @@ pub fn check_enough_copies(online: usize, wanted: u16) -> Result<(), String> {
     if online >= usize::from(wanted) {
         return Ok(());
     }
-    Err(format!("its primary has {online} other replicas online, and {wanted} have to stay"))
+    Err(format!("its primary has {online} other replicas online, but {wanted} must remain"))
 }
 
 /// Checks that the primary replies and owns its slots, so that the replica to remove is not the
 /// last copy.
 pub fn check_holds_data(primary: &NodeFacts, id: &NodeId) -> Result<(), String> {
     if primary.own.id != *id {
-        return Err(format!("another node answers at the address of its primary {id}"));
+        return Err(format!("a different node responds at the address of its primary {id}"));
     }
     if primary.own.slots.is_empty() {
         return Err(format!("its primary {id} owns no slots"));

@@ -45,8 +45,8 @@ impl MigrationPath<'_> {
                 movable.obstacle = Some(too_large(self.on.at, &largest_key, largest_bytes, stands, allowed));
             } else if bytes > free {
                 movable.obstacle = Some(format!(
-                    "{}: slot {slot} is not migrated, because its keys do not fit under the maxmemory of shard {}. \
-                     Raise spec.resources.limits.memory, or delete keys",
+                    "{}: slot {slot} cannot be migrated because its keys do not fit within maxmemory on \
+                     shard {}. Raise spec.resources.limits.memory, or delete keys",
                     self.on.at.pod, self.to.at.shard
                 ));
             } else {

@@ -61,7 +61,7 @@ impl ValkeyExecutor {
     ) -> Done {
         let Some((path, mut left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         if self.guards.suspend(&to.uid).await.is_some() {
-            return Err(stale_error(to, "its writers are paced for a fork"));
+            return Err(stale_error(to, "its writes are throttled for a fork"));
         }
         left.half_open.append(&mut left.open);
         let begun = Instant::now();
@@ -133,7 +133,8 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, most_bytes: u64) -> Res
         return Ok(keys.len());
     }
     Err(StepError::Failed(format!(
-        "slot {slot} stays open, because {} has more than {most_bytes} bytes or {MOST_KEYS} keys of it already",
+        "slot {slot} stays open because {} already holds more than {most_bytes} bytes or {MOST_KEYS} keys \
+         from it",
         to.at.pod
     )))
 }
@@ -237,7 +238,7 @@ async fn close_target(
         keys_of(target, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
     let touched = try_join_all(readers.iter().map(|reader| has_touched_keys(reader.as_ref()))).await?;
     if has_new_keys || touched.contains(&true) {
-        return Err(ValkeyError::Server(format!("the keys of slot {slot} changed while they were read")));
+        return Err(ValkeyError::Server(format!("the keys in slot {slot} changed while being read")));
     }
     if begun.elapsed() >= CLOSED_FOR {
         return Err(ValkeyError::Server(format!("closing slot {slot} took too long")));

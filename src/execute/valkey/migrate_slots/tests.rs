@@ -64,7 +64,7 @@ async fn check_dead_source(w: &mut World) {
     let (from, at) = (w.ids[0].clone(), Some(w.servers[0].ip));
     let step = NodeStep::ClaimImportedSlots { on: w.on(1), from, at, slots: slots.clone() };
     match w.executor.run(&step).await {
-        Outcome::Failed(why) | Outcome::Stale(why) => assert!(why.contains("answers"), "{why}"),
+        Outcome::Failed(why) | Outcome::Stale(why) => assert!(why.contains("it is alive"), "{why}"),
         Outcome::Done => panic!("the source is alive"),
     }
     w.servers[0].kill();

@@ -231,8 +231,8 @@ async fn refuses_wrong_steps(w: &mut World) {
     w.until("the replica has the keys", |n| n[2].keys == 10).await;
     let mut wrong_id = w.on(0);
     wrong_id.node = w.ids[1].clone();
-    w.stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "another node answers").await;
-    w.stale(NodeStep::Replicate { on: wrong_id, primary: w.ids[1].clone() }, "another node answers").await;
+    w.stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
+    w.stale(NodeStep::Replicate { on: wrong_id, primary: w.ids[1].clone() }, "a different node responds").await;
     w.stale(NodeStep::Replicate { on: w.on(0), primary: w.ids[1].clone() }, "owns slots").await;
     w.stale(NodeStep::Replicate { on: w.on(2), primary: w.ids[1].clone() }, "still owns slots").await;
     w.stale(NodeStep::AssignSlots { on: w.on(0), slots: Slots::all() }, "holds 10 keys").await;
@@ -293,7 +293,7 @@ async fn loses_a_replica(w: &mut World) {
     assert_eq!(retired(w).await, Ok(()));
     let others =
         w.executor.check_removable(w.servers[2].ip, DeletionPrecondition::Retired { others: 1 }).await;
-    assert!(others.unwrap_err().contains("1 have to stay"));
+    assert!(others.unwrap_err().contains("1 must remain"));
     w.done(NodeStep::CancelRetirement { on: w.on(2) }).await;
     w.until("it is taken back", |n| !n[2].is_retiring()).await;
 

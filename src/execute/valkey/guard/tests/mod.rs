@@ -17,7 +17,7 @@ fn another_node_at_the_address_is_refused() {
         Target { pod: PodName::new("p"), uid: PodUid::new("u"), shard: Shard(0), node: id('a'), ip: ip(1) };
     assert_eq!(check_identity(&facts(0, &["a1 master"]), &on), Ok(()));
     let error = check_identity(&facts(0, &["b1 master"]), &on).unwrap_err();
-    assert!(error.starts_with("another node answers at the address of p: bbbb"), "{error}");
+    assert!(error.starts_with("a different node responds at the address of p: bbbb"), "{error}");
 }
 
 #[test]
@@ -43,12 +43,12 @@ fn first_epoch_needs_a_node_that_lists_no_others() {
         assert_eq!(check_set_epoch(&of_recorded(line, "nodes-formed", 0), 1), Ok(None));
         assert_eq!(
             check_set_epoch(&of_recorded(line, "nodes-formed", 0), 4),
-            Err("it has epoch 1 already".to_owned())
+            Err("it already has epoch 1".to_owned())
         );
     }
     assert_eq!(
         check_set_epoch(&facts(0, &["a1 master", "b2 handshake"]), 4),
-        Err("it knows 1 other nodes already".to_owned())
+        Err("it already knows 1 other nodes".to_owned())
     );
 }
 
@@ -56,7 +56,7 @@ fn first_epoch_needs_a_node_that_lists_no_others() {
 fn a_primary_that_may_have_been_replaced_keeps_its_epoch() {
     assert_eq!(check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a", "c3 master !"])), Ok(()));
     let cut_off = check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a !"])).unwrap_err();
-    assert!(cut_off.starts_with("it does not reach its replica"), "{cut_off}");
+    assert!(cut_off.starts_with("it cannot reach its replica"), "{cut_off}");
     assert_eq!(
         check_bump_epoch(&facts(5, &["a1 slave:b", "b2 master 0-9"])),
         Err("it owns no slots".to_owned())
@@ -148,12 +148,12 @@ fn only_nodes_without_slots_replicate_and_never_leave_a_slot_owner() {
 #[test]
 fn listed_slot_owner_is_forgotten_only_if_no_node_holds_keys() {
     let lost = facts(5, &["a1 master 0-4", "b2 master,fail 5-9"]);
-    assert_eq!(check_forget(&lost, &id('b'), false), Err("it lists that node with slots 5-9".to_owned()));
+    assert_eq!(check_forget(&lost, &id('b'), false), Err("it lists that node as the owner of slots 5-9".to_owned()));
     assert_eq!(check_forget(&lost, &id('b'), true), Ok(Some(())));
     assert_eq!(check_forget(&lost, &id('c'), false), Ok(None));
     assert_eq!(check_forget(&facts(5, &["a1 master", "b2 master,fail"]), &id('b'), false), Ok(Some(())));
     let follower = facts(5, &["a1 slave:b", "b2 master,fail"]);
-    assert_eq!(check_forget(&follower, &id('b'), true), Err("it still copies from that node".to_owned()));
+    assert_eq!(check_forget(&follower, &id('b'), true), Err("it still replicates from that node".to_owned()));
     assert!(check_forget(&follower, &id('a'), true).is_err());
     for line in LINES {
         let view = of_recorded(line, "nodes-failed-replica", 5);

@@ -30,9 +30,9 @@ fn slots_move_between_primaries_that_know_each_other() {
     assert_eq!(go(&source(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
     no(go(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target()), "it has become a replica");
     no(go(&source(), &facts(5, &["b2 slave:a", "a1 master 0-9"])), "its target has become a replica");
-    no(check_migrate_by_key(&source(), &target(), &slots("8-9 20")), "it does not own slots 20 any more");
+    no(check_migrate_by_key(&source(), &target(), &slots("8-9 20")), "it no longer owns slots 20");
     for seen in ["b2 slave:a", "b2 master,fail"] {
-        no(go(&facts(5, &["a1 master 0-9", seen]), &target()), "its target is not a running primary");
+        no(go(&facts(5, &["a1 master 0-9", seen]), &target()), "it does not see its target as a running primary");
     }
     no(go(&facts(5, &["a1 master 0-9"]), &target()), "do not know each other");
     no(go(&source(), &facts(5, &["b2 master 10-19"])), "do not know each other");
@@ -42,8 +42,8 @@ fn slots_move_between_primaries_that_know_each_other() {
 #[test]
 fn slots_move_only_after_the_target_has_learned_their_owner() {
     let go = |listed| check_migrate_by_key(&source(), &facts(0, &["b2 master", listed]), &slots("0-4"));
-    no(go("a1 master"), "its target does not list an owner of slots 0-4 yet");
-    no(go("a1 master 0-2"), "its target does not list an owner of slots 3-4 yet");
+    no(go("a1 master"), "its target does not list an owner for slots 0-4 yet");
+    no(go("a1 master 0-2"), "its target does not list an owner for slots 3-4 yet");
     assert_eq!(go("a1 master 0-9"), Ok(Some(slots("0-4"))));
 }
 
@@ -114,7 +114,7 @@ fn slots_of_a_dead_source_belong_to_the_importing_node() {
         "done in part"
     );
     for other in ["b2 master [5-<-a]", "b2 master [5-<-a] [6-<-c]", "b2 master [5-<-a] [6->-a]"] {
-        no(go(&facts(5, &[other, "a1 master 0-9"])), "it does not import slot 6");
+        no(go(&facts(5, &[other, "a1 master 0-9"])), "it is not importing slot 6");
     }
     no(go(&facts(5, &["b2 slave:c", "c3 master", "a1 master 0-9"])), "it has become a replica of");
 }
@@ -128,8 +128,8 @@ fn nothing_is_withdrawn_before_every_pod_was_observed() {
     let seen = BTreeMap::from([(PodName::new("p"), pod("1"))]);
     let go = |name: &str, uid: &str| check_all_pods_seen(&seen, [(&PodName::new(name), &PodUid::new(uid))]);
     assert_eq!((go("p", "1"), check_all_pods_seen(&seen, [])), (Ok(()), Ok(())));
-    no(go("p", "2"), "p was not observed yet");
-    no(go("q", "1"), "q was not observed yet");
+    no(go("p", "2"), "p has not been observed yet");
+    no(go("q", "1"), "q has not been observed yet");
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn keys_are_dropped_on_primaries_and_empty_cluster_settings_need_empty_nodes() {
         (check_configure(&facts(3, &["a1 master"]), false), check_configure(&facts(0, &["a1 master"]), true)),
         (Ok(()), Ok(()))
     );
-    no(check_configure(&facts(3, &["a1 master"]), true), "it holds 3 keys by now");
+    no(check_configure(&facts(3, &["a1 master"]), true), "it now holds 3 keys");
 }
 
 #[test]
@@ -173,11 +173,11 @@ fn removed_member_is_no_primary_and_not_the_last_copy() {
     no(check_replica(&lost), "has lost the address of its primary");
     no(
         check_holds_data(&facts(5, &["c2 master 0-9"]), &id('b')),
-        "another node answers at the address of its primary",
+        "a different node responds at the address of its primary",
     );
     no(check_holds_data(&facts(5, &["b2 master"]), &id('b')), "owns no slots");
     assert_eq!((check_enough_copies(2, 2), check_enough_copies(0, 0)), (Ok(()), Ok(())));
-    no(check_enough_copies(1, 2), "has 1 other replicas online, and 2 have to stay");
+    no(check_enough_copies(1, 2), "has 1 other replicas online, but 2 must remain");
 }
 
 #[test]
@@ -187,9 +187,9 @@ fn hand_over_needs_the_agreement_of_both_nodes() {
     assert_eq!(check_hand_over(&replica(), &primary()), Ok(()));
     no(
         check_hand_over(&facts(5, &["b2 slave:c", "c3 master 0", "a1 master 0-9"]), &primary()),
-        "does not copy from",
+        "no longer replicates from",
     );
-    no(check_hand_over(&facts(5, &["b2 master 0-9", "a1 slave:b"]), &primary()), "does not copy from");
+    no(check_hand_over(&facts(5, &["b2 master 0-9", "a1 slave:b"]), &primary()), "no longer replicates from");
     no(check_hand_over(&replica(), &facts(5, &["a1 master", "b2 slave:a"])), "owns no slots");
     no(check_hand_over(&facts(5, &["b2 slave,nofailover:a", "a1 master 0-9"]), &primary()), "it is retired");
     for seen in
@@ -197,7 +197,7 @@ fn hand_over_needs_the_agreement_of_both_nodes() {
     {
         no(
             check_hand_over(&facts(5, &["b2 slave:a", seen]), &primary()),
-            "has lost its primary on the cluster bus",
+            "has lost contact with its primary on the cluster bus",
         );
     }
     for listed in ["b2 slave:c", "b2 master", "b2 handshake", "d4 slave:a"] {
@@ -206,7 +206,7 @@ fn hand_over_needs_the_agreement_of_both_nodes() {
     }
     no(
         check_hand_over(&replica(), &facts(5, &["a1 master 0-9", "b2 slave:a !"])),
-        "its primary does not reach it",
+        "its primary cannot reach it",
     );
     no(check_hand_over(&replica(), &facts(5, &["a1 master 0-9 [5->-c]", "b2 slave:a"])), "has open slots");
 }
@@ -228,12 +228,12 @@ fn hand_over_waits_until_the_bus_delivers_without_delay() {
         |late: &[char]| seen(&["a1 master 0-9", "b2 slave:a", "c3 master 10", "d4 master 11"], late);
     assert_eq!(check_hand_over(&replica(&[]), &primary(&[])), Ok(()));
     assert_eq!(check_hand_over(&replica(&['c']), &primary(&['c', 'd'])), Ok(()));
-    no(check_hand_over(&replica(&['a']), &primary(&[])), "has lost its primary on the cluster bus");
+    no(check_hand_over(&replica(&['a']), &primary(&[])), "has lost contact with its primary on the cluster bus");
     no(
         check_hand_over(&replica(&['c', 'd']), &primary(&[])),
-        "does not reach the majority of the slot owners",
+        "cannot reach a majority of slot owners",
     );
-    no(check_hand_over(&replica(&[]), &primary(&['b'])), "its primary does not reach it");
+    no(check_hand_over(&replica(&[]), &primary(&['b'])), "its primary cannot reach it");
 }
 
 #[test]
@@ -251,16 +251,16 @@ fn replica_takes_over_with_all_writes_of_its_primary() {
         assert_eq!(replication_lag(&primary(7), &link), Err("its replication link is down".to_owned()));
     }
     for (primary, replica) in [(primary(7), primary(7)), (replica(true, false, 7), replica(true, false, 7))] {
-        assert_eq!(replication_lag(&primary, &replica), Err("the two have changed their roles".to_owned()));
+        assert_eq!(replication_lag(&primary, &replica), Err("the two nodes have changed roles".to_owned()));
     }
 }
 
 #[test]
 fn node_refers_clients_to_names_once_it_knows_them_all() {
     let mut node = facts(5, &["a1 master 0-9", "b2 master 10-19", "c3 master,fail", "d4 handshake"]);
-    no(check_refer_to_names(&node), &format!("host name of {}", id('b')));
+    no(check_refer_to_names(&node), &format!("hostname of {}", id('b')));
     node.others[0].hostname = Some("b.svc".to_owned());
-    no(check_refer_to_names(&node), &format!("host name of {}", id('a')));
+    no(check_refer_to_names(&node), &format!("hostname of {}", id('a')));
     node.own.hostname = Some("a.svc".to_owned());
     assert_eq!(check_refer_to_names(&node), Ok(()));
 }

@@ -340,7 +340,7 @@ async fn move_all(w: &World, sizes: &Sizes, jobs: bool) {
         }
     };
     let why = tokio::time::timeout(Duration::from_mins(5), refused).await.expect("the list is never refused");
-    assert!(why.contains(r#"the key "{b}list" has"#) && why.contains("cluster-node-timeout"), "{why}");
+    assert!(why.contains(r#"the key "{b}list" is"#) && why.contains("cluster-node-timeout"), "{why}");
     set_node_timeout(w, (stands * 4).max(Duration::from_secs(2))).await;
     for _ in 0..3000 {
         w.done(step.clone()).await;
