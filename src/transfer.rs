@@ -103,8 +103,7 @@ fn members_tls(mounts: &Mounts) -> Result<Tls, Error> {
     authorities
         .retain(|_, authority| store.leaves.values().any(|leaf| is_issued_by(&leaf.chain, &authority.der)));
     let tls = tls_client(&store, &authorities, &published.current.leaf);
-    let tls =
-        tls.ok_or_else(|| Error::Refused("the node certificate cannot be used".to_owned()))?;
+    let tls = tls.ok_or_else(|| Error::Refused("the node certificate cannot be used".to_owned()))?;
     Ok(Tls { config: Arc::clone(tls.config()), name: ServerName::IpAddress(Ipv6Addr::UNSPECIFIED.into()) })
 }
 

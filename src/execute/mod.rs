@@ -82,9 +82,9 @@ impl Executor<'_> {
         match (step, &self.nodes) {
             (Step::Api(step), _) => self.run_api_step(step).await,
             (Step::Node(step), Some(nodes)) => nodes.run(step).await,
-            (Step::Node(_), None) => Outcome::Stale(
-                "the system user passwords or the certificates are not known yet".to_owned(),
-            ),
+            (Step::Node(_), None) => {
+                Outcome::Stale("the system user passwords or the certificates are not known yet".to_owned())
+            }
         }
     }
 }

@@ -140,7 +140,8 @@ async fn read_text_reply(read: &mut (impl AsyncBufRead + Unpin)) -> anyhow::Resu
         Some(("+", text)) => Ok(text.to_owned()),
         Some(("-", error)) => bail!("{error}"),
         Some(("$", length)) => {
-            let length: u64 = length.parse().ok().filter(|n| *n < LONGEST).context("unexpected reply length")?;
+            let length: u64 =
+                length.parse().ok().filter(|n| *n < LONGEST).context("unexpected reply length")?;
             let mut text = Vec::new();
             // The text ends with a line break.
             read.take(length + 2).read_to_end(&mut text).await?;

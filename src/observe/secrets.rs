@@ -302,9 +302,7 @@ mod tests {
         let desired = Desired { users: [("app".to_owned(), user)].into(), ..Desired::default() };
         let odd = password_warnings(&desired, &[("logins".to_owned(), known)].into());
         assert_eq!(odd.len(), 1, "{odd:?}");
-        assert!(
-            odd.first().unwrap().contains("for app in key a of Secret logins ends with a newline")
-        );
+        assert!(odd.first().unwrap().contains("for app in key a of Secret logins ends with a newline"));
     }
 
     #[test]

@@ -132,9 +132,12 @@ fn result_of(name: &str, end: &ContainerStateTerminated) -> TransferResult {
     let message = end.message.as_deref().unwrap_or_default();
     serde_json::from_str(message).unwrap_or_else(|_| {
         TransferResult::Failed(if end.reason.as_deref() == Some("OOMKilled") {
-            format!("Pod {name} ran out of memory; raise resources.limits.memory in spec.backup or spec.restore")
+            format!(
+                "Pod {name} ran out of memory; raise resources.limits.memory in spec.backup or spec.restore"
+            )
         } else {
-            let last: String = message.trim_end().lines().next_back().unwrap_or_default().chars().take(300).collect();
+            let last: String =
+                message.trim_end().lines().next_back().unwrap_or_default().chars().take(300).collect();
             format!("Pod {name} exited with code {}: {last}", end.exit_code)
         })
     })

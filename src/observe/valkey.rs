@@ -246,9 +246,8 @@ fn assemble_report(
 ) -> Result<NodeReport, ValkeyError> {
     let (own, others): (Vec<NodeLine>, Vec<NodeLine>) =
         nodes.into_iter().partition(|n| n.has_flag(Flag::Myself));
-    let [own] = <[NodeLine; 1]>::try_from(own).map_err(|lines| {
-        ValkeyError::Protocol(format!("CLUSTER NODES has {} myself lines", lines.len()))
-    })?;
+    let [own] = <[NodeLine; 1]>::try_from(own)
+        .map_err(|lines| ValkeyError::Protocol(format!("CLUSTER NODES has {} myself lines", lines.len())))?;
     let replication = info.replication()?;
     let online_replicas = replication.online_replicas().into_iter().collect();
     let now_ms = info.number::<i64>("server_time_usec")? / 1000;

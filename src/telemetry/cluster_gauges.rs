@@ -23,8 +23,10 @@ const SHARDS_HELP: &str = "Shards by state: `ready` (a primary with all replicas
 const MEMBERS_HELP: &str = "Members by state: `pending` (Pod not running yet), `joining` (not ready yet), \
     `ready`, `silent` (node unresponsive), `leaving` (Pod terminating) or `ended` (Pod finished).";
 const EXPIRES_HELP: &str = "Expiry time of the node certificate or its CA, whichever is earlier.";
-const LAST_BACKUP_HELP: &str = "Completion time of the latest successful backup. Subtract it from `time()` to get its age.";
-const BACKUP_DUE_HELP: &str = "1 from when a backup is scheduled or requested until one succeeds, otherwise 0.";
+const LAST_BACKUP_HELP: &str =
+    "Completion time of the latest successful backup. Subtract it from `time()` to get its age.";
+const BACKUP_DUE_HELP: &str =
+    "1 from when a backup is scheduled or requested until one succeeds, otherwise 0.";
 const JOURNAL_LAG_HELP: &str = "Age of the oldest write that continuous backup cannot restore yet. While a \
     shard is not being recorded, or after a gap until the next backup, this is the time since the last \
     recovery point.";

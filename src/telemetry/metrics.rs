@@ -21,8 +21,10 @@ use super::slot_migrations::Migrations;
 use super::slot_traffic::Moved;
 
 // Help texts, which docs/reference/metrics.md shows, too. Short ones stand beside their names.
-const RECONCILE_ERRORS_HELP: &str = "Failed reconciliations. The reason is the error type, such as `api_conflict` or `valkey`.";
-const STEPS_HELP: &str = "Steps attempted, by outcome: `done`, `failed` or `stale` (the step no longer applied).";
+const RECONCILE_ERRORS_HELP: &str =
+    "Failed reconciliations. The reason is the error type, such as `api_conflict` or `valkey`.";
+const STEPS_HELP: &str =
+    "Steps attempted, by outcome: `done`, `failed` or `stale` (the step no longer applied).";
 
 /// Part of a pass that is timed separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,10 +97,7 @@ impl Metrics {
         let lossy =
             |name: &str, help: &str| IntCounterVec::new(metric_opts(name, help), &cluster_label_names(&[]));
         let this = Self {
-            reconciles: count(
-                "reconciles_total",
-                "Completed reconciliations, including failed ones.",
-            )?,
+            reconciles: count("reconciles_total", "Completed reconciliations, including failed ones.")?,
             reconcile_errors: by("reconcile_errors_total", RECONCILE_ERRORS_HELP, &["reason"])?,
             reconcile_seconds: Histogram::with_opts(seconds_histogram(
                 "reconcile_duration_seconds",
@@ -126,10 +125,7 @@ impl Metrics {
                 "shards_lost_total",
                 "Number of times a shard lost its keys or latest writes. Alert on any increase.",
             )?,
-            purges: lossy(
-                "purges_total",
-                "Number of times `spec.purgeKeysOnRebalance` deleted all keys.",
-            )?,
+            purges: lossy("purges_total", "Number of times `spec.purgeKeysOnRebalance` deleted all keys.")?,
             migrations: Migrations::new()?,
             leader: IntGauge::with_opts(metric_opts(
                 "leader",

@@ -48,7 +48,9 @@ fn parse_sources(reply: &Reply) -> Result<Sources, ValkeyError> {
     let one = |item: &Reply| {
         let fields = item.fields()?;
         let field = |name: &str| {
-            fields.get(name).ok_or_else(|| ValkeyError::Protocol(format!("FUNCTION LIST reply is missing {name}")))
+            fields
+                .get(name)
+                .ok_or_else(|| ValkeyError::Protocol(format!("FUNCTION LIST reply is missing {name}")))
         };
         Ok((field("library_name")?.text()?.to_owned(), field("library_code")?.bytes()?))
     };

@@ -145,8 +145,8 @@ impl Mounts {
             .and_then(|secret| secret.bytes("tls.crt").ok().zip(secret.bytes("tls.key").ok()))
         {
             Some((chain, key)) => {
-                let key =
-                    PrivateKeyDer::from_pem_slice(key).map_err(|_| refused(&"tls.key is not a PEM-encoded key"))?;
+                let key = PrivateKeyDer::from_pem_slice(key)
+                    .map_err(|_| refused(&"tls.key is not a PEM-encoded key"))?;
                 let chain = CertificateDer::pem_slice_iter(chain).flatten().collect();
                 builder.with_client_auth_cert(chain, key).map_err(|why| refused(&why))?
             }

@@ -52,7 +52,10 @@ impl Secret<'_> {
         if text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Ok(text);
         }
-        Err(Error::Refused(format!("{key} in the Secret {} contains whitespace or invalid characters; correct it", self.name)))
+        Err(Error::Refused(format!(
+            "{key} in the Secret {} contains whitespace or invalid characters; correct it",
+            self.name
+        )))
     }
 
     /// Returns all entries that are not empty.

@@ -9,10 +9,8 @@ use serde_json::Value;
 /// A sentence, if it is no such list. A misspelt field is an error too, because a selector without
 /// it would admit more Pods.
 pub fn parse_default_clients(text: &str) -> Result<Vec<NetworkPolicyPeer>, String> {
-    let advice = || {
-        r#"specify a JSON list of NetworkPolicy peers, such as [{"podSelector": {}}], or []"#
-            .to_owned()
-    };
+    let advice =
+        || r#"specify a JSON list of NetworkPolicy peers, such as [{"podSelector": {}}], or []"#.to_owned();
     let written: Value = serde_json::from_str(text).map_err(|_| advice())?;
     let peers: Vec<NetworkPolicyPeer> = serde_json::from_value(written.clone()).map_err(|_| advice())?;
     let is_understood = serde_json::to_value(&peers).is_ok_and(|read| read == written);

@@ -96,10 +96,16 @@ pub const EVERYWHERE: &[Right] = &[Right::new(
 )];
 
 /// Permissions for objects outside of namespaces.
-pub const GLOBAL: &[Right] = &[Right::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
+pub const GLOBAL: &[Right] =
+    &[Right::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
 
 /// Permissions in the operator's own namespace.
 pub const OWN: &[Right] = &[
     Right::new("coordination.k8s.io", &["leases"], &["get", "create", "update"], "Leader election."),
-    Right::new("", &["pods"], &["get"], "Look up the operator's own image, which exporters and backups also use."),
+    Right::new(
+        "",
+        &["pods"],
+        &["get"],
+        "Look up the operator's own image, which exporters and backups also use.",
+    ),
 ];

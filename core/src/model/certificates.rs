@@ -103,7 +103,10 @@ impl PublishedCertificates {
         };
         if !now.authorities.is_superset(&wanted.authorities) {
             let both: BTreeSet<Fingerprint> = now.authorities.union(&wanted.authorities).cloned().collect();
-            return Some((step(&both, &now.leaf), "nodes must trust the new CA before its certificate is used"));
+            return Some((
+                step(&both, &now.leaf),
+                "nodes must trust the new CA before its certificate is used",
+            ));
         }
         if now.leaf != wanted.leaf {
             return Some((
@@ -112,7 +115,10 @@ impl PublishedCertificates {
             ));
         }
         if now.authorities != wanted.authorities {
-            return Some((step(&wanted.authorities, &now.leaf), "the old CA is no longer needed by any node"));
+            return Some((
+                step(&wanted.authorities, &now.leaf),
+                "the old CA is no longer needed by any node",
+            ));
         }
         let done = PublishedCertificates { current: now.clone(), previous: None };
         self.previous.is_some().then_some((done, "the previous files are no longer used by any node"))

@@ -162,7 +162,9 @@ impl fmt::Display for GuardFailure {
                  temporarily reduce the write load, and check network and replica performance",
                 LONGEST_HOLD_MS / 1000
             ),
-            Self::SourceLost => f.write_str("it stopped responding during its fork; check its log and its worker"),
+            Self::SourceLost => {
+                f.write_str("it stopped responding during its fork; check its log and its worker")
+            }
             Self::SlowStorage => write!(
                 f,
                 "writes were throttled for too long because the backup was being stored at less than {} \

@@ -51,7 +51,9 @@ impl Info {
     /// Returns a number that every node reports.
     pub fn number<N: FromStr>(&self, name: &str) -> Result<N, ValkeyError> {
         let text = self.text(name)?;
-        text.parse().map_err(|_| ValkeyError::Protocol(format!("{name} is {text:?}, which is not a number in the valid range")))
+        text.parse().map_err(|_| {
+            ValkeyError::Protocol(format!("{name} is {text:?}, which is not a number in the valid range"))
+        })
     }
 
     /// Whether a value is 1; `false` if the node does not report it.

@@ -46,7 +46,9 @@ mod tests {
             |metadata: Value| ownership_conflict("Service", &serde_json::from_value(metadata).unwrap(), "u");
         let owner =
             |uid| json!([{ "apiVersion": "v1", "kind": "App", "name": "a", "uid": uid, "controller": true }]);
-        assert!(of(json!({ "name": "s" })).unwrap().starts_with("Service s was not created by this operator"));
+        assert!(
+            of(json!({ "name": "s" })).unwrap().starts_with("Service s was not created by this operator")
+        );
         assert!(of(json!({ "labels": { MANAGED_BY: "Helm" } })).unwrap().contains("is managed by Helm"));
         assert!(of(json!({ "ownerReferences": owner("other") })).unwrap().contains("belongs to App a"));
         assert_eq!(of(json!({ "labels": { MANAGED_BY: OPERATOR } })), None);

@@ -59,8 +59,7 @@ impl NodeFacts {
         let (own, others): (Vec<NodeLine>, Vec<NodeLine>) =
             view.into_iter().partition(|node| node.has_flag(Flag::Myself));
         let own = own.into_iter().next();
-        let own =
-            own.ok_or_else(|| ValkeyError::Protocol("CLUSTER NODES has no myself line".to_owned()))?;
+        let own = own.ok_or_else(|| ValkeyError::Protocol("CLUSTER NODES has no myself line".to_owned()))?;
         Ok(Self { own, others, keys, now_ms: 0 })
     }
 
@@ -272,7 +271,11 @@ pub fn check_mark_stale(
     if !facts.is_replica_of(primary) {
         return Err(format!("it no longer replicates from {primary}"));
     }
-    if deposed || (waits && facts.keys > 0) { Ok(()) } else { Err("it does not need a second full sync".to_owned()) }
+    if deposed || (waits && facts.keys > 0) {
+        Ok(())
+    } else {
+        Err("it does not need a second full sync".to_owned())
+    }
 }
 
 /// Checks that a podless node may be shut down: it has this id, and has not just taken over slots.

@@ -201,9 +201,6 @@ mod tests {
         assert_eq!(after(3).await, (Outcome::Done, true));
         let (outcome, asked) = after(usize::MAX).await;
         let Outcome::Stale(why) = outcome else { panic!("{outcome:?}") };
-        assert_eq!(
-            (why.as_str(), asked),
-            ("p: it is still 30 bytes behind its primary after 200 ms", false)
-        );
+        assert_eq!((why.as_str(), asked), ("p: it is still 30 bytes behind its primary after 200 ms", false));
     }
 }

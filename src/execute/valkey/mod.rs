@@ -306,7 +306,10 @@ fn is_itself(on: &Target, id: &NodeId) -> Done {
     if *id == on.node {
         return Ok(());
     }
-    Err(StepError::Stale(format!("a different node responds at the address of {}: {id}, not {}", on.pod, on.node)))
+    Err(StepError::Stale(format!(
+        "a different node responds at the address of {}: {id}, not {}",
+        on.pod, on.node
+    )))
 }
 
 #[cfg(test)]

@@ -132,7 +132,10 @@ async fn is_replication_enabled(
 ) -> Result<bool, StepError> {
     let user = commands::acl_getuser(node, REPLICATION_USER).await.map_err(|e| refusal_error(on, &e))?;
     let Some(user) = user else {
-        let why = format!("{} has no user {REPLICATION_USER}: it is running with a different configuration", on.pod);
+        let why = format!(
+            "{} has no user {REPLICATION_USER}: it is running with a different configuration",
+            on.pod
+        );
         return Err(StepError::Failed(why));
     };
     Ok(user.is_on() && (version < SLOT_MIGRATION_SINCE || user.commands.contains(IMPORT_RIGHT)))

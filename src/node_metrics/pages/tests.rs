@@ -76,7 +76,10 @@ async fn an_unknown_cluster_is_refused_with_similar_names() {
     let (status, text) = get(&pages, "/metrics/nodes/shop/cahce").await;
     assert!(status == 404 && text.ends_with("similar names: shop/cache, shop/new\n"), "{status} {text}");
     let (status, text) = get(&pages, "/metrics/nodes/shop/new").await;
-    assert!(status == 503 && text.contains("the nodes of shop/new are not accessible yet"), "{status} {text}");
+    assert!(
+        status == 503 && text.contains("the nodes of shop/new are not accessible yet"),
+        "{status} {text}"
+    );
     let long = format!("/metrics/nodes/shop/{}", "é".repeat(5000));
     for other in [
         long.as_str(),

@@ -229,7 +229,9 @@ impl Task {
         let mut access = access.clone();
         access.limits.long_reply = SWITCH_REPLY;
         let node = connector.connect(*addr, &access).await;
-        let node = node.inspect_err(|error| tracing::debug!(%addr, %error, "failed to arm the dead man's switch")).ok()?;
+        let node = node
+            .inspect_err(|error| tracing::debug!(%addr, %error, "failed to arm the dead man's switch"))
+            .ok()?;
         let wait = async move { drop(pause::send(node.as_ref(), &guard_commands::operator_switch()).await) };
         Some(AbortOnDropHandle::new(tokio::spawn(wait)))
     }

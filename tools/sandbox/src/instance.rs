@@ -178,7 +178,8 @@ impl Instance {
     /// If another command holds the lock.
     pub fn lock(&self) -> Result<File> {
         let base = self.dir.parent().context("the state directory has no parent")?;
-        fs::create_dir_all(base).with_context(|| format!("cannot create {}: are you root?", base.display()))?;
+        fs::create_dir_all(base)
+            .with_context(|| format!("cannot create {}: are you root?", base.display()))?;
         let file = File::create(base.join(format!("{}.lock", self.name)))?;
         match file.try_lock() {
             Ok(()) => Ok(file),

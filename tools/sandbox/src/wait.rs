@@ -63,7 +63,10 @@ mod tests {
     #[test]
     fn the_error_says_what_was_waited_for_and_why_it_did_not_come() {
         let error = wait_for("rain", Duration::ZERO, || -> Result<()> { anyhow::bail!("the sky is blue") });
-        assert_eq!(format!("{:#}", error.unwrap_err()), "timed out after 0 s waiting for rain: the sky is blue");
+        assert_eq!(
+            format!("{:#}", error.unwrap_err()),
+            "timed out after 0 s waiting for rain: the sky is blue"
+        );
     }
 
     #[test]

@@ -198,12 +198,14 @@ impl Journal<'_> {
             None => &*stored,
             Some(key_id) => {
                 let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
-                let cipher = keys.and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt)).ok_or_else(|| {
-                    Error::UnknownKey(format!(
-                        "{path} is encrypted with an unknown key; add the key to the Secret named in \
+                let cipher = keys
+                    .and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt))
+                    .ok_or_else(|| {
+                        Error::UnknownKey(format!(
+                            "{path} is encrypted with an unknown key; add the key to the Secret named in \
                          storage.encryption.secretName"
-                    ))
-                })?;
+                        ))
+                    })?;
                 cipher.open(0, &name_of(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
             }
         };

@@ -90,7 +90,8 @@ impl<'a> CutOver<'a> {
                 .map(Lane::last_write)
                 .any(|(offset, seen)| offset > 0 && seen.elapsed() < self.idle)
             {
-                let written = format!("the source received a write within the last {} s", self.idle.as_secs());
+                let written =
+                    format!("the source received a write within the last {} s", self.idle.as_secs());
                 outcome.objection = outcome.objection.or(Some(written));
             }
             return Ok(Verdict::Done(outcome));
@@ -169,9 +170,8 @@ impl<'a> CutOver<'a> {
             has_exclusions: !self.sources.filter.excluded.is_empty(),
         };
         let comparison = format!("{}; {}", counts.describe(), describe_sample(&sample));
-        let difference = (!counts.agree() || !sample.different.is_empty()).then(|| {
-            format!("the data differs ({comparison}); to copy it again, delete the import Pod")
-        });
+        let difference = (!counts.agree() || !sample.different.is_empty())
+            .then(|| format!("the data differs ({comparison}); to copy it again, delete the import Pod"));
         Ok(Outcome { comparison: Some(comparison), objection: problem.or(difference) })
     }
 

@@ -151,10 +151,7 @@ impl Repeater<'_> {
         if can_be_repeated || !(is_loaded(first) || is_loaded(second)) {
             return Ok(());
         }
-        Err(Error::Interrupted(format!(
-            "the source ran {}, which cannot be replayed",
-            name.escape_ascii()
-        )))
+        Err(Error::Interrupted(format!("the source ran {}, which cannot be replayed", name.escape_ascii())))
     }
 
     /// Whether the source deletes a key or a field because its time has passed, which goes on without writers.

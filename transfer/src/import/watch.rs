@@ -80,8 +80,11 @@ impl Watched<'_> {
             }
             Ok(info) => info,
             Err(error) => {
-                let verb =
-                    if matches!(error, Error::Refused(_)) { "rejects the import" } else { "is not responding" };
+                let verb = if matches!(error, Error::Refused(_)) {
+                    "rejects the import"
+                } else {
+                    "is not responding"
+                };
                 let problem = Some(format!("the source {verb} ({error})"));
                 return Sighting { state: None, problem, shutting_down_for: None };
             }

@@ -133,7 +133,9 @@ impl Shared {
     fn read(&self, address: &str, after: &StreamPosition, intake: &Intake) -> Result<()> {
         let (mut server, mut position) = (introduce(address, &*intake.surroundings)?, after.clone());
         if !continue_stream(&mut server, PSYNC, &mut position)? || position != *after {
-            return Err(Error::Interrupted("the primary no longer has the writes needed to resume".to_owned()));
+            return Err(Error::Interrupted(
+                "the primary no longer has the writes needed to resume".to_owned(),
+            ));
         }
         tracing::info!(address, id = after.id, offset = after.offset, "reading the stream");
         let socket = server.handle()?;

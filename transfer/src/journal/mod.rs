@@ -295,7 +295,9 @@ impl Pod {
             }
             None if silence > DESERTED => {
                 let why = self.nodes.last_error.as_ref().map(Error::to_string).unwrap_or_default();
-                self.end_with(Err(Error::Refused(format!("cannot read from any node in the cluster ({why})"))));
+                self.end_with(Err(Error::Refused(format!(
+                    "cannot read from any node in the cluster ({why})"
+                ))));
             }
             Some(_) | None => {}
         }
@@ -362,7 +364,10 @@ impl Pod {
         let lacks_replicas =
             |sighting: &&Sighting| sighting.replicas.are_too_few() && !sighting.primary.slots.is_empty();
         self.standing.obstacle = sightings.iter().find(lacks_replicas).map(|sighting| {
-            format!("the primary for slots {} has too few replicas and is rejecting writes", sighting.primary.slots)
+            format!(
+                "the primary for slots {} has too few replicas and is rejecting writes",
+                sighting.primary.slots
+            )
         });
         for sighting in &sightings {
             self.followers.attend(sighting, &mut self.recorder, at);

@@ -51,9 +51,7 @@ impl SourceModules {
             _ => return Ok(None),
         }
         if ONLY_IN_REDIS.contains(&name) {
-            return Ok(Some(format!(
-                "the Redis module type {name}, which no Valkey module can load"
-            )));
+            return Ok(Some(format!("the Redis module type {name}, which no Valkey module can load")));
         }
         Ok(Some(format!(
             "the type {name}, which requires a module that the cluster does not have{}; add it to \

@@ -63,7 +63,10 @@ impl<'a> Targets<'a> {
     pub(crate) fn find(task: &Task, access: &'a Access, slots: &Slots) -> Result<Self> {
         let all = map_parallel(find_shards(&task.seeds, access, slots)?, PARALLEL, |shard, _| {
             if !shard.slots.is_subset(slots) {
-                return Err(Error::Refused(format!("{} owns slots other than those being loaded", shard.primary)));
+                return Err(Error::Refused(format!(
+                    "{} owns slots other than those being loaded",
+                    shard.primary
+                )));
             }
             let mut node = Connection::open(&shard.primary, access)?;
             let (epoch, info) = (own_line(&mut node, &shard)?.epoch, node.info(&["server", "stats"])?);
@@ -192,7 +195,8 @@ impl Target {
 /// Returns the result of a load from this source. `left_out` says what else is missing.
 pub(crate) fn summary_of(source: String, shards: &[LoadedShard], left_out: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
-    let eviction = (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was being loaded"));
+    let eviction =
+        (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was being loaded"));
     let warning = eviction.into_iter().chain(left_out).reduce(|first, second| format!("{first}; {second}"));
     Loaded {
         source,

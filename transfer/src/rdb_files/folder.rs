@@ -83,7 +83,9 @@ fn check_rest(rest: &mut impl BufRead) -> Result<()> {
         return Err(part_of_aof());
     }
     if start.starts_with(b"REDIS") || start.starts_with(b"VALKEY") {
-        return Err(Error::Refused("it contains multiple snapshots; store each in a separate file".to_owned()));
+        return Err(Error::Refused(
+            "it contains multiple snapshots; store each in a separate file".to_owned(),
+        ));
     }
     // The checksum of gzip comes last.
     io::copy(rest, &mut io::sink())?;

@@ -106,9 +106,7 @@ fn load_time(
     }
     let untimed = timeline.untimed.iter().find(|period| period.from < time && time < period.until);
     let warning = untimed.map(|period| {
-        format!(
-            "the journal has no timestamps for some writes from {period}, so those writes were skipped"
-        )
+        format!("the journal has no timestamps for some writes from {period}, so those writes were skipped")
     });
     Ok(lacking(shards.load(&source)?, warning))
 }
@@ -147,10 +145,7 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
     let stored_until = task.journal.and_then(|link| link.stored_until);
     let damage = source.damage(stored_until).map(|why| format!("the last writes were not replayed ({why})"));
     let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
-        format!(
-            "the writes after backup {} are lost because the journal had no base backup",
-            backup.name
-        )
+        format!("the writes after backup {} are lost because the journal had no base backup", backup.name)
     });
     Ok(lacking(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap())))
 }

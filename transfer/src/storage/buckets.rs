@@ -122,15 +122,16 @@ fn client_options(proxy: Option<&Proxy>, logins: &Logins<'_>) -> Result<ClientOp
         // A URL keeps a percent sign as it is, and the client decodes it.
         let escaped = |key| login.text(key).map(|text| text.replace('%', "%25"));
         let (user, password) = (escaped(secret_keys::PROXY_USER)?, escaped(secret_keys::PROXY_PASSWORD)?);
-        url.set_username(&user)
-            .and_then(|()| url.set_password(Some(&password)))
-            .map_err(|()| Error::Refused("cannot add credentials to storage.proxy.url; correct the URL".to_owned()))?;
+        url.set_username(&user).and_then(|()| url.set_password(Some(&password))).map_err(|()| {
+            Error::Refused("cannot add credentials to storage.proxy.url; correct the URL".to_owned())
+        })?;
     }
     Ok(options.with_proxy_url(url).with_proxy_excludes(LOCAL_HOSTS))
 }
 
 fn parse_url(field: &str, text: &str) -> Result<Url> {
-    Url::parse(text).map_err(|why| Error::Refused(format!("{field} {text:?} is not a valid URL ({why}); correct it")))
+    Url::parse(text)
+        .map_err(|why| Error::Refused(format!("{field} {text:?} is not a valid URL ({why}); correct it")))
 }
 
 fn text_of(url: &Url) -> String {

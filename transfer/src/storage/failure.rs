@@ -11,8 +11,7 @@ use crate::error::{Error, without_number};
 /// How many characters of a storage's own explanation a sentence has.
 const QUOTED: usize = 160;
 
-const API_ADVICE: &str =
-    "check that the endpoint uses the scheme and port of the API, not of a web console";
+const API_ADVICE: &str = "check that the endpoint uses the scheme and port of the API, not of a web console";
 
 /// A response that is no success.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -98,11 +97,7 @@ impl Failure {
 
     /// Returns the failure of a request to which nothing has happened at all.
     pub(super) fn silence() -> Self {
-        Self::NoAnswer {
-            host: "the storage".to_owned(),
-            cause: "no response".to_owned(),
-            is_of_tls: false,
-        }
+        Self::NoAnswer { host: "the storage".to_owned(), cause: "no response".to_owned(), is_of_tls: false }
     }
 
     /// Whether the same request may succeed later. A failure of TLS at the first contact is a wrong CA.
@@ -174,8 +169,11 @@ impl Failure {
             Self::Refused(refusal) => {
                 let words = [refusal.status.to_string(), quoted(&refusal.code), quoted(&refusal.message)];
                 let words: Vec<String> = words.into_iter().filter(|words| !words.is_empty()).collect();
-                let subject =
-                    if refusal.is_of_storage { format!("to {verb} {what}") } else { "for a token".to_owned() };
+                let subject = if refusal.is_of_storage {
+                    format!("to {verb} {what}")
+                } else {
+                    "for a token".to_owned()
+                };
                 format!(
                     "{} rejected the request {subject} ({}); {}",
                     refusal.host,

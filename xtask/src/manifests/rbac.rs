@@ -19,7 +19,12 @@ use super::metadata::global_metadata;
 /// What the standard role `view` may do in addition.
 pub(crate) const VIEW: &[Right] = &[
     Right::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "View clusters."),
-    Right::new(api::GROUP, &["valkeyclusters/status", "valkeyclusters/scale"], &["get"], "View their status."),
+    Right::new(
+        api::GROUP,
+        &["valkeyclusters/status", "valkeyclusters/scale"],
+        &["get"],
+        "View their status.",
+    ),
 ];
 
 /// What the standard role `edit` may do in addition to [`VIEW`].

@@ -53,7 +53,8 @@ pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, Advice> {
 
 /// Parses an interval such as `1h30m`. Like Kubernetes, it counts whole seconds, and at least one.
 fn interval_ms(text: &str) -> Result<i64, String> {
-    let interval: SignedDuration = text.parse().map_err(|_| "the interval must be a duration such as 1h30m")?;
+    let interval: SignedDuration =
+        text.parse().map_err(|_| "the interval must be a duration such as 1h30m")?;
     Ok(interval.as_secs().max(1).saturating_mul(1000))
 }
 

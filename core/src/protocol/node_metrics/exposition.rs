@@ -75,7 +75,9 @@ impl Exposition {
             let name = family.name;
             let _ = match family.help {
                 Help::Text(help) => writeln!(text, "# HELP {name} {help}"),
-                Help::Field(field) => writeln!(text, "# HELP {name} The {field} field of INFO or CLUSTER INFO."),
+                Help::Field(field) => {
+                    writeln!(text, "# HELP {name} The {field} field of INFO or CLUSTER INFO.")
+                }
             };
             let kind = match family.kind {
                 FamilyType::Counter => "counter",

@@ -41,8 +41,7 @@ const LINK_IDLE: Family =
     gauge_family("redis_master_last_io_seconds_ago", "Seconds since the primary last sent data.");
 const LINK_SYNCS: Family =
     gauge_family("redis_master_sync_in_progress", "1 during a full sync from the primary.");
-const LINK_OFFSET: Family =
-    gauge_family("redis_slave_repl_offset", "Replication stream bytes received.");
+const LINK_OFFSET: Family = gauge_family("redis_slave_repl_offset", "Replication stream bytes received.");
 const REPLICA: Family = gauge_family("redis_slave_info", "Always 1 on a replica.");
 const REPLICA_OFFSET: Family =
     gauge_family("redis_connected_slave_offset_bytes", "Bytes acknowledged by a replica.");
@@ -60,8 +59,7 @@ const LATENCY: Family = Family::new(
     FamilyType::Summary,
     Help::Text("Command latency in microseconds."),
 );
-const STARTED: Family =
-    gauge_family("redis_start_time_seconds", "Process start time as a Unix timestamp.");
+const STARTED: Family = gauge_family("redis_start_time_seconds", "Process start time as a Unix timestamp.");
 const FORK: Family = gauge_family("redis_latest_fork_seconds", "Duration of the last fork.");
 const CERTIFICATE: Family =
     gauge_family("redis_tls_certificate_info", "Always 1. The labels identify a certificate.");

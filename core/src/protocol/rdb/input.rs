@@ -142,7 +142,9 @@ impl<R: BufRead, W: Write> Input<R, W> {
     pub(super) fn length(&mut self) -> Result<u64> {
         match self.encoding()? {
             Encoding::Plain(length) => Ok(length),
-            Encoding::Number(_) | Encoding::Lzf => Err(RdbError::Damaged("expected a length, found a string")),
+            Encoding::Number(_) | Encoding::Lzf => {
+                Err(RdbError::Damaged("expected a length, found a string"))
+            }
         }
     }
 

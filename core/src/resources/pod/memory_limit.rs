@@ -47,11 +47,7 @@ pub fn with_sufficient_limit(
         .map(|(p, m)| (p, m, lowest_sufficient_limit(&desired, m)))
         .filter(|(p, _, least)| *least > limit && p.memory_limit.is_none_or(|has| has > limit));
     let Some((pod, memory, least)) = lowered.max_by_key(|(_, _, least)| *least) else { return desired };
-    let less = if memory.evicts {
-        "lower spec.config.maxmemory first to evict keys"
-    } else {
-        "delete keys"
-    };
+    let less = if memory.evicts { "lower spec.config.maxmemory first to evict keys" } else { "delete keys" };
     let sentence = format!(
         "spec.resources.limits.memory is {} MiB, but shard {} holds {} MiB: all Pods keep their current \
          limit; set at least {}Mi, or {less}",

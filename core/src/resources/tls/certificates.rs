@@ -281,7 +281,9 @@ fn check_wildcard(
     if names_of_leaf(store, leaf).iter().any(|n| n.eq_ignore_ascii_case(&name)) {
         return Ok(());
     }
-    Err(format!("{CERTIFICATE} is missing the DNS name {name}, which {field} requires: reissue it with that name"))
+    Err(format!(
+        "{CERTIFICATE} is missing the DNS name {name}, which {field} requires: reissue it with that name"
+    ))
 }
 
 /// Checks for the two kinds of certificate that `openssl` makes unless it is asked for extensions.
@@ -319,16 +321,16 @@ fn check_key(leaf: &Leaf, provider: &CryptoProvider) -> Result<(), String> {
     })?;
     match CertifiedKey::new(leaf.chain.clone(), key).keys_match() {
         Ok(()) => Ok(()),
-        Err(Error::InconsistentKeys(_)) => {
-            Err(format!("{KEY} does not match {CERTIFICATE}: use the key that the certificate was issued for"))
-        }
+        Err(Error::InconsistentKeys(_)) => Err(format!(
+            "{KEY} does not match {CERTIFICATE}: use the key that the certificate was issued for"
+        )),
         Err(_) => Err(unsupported_message(CERTIFICATE)),
     }
 }
 
 fn check_validity(certificate: &CertificateDer<'_>, now: Moment) -> Result<(), String> {
-    let (from, to) =
-        validity_period(certificate).ok_or_else(|| format!("{CERTIFICATE} has no readable validity period"))?;
+    let (from, to) = validity_period(certificate)
+        .ok_or_else(|| format!("{CERTIFICATE} has no readable validity period"))?;
     if to <= now {
         return Err(format!("{CERTIFICATE} expired on {}: renew it", format_date(to)));
     }
@@ -367,10 +369,7 @@ fn describe_verification_error(error: &Error, end: &str) -> String {
 }
 
 fn unsupported_message(entry: &str) -> String {
-    format!(
-        "{entry} has an unsupported algorithm, extension or constraint; {}",
-        issuing_advice()
-    )
+    format!("{entry} has an unsupported algorithm, extension or constraint; {}", issuing_advice())
 }
 
 /// Returns the certificates of a text, each with its PEM block.

@@ -99,8 +99,10 @@ pub fn build_certificate_secret(
 pub fn read_published(secret: &Secret) -> Result<(CertificateStore, PublishedCertificates), String> {
     let name = secret.metadata.name.as_deref().unwrap_or_default();
     parse_files(secret).map_err(|why| {
-        format!("the operator-managed Secret {name} was modified ({why}); delete it so that the operator \
-             recreates it")
+        format!(
+            "the operator-managed Secret {name} was modified ({why}); delete it so that the operator \
+             recreates it"
+        )
     })
 }
 

@@ -45,7 +45,10 @@ pub(super) fn exclusion_reason(n: &Node, scheduling: &Scheduling, repelling: &[&
     }
     let taint = repelling.iter().find(|t| !OF_STATE.iter().any(|state| t.key.starts_with(state)))?;
     let value = taint.value.as_deref().filter(|v| !v.is_empty()).map(|v| format!("={v}")).unwrap_or_default();
-    Some(format!("spec.scheduling.tolerations does not cover the taint {}{value}:{}", taint.key, taint.effect))
+    Some(format!(
+        "spec.scheduling.tolerations does not cover the taint {}{value}:{}",
+        taint.key, taint.effect
+    ))
 }
 
 fn required_node_affinity(affinity: Option<&Affinity>) -> Option<&NodeSelector> {

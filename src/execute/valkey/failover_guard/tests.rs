@@ -104,7 +104,9 @@ fn only_data_that_was_seen_in_sync_takes_over() {
     assert!(stopped(&FailoverFacts { link: Some(behind), ..fine.clone() }).contains("has been replaced"));
     assert!(stopped(&FailoverFacts { link: None, ..fine.clone() }).contains("replication"));
     let elsewhere = facts(9, &["b2 slave:d", "d4 master 10-19"]);
-    assert!(stopped(&FailoverFacts { candidate: elsewhere, ..fine.clone() }).contains("no longer replicates"));
+    assert!(
+        stopped(&FailoverFacts { candidate: elsewhere, ..fine.clone() }).contains("no longer replicates")
+    );
     let done = facts(9, &["b2 master 0-9", "d4 master 10-19"]);
     assert_eq!(
         check_forced_failover(

@@ -232,7 +232,8 @@ async fn refuses_wrong_steps(w: &mut World) {
     let mut wrong_id = w.on(0);
     wrong_id.node = w.ids[1].clone();
     w.stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
-    w.stale(NodeStep::Replicate { on: wrong_id, primary: w.ids[1].clone() }, "a different node responds").await;
+    w.stale(NodeStep::Replicate { on: wrong_id, primary: w.ids[1].clone() }, "a different node responds")
+        .await;
     w.stale(NodeStep::Replicate { on: w.on(0), primary: w.ids[1].clone() }, "owns slots").await;
     w.stale(NodeStep::Replicate { on: w.on(2), primary: w.ids[1].clone() }, "still owns slots").await;
     w.stale(NodeStep::AssignSlots { on: w.on(0), slots: Slots::all() }, "holds 10 keys").await;

@@ -208,9 +208,8 @@ fn finish(
     cluster::wait_default_account(instance, &step)
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, "ctl-kube-controller-manager"))?;
     addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;
-    cluster::wait_dns(instance, shape.workers, &step).context(
-        "see `cargo sandbox kubectl -n kube-system get pods,events`",
-    )?;
+    cluster::wait_dns(instance, shape.workers, &step)
+        .context("see `cargo sandbox kubectl -n kube-system get pods,events`")?;
     step.done("");
     Ok(())
 }

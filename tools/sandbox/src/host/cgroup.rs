@@ -34,7 +34,8 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
         for part in &below {
             dir.push(part);
             if !dir.is_dir() {
-                fs::create_dir(&dir).with_context(|| format!("cannot create the cgroup {}", dir.display()))?;
+                fs::create_dir(&dir)
+                    .with_context(|| format!("cannot create the cgroup {}", dir.display()))?;
                 inherit_cpuset(&dir)?;
             }
             hand_down(&dir)?;

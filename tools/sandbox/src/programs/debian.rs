@@ -137,7 +137,10 @@ pub(super) fn unpack_packages(
 
 /// Sets up an apt in this folder that knows the packages of the suites, and has installed none.
 fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
-    ensure!(Path::new(KEYRING).exists(), "the Debian keyring is missing: run apt-get install debian-archive-keyring");
+    ensure!(
+        Path::new(KEYRING).exists(),
+        "the Debian keyring is missing: run apt-get install debian-archive-keyring"
+    );
     for sub in ["etc/apt/preferences.d", "lists/partial", "cache/archives/partial", "dpkg"] {
         fs::create_dir_all(apt.join(sub))?;
     }

@@ -182,8 +182,8 @@ fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archi
         content_key(&[RECIPE.as_bytes(), ENTRYPOINT.as_bytes(), root.root.as_os_str().as_encoded_bytes()]);
     cached(cache, &format!("image-valkey-{}", root.line), &id, |_| {
         let step = progress.step(&format!("image of Valkey {}", root.version));
-        let image =
-            valkey_image(root).with_context(|| format!("cannot create an image of Valkey {}", root.version))?;
+        let image = valkey_image(root)
+            .with_context(|| format!("cannot create an image of Valkey {}", root.version))?;
         step.done("");
         Ok(image)
     })

@@ -96,8 +96,9 @@ impl Kubernetes {
                         etcd: golang::build_program(&ETCD, cache, progress)?,
                     });
                 }
-                Err(error) => progress
-                    .line(format_args!("compiling Kubernetes because the download failed: {error:#}")),
+                Err(error) => {
+                    progress.line(format_args!("compiling Kubernetes because the download failed: {error:#}"))
+                }
             }
         }
         golang::build_program(source, cache, progress).map(Programs::Compiled)

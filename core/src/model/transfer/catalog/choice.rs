@@ -44,7 +44,8 @@ impl Catalog {
 
     fn describe_candidates(&self, candidates: &[&Backup], cluster: &ClusterKey) -> String {
         let describe = |end: &&Backup| {
-            let maker = if end.has_name_of(cluster) { String::new() } else { format!(", from {}", end.maker()) };
+            let maker =
+                if end.has_name_of(cluster) { String::new() } else { format!(", from {}", end.maker()) };
             let place = match self.cause_after(end) {
                 Some(cause) => format!("the last before {}", cause.event()),
                 None => "the newest".to_owned(),

@@ -105,8 +105,18 @@ fn unusable_certificates_are_refused_with_a_remedy() {
         (&other.pem, &good.pem, &good.key, "was not signed by a CA in ca.crt"),
         (&ca.pem, &server.pem, &server.key, "is not valid for a client (client auth)"),
         (&ca.pem, &client.pem, &client.key, "is not valid for a server (server auth)"),
-        (&ca.pem, &ca.pem, &good.key, "is a CA certificate (CA:TRUE), not a server certificate; to issue a usable one from the CA in ca.crt"),
-        (&ca.pem, VERSION_1, &good.key, "version 1 certificate without extensions; to issue a usable one from the CA in ca.crt"),
+        (
+            &ca.pem,
+            &ca.pem,
+            &good.key,
+            "is a CA certificate (CA:TRUE), not a server certificate; to issue a usable one from the CA in ca.crt",
+        ),
+        (
+            &ca.pem,
+            VERSION_1,
+            &good.key,
+            "version 1 certificate without extensions; to issue a usable one from the CA in ca.crt",
+        ),
         (&old.pem, &of_old.pem, &of_old.key, "no self-signed CA that is still valid"),
     ] {
         let why = read_wanted_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();

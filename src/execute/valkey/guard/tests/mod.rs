@@ -148,7 +148,10 @@ fn only_nodes_without_slots_replicate_and_never_leave_a_slot_owner() {
 #[test]
 fn listed_slot_owner_is_forgotten_only_if_no_node_holds_keys() {
     let lost = facts(5, &["a1 master 0-4", "b2 master,fail 5-9"]);
-    assert_eq!(check_forget(&lost, &id('b'), false), Err("it lists that node as the owner of slots 5-9".to_owned()));
+    assert_eq!(
+        check_forget(&lost, &id('b'), false),
+        Err("it lists that node as the owner of slots 5-9".to_owned())
+    );
     assert_eq!(check_forget(&lost, &id('b'), true), Ok(Some(())));
     assert_eq!(check_forget(&lost, &id('c'), false), Ok(None));
     assert_eq!(check_forget(&facts(5, &["a1 master", "b2 master,fail"]), &id('b'), false), Ok(Some(())));

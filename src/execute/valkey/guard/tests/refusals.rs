@@ -32,7 +32,10 @@ fn slots_move_between_primaries_that_know_each_other() {
     no(go(&source(), &facts(5, &["b2 slave:a", "a1 master 0-9"])), "its target has become a replica");
     no(check_migrate_by_key(&source(), &target(), &slots("8-9 20")), "it no longer owns slots 20");
     for seen in ["b2 slave:a", "b2 master,fail"] {
-        no(go(&facts(5, &["a1 master 0-9", seen]), &target()), "it does not see its target as a running primary");
+        no(
+            go(&facts(5, &["a1 master 0-9", seen]), &target()),
+            "it does not see its target as a running primary",
+        );
     }
     no(go(&facts(5, &["a1 master 0-9"]), &target()), "do not know each other");
     no(go(&source(), &facts(5, &["b2 master 10-19"])), "do not know each other");
@@ -228,11 +231,11 @@ fn hand_over_waits_until_the_bus_delivers_without_delay() {
         |late: &[char]| seen(&["a1 master 0-9", "b2 slave:a", "c3 master 10", "d4 master 11"], late);
     assert_eq!(check_hand_over(&replica(&[]), &primary(&[])), Ok(()));
     assert_eq!(check_hand_over(&replica(&['c']), &primary(&['c', 'd'])), Ok(()));
-    no(check_hand_over(&replica(&['a']), &primary(&[])), "has lost contact with its primary on the cluster bus");
     no(
-        check_hand_over(&replica(&['c', 'd']), &primary(&[])),
-        "cannot reach a majority of slot owners",
+        check_hand_over(&replica(&['a']), &primary(&[])),
+        "has lost contact with its primary on the cluster bus",
     );
+    no(check_hand_over(&replica(&['c', 'd']), &primary(&[])), "cannot reach a majority of slot owners");
     no(check_hand_over(&replica(&[]), &primary(&['b'])), "its primary cannot reach it");
 }
 
