@@ -11,6 +11,8 @@ use super::ids::{Moment, PodUid, Shard};
 use super::step::{Step, StepKind};
 
 /// Why a step is wanted. The set is fixed, because it is a label of metrics and events.
+///
+/// The limits act on it too. For example, the disruption budget never holds back a `Repair`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reason {
     /// The cluster is in its formation.

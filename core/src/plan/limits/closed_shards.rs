@@ -30,6 +30,7 @@ pub(super) fn protect_closed_shards(v: &ClusterView<'_>, review: &mut Review<'_>
     }
     let closed = ClosedShards { view: v, recorded: closed_shards(v), users: UserRules::new(v) };
     plan.shards_to_close = shards_joining_refill(v);
+    // These steps are dropped without a verdict, so that later limits do not make other steps wait for them.
     for proposal in std::mem::take(&mut plan.steps) {
         if let Some(shard) = closed.shard_to_close_before(&proposal.step) {
             plan.shards_to_close.insert(shard);

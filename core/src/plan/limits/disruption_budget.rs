@@ -31,6 +31,7 @@ impl Budget {
     fn new(v: &ClusterView<'_>, review: &Review<'_>) -> Self {
         let mut disrupted = disrupted_shards(v);
         let mut waiting_for_worker = shards_waiting_for_worker(v);
+        // Rejected proposals count too: they show what state a shard is in, whether or not they run now.
         for proposal in review.all_proposals() {
             match &proposal.step {
                 // A replica that was about to be removed stays, so the change of its shard is not finished.

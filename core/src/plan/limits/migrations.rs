@@ -42,7 +42,8 @@ fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
     shards
 }
 
-/// Returns the shards whose primary hands over because its Pod is stopping or gone.
+/// Returns the shards whose primary hands over because its Pod is stopping or gone. Only those
+/// planned failovers have the reason `Repair`; one for a drain, which can wait, has `Evacuate`.
 fn shards_losing_their_primary(review: &Review<'_>) -> BTreeSet<Shard> {
     let mut shards = BTreeSet::new();
     for proposal in review.all_proposals() {

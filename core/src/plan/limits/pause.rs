@@ -1,5 +1,6 @@
 //! The members of a paused cluster are left alone. Only the steps that protect its data or its
-//! clients continue.
+//! clients continue: those below, and those that only keep a node serving, which
+//! [`Review::judge_steps`] exempts. Fences are not steps, so their own rule stops them during a pause.
 
 use super::review::Review;
 use crate::model::transfer::TransferKind;

@@ -70,8 +70,9 @@ impl<'a> Review<'a> {
         });
     }
 
-    /// Stops work on the cluster: blocks all steps but the exceptions. Nothing makes progress then,
-    /// so the status shows no waits and gets no new slot layout.
+    /// Stops work on the cluster: blocks all steps but these exceptions and the exempt ones of
+    /// [`Self::judge_steps`]. Nothing makes progress then, so the status shows no waits and
+    /// gets no new slot layout.
     pub(super) fn block_all_except(
         &mut self,
         code: BlockReason,
