@@ -47,7 +47,8 @@ pub const MANAGED: &[ManagedClass] = &[
             "unixsocketperm",
         ],
         prefixes: &["cluster-announce-", "rdma-", "replica-announce", "slave-announce-"],
-        why: "must not be set: addresses and ports are managed by the operator (6379 for clients, 16379 for the cluster bus); remove it and use the Service of the cluster",
+        why: "must not be set: addresses and ports are managed by the operator (6379 for clients, 16379 for \
+            the cluster bus); remove it and use the cluster's Service",
     },
     ManagedClass {
         name: "membership",
@@ -90,7 +91,8 @@ pub const MANAGED: &[ManagedClass] = &[
             "save",
         ],
         prefixes: &["aof-", "auto-aof-"],
-        why: "must not be set: pods have no disk, data is kept in memory on several workers; remove it and raise spec.replicas for more copies",
+        why: "must not be set: Pods have no disk, and data is kept in memory across workers; remove it and \
+            raise spec.replicas for more copies",
     },
     ManagedClass {
         name: "access",
@@ -107,7 +109,7 @@ pub const MANAGED: &[ManagedClass] = &[
             "user",
         ],
         prefixes: &[],
-        why: "must not be set: users and passwords of the nodes are managed by the operator; remove it",
+        why: "must not be set: users and passwords are managed by the operator; remove it",
     },
     ManagedClass {
         name: "process",

@@ -33,20 +33,20 @@ const COLUMNS: &[(&str, &str, &str, &str)] = &[
         "ReadyShards",
         "integer",
         ".status.readyShards",
-        "The shards with a primary and every wanted replica in sync.",
+        "Shards with a primary and all desired replicas in sync.",
     ),
-    ("Operation", "string", ".status.operation.kind", "The change under way, if there is one."),
-    ("Progress", "string", ".status.operation.progress", "The stage of that change, with its counter."),
-    ("Age", "date", ".metadata.creationTimestamp", "The time since the creation."),
+    ("Operation", "string", ".status.operation.kind", "The operation in progress, if any."),
+    ("Progress", "string", ".status.operation.progress", "The operation's current stage and progress."),
+    ("Age", "date", ".metadata.creationTimestamp", "Time since creation."),
 ];
 
 /// Columns that `-o wide` adds.
 const WIDE_COLUMNS: &[(&str, &str, &str, &str)] = &[
-    ("Shards", "integer", ".spec.shards", "The wanted number of shards."),
-    ("Replicas", "integer", ".spec['replicasPerShard','replicas']", "The wanted replicas of each shard."),
+    ("Shards", "integer", ".spec.shards", "Desired number of shards."),
+    ("Replicas", "integer", ".spec['replicasPerShard','replicas']", "Desired replicas per shard."),
     ("Pods", "integer", ".status.replicas", "The number of Pods."),
-    ("Image", "string", ".spec.image", "The image of Valkey."),
-    ("Backup", "date", ".status.backup.recent[0].finishedAt", "The time since the newest backup."),
+    ("Image", "string", ".spec.image", "The Valkey image."),
+    ("Backup", "date", ".status.backup.recent[0].finishedAt", "Time since the latest backup."),
 ];
 
 /// Returns the whole `CustomResourceDefinition`, ready to be applied.

@@ -39,7 +39,8 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
     };
     if key.name.len() > super::MAX_NAME || key.name.contains('.') {
         return Err(format!(
-            "the name {} cannot be part of host names: create the cluster under a name of at most {} letters, digits and '-'",
+            "the name {} cannot be used in hostnames: create the cluster with a name of at most {} letters, \
+             digits and '-'",
             key.name,
             super::MAX_NAME
         ));
@@ -153,7 +154,7 @@ fn max_disrupted(given: &IntOrString, shards: i32) -> Result<u16, String> {
             .or_else(|| text.parse().ok().filter(|n: &i32| *n >= 1)),
     };
     count.map(|n| u16::try_from(n).unwrap_or(u16::MAX)).ok_or_else(|| {
-        "spec.maxDisruptedShards is neither a number from 1 on nor a percentage from 1% to 100%: correct it".to_owned()
+        "spec.maxDisruptedShards must be a positive number or a percentage from 1% to 100%".to_owned()
     })
 }
 
@@ -166,12 +167,14 @@ fn check_config(desired: &Desired) -> Result<(), String> {
         }
         let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if value.chars().any(char::is_control) || !is_plain {
-            return Err(format!("spec.config.{key} is not one line of text under a plain name: correct it"));
+            return Err(format!("spec.config.{key} must have a valid setting name and one line of text as its \
+                value"));
         }
     }
     match desired.config.get("cluster-node-timeout") {
         Some(text) if !text.parse().is_ok_and(|ms: u32| NODE_TIMEOUT_MS.contains(&ms)) => Err(format!(
-            "spec.config.cluster-node-timeout is {text:?}: set it to milliseconds from {} to {}, or leave it out",
+            "spec.config.cluster-node-timeout is {text:?}: set it to a number of milliseconds from {} to {}, \
+             or omit it",
             NODE_TIMEOUT_MS.start(),
             NODE_TIMEOUT_MS.end()
         )),
@@ -224,8 +227,8 @@ mod tests {
         };
         let error = |spec| desired(&stored(spec)).unwrap_err();
         for (error, expected) in [
-            (error(disrupted("0%")), "spec.maxDisruptedShards is neither"),
-            (error(disrupted("some")), "spec.maxDisruptedShards is neither"),
+            (error(disrupted("0%")), "spec.maxDisruptedShards must be a positive number"),
+            (error(disrupted("some")), "spec.maxDisruptedShards must be a positive number"),
             (
                 error(ValkeyClusterSpec { shards: 0, ..Default::default() }),
                 "set it to a number from 1 to 1000",

@@ -70,7 +70,7 @@ fn annotations_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
         "maxProperties": 64,
-        "additionalProperties": {"type": "string", "maxLength": 4096, "description": "The value."}
+        "additionalProperties": {"type": "string", "maxLength": 4096, "description": "Annotation value."}
     })
 }
 
@@ -82,37 +82,43 @@ fn source_ranges_schema(_: &mut SchemaGenerator) -> Schema {
 /// CEL rule at `spec.networking` and its message: clients are referred to names.
 pub(super) const BY_NAME: (&str, &str) = (
     "!has(self.external) || (has(self.discovery) && has(self.discovery.preferredEndpointType) && self.discovery.preferredEndpointType == 'Hostname')",
-    "networking.external needs discovery.preferredEndpointType: Hostname, because clients outside cannot reach the addresses of Pods; set it",
+    "networking.external requires discovery.preferredEndpointType: Hostname, because external clients cannot \
+     reach Pod IPs",
 );
 /// CEL rule at `spec.networking` and its message: only TLS has a server name.
 pub(super) const SNI_NEEDS_TLS: (&str, &str) = (
     "!has(self.external) || self.external.mode != 'SNI' || has(self.tls)",
-    "networking.external: mode SNI needs networking.tls, because the gateway routes by the TLS server name; add it, or choose another mode",
+    "networking.external: mode SNI requires networking.tls, because the gateway routes by TLS server name; \
+     enable TLS or choose another mode",
 );
 /// CEL rule at `spec.networking` and its message: TLS is not switched under clients from outside.
 pub(super) const TLS_STAYS: (&str, &str) = (
     "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)",
-    "networking.tls cannot be added or removed while networking.external is set; remove external with this change, and add it again afterwards",
+    "networking.tls cannot be added or removed while networking.external is set; remove external in the same \
+     update, and add it back afterwards",
 );
 /// CEL rule at `spec.networking.external` and its message.
 pub(super) const PORT: (&str, &str) = (
     "!has(self.port) || self.mode == 'SNI'",
-    "networking.external: port is only for mode SNI, since Kubernetes chooses node ports and load balancers listen on 6379; remove it",
+    "networking.external: port applies only to mode SNI, because Kubernetes assigns node ports and load \
+     balancers listen on 6379; remove it",
 );
 /// CEL rule at `spec.networking.external` and its message.
 pub(super) const ANNOTATIONS: (&str, &str) = (
     "!has(self.serviceAnnotations) || self.serviceAnnotations.size() == 0 || self.mode != 'SNI'",
-    "networking.external: serviceAnnotations are only for the modes NodePort and LoadBalancer; remove them, and annotate the Service of your gateway",
+    "networking.external: serviceAnnotations apply only to modes NodePort and LoadBalancer; annotate your \
+     gateway's Service instead",
 );
 /// CEL rule at `spec.networking.external` and its message.
 pub(super) const SOURCE_RANGES: (&str, &str) = (
     "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'",
-    "networking.external: loadBalancerSourceRanges are only for mode LoadBalancer, and would restrict nothing here; remove them",
+    "networking.external: loadBalancerSourceRanges apply only to mode LoadBalancer and would not restrict \
+     access in this mode; remove them",
 );
 /// CEL rule at `spec.networking.external` and its message.
 pub(super) const CLASS: (&str, &str) = (
     "!has(self.loadBalancerClass) || self.mode == 'LoadBalancer'",
-    "networking.external: loadBalancerClass is only for mode LoadBalancer; remove it",
+    "networking.external: loadBalancerClass applies only to mode LoadBalancer; remove it",
 );
 /// CEL rule at `spec.networking.external` and its message: the field of a Service is immutable.
 pub(super) const CLASS_STAYS: (&str, &str) = (
@@ -120,7 +126,8 @@ pub(super) const CLASS_STAYS: (&str, &str) = (
     "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again",
 );
 /// Message about a domain that is none.
-pub(super) const DOMAIN: &str = "networking.external.domain is a DNS domain and no IP address, in lower case, without * and without a dot at its end, such as valkey.example.com";
+pub(super) const DOMAIN: &str = "networking.external.domain must be a lowercase DNS domain (not an IP \
+    address) without * or a trailing dot, such as valkey.example.com";
 
 /// CEL rule at `spec` and its message: a cluster without TLS has passwords. With TLS the operator
 /// decides, because CEL cannot read `clientAuth`, which is a word or an object.
@@ -133,7 +140,9 @@ pub(super) const CLOSED: (&str, &str) = (
 );
 
 /// Message about a cluster that anybody could use.
-pub const OPEN: &str = "networking.external: the cluster would be open to everybody; list the user default in spec.users with a password or with enabled false, and no user with nopass, or set networking.tls.clientAuth to Required";
+pub const OPEN: &str = "networking.external: the cluster would be exposed without authentication; in \
+    spec.users, give the default user a password or enabled: false and remove nopass from all users, or set \
+    networking.tls.clientAuth to Required";
 
 /// Returns the access from outside. `has_tls` and `is_by_name` describe the rest of the spec.
 ///
@@ -147,7 +156,8 @@ pub(super) fn desired_external(
     let port = given.port.map_or(Some(CLIENT_PORT), |port| u16::try_from(port).ok().filter(|port| *port > 0));
     let mode = match given.mode {
         ExternalModeSpec::Sni => ExternalMode::Sni(
-            port.ok_or("spec.networking.external.port is no port: set it to a number from 1 to 65535")?,
+            port.ok_or("spec.networking.external.port is not a valid port: set it to a number from 1 to \
+                65535")?,
         ),
         ExternalModeSpec::NodePort => ExternalMode::NodePort,
         ExternalModeSpec::LoadBalancer => ExternalMode::LoadBalancer,
@@ -201,16 +211,16 @@ mod tests {
         };
         assert_eq!(convert(json!({}), true, true).unwrap().mode, ExternalMode::Sni(6379));
         assert_eq!(convert(json!({"port": 443}), true, true).unwrap().mode, ExternalMode::Sni(443));
-        assert!(convert(json!({}), false, true).unwrap_err().contains("mode SNI needs networking.tls"));
+        assert!(convert(json!({}), false, true).unwrap_err().contains("mode SNI requires networking.tls"));
         assert!(convert(json!({}), true, false).unwrap_err().contains("preferredEndpointType: Hostname"));
         for (more, sentence) in [
             (json!({"domain": "*.example.com"}), "without *"),
-            (json!({"domain": "example.com."}), "without a dot at its end"),
+            (json!({"domain": "example.com."}), "or a trailing dot"),
             (json!({"port": 70000}), "from 1 to 65535"),
-            (json!({"mode": "NodePort", "port": 443}), "port is only for mode SNI"),
-            (json!({"serviceAnnotations": {"a": "b"}}), "serviceAnnotations are only"),
-            (json!({"loadBalancerSourceRanges": ["10.0.0.0/8"]}), "would restrict nothing"),
-            (json!({"loadBalancerClass": "example.com/a"}), "loadBalancerClass is only"),
+            (json!({"mode": "NodePort", "port": 443}), "port applies only to mode SNI"),
+            (json!({"serviceAnnotations": {"a": "b"}}), "serviceAnnotations apply only"),
+            (json!({"loadBalancerSourceRanges": ["10.0.0.0/8"]}), "would not restrict access"),
+            (json!({"loadBalancerClass": "example.com/a"}), "loadBalancerClass applies only"),
         ] {
             let error = convert(more, true, true).unwrap_err();
             assert!(error.contains(sentence), "{error}");

@@ -13,8 +13,8 @@ pub(super) const SAFE_NODE_TIMEOUT: (&str, &str) = (
     "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' || !has(self.config) \
      || !('cluster-node-timeout' in self.config) \
      || !string(self.config['cluster-node-timeout']).matches('^0*[0-4]?[0-9]{1,3}$')",
-    "failoverPolicy.mode Safe needs a cluster-node-timeout of 5000 or more, or Valkey could elect a replica before its \
-     primary is fenced; raise it in config, or leave it out",
+    "failoverPolicy.mode Safe requires a cluster-node-timeout of at least 5000, or Valkey could elect a \
+     replica before its primary is fenced; raise it in config, or omit it",
 );
 
 /// What the loss of a worker may cost.
@@ -54,7 +54,8 @@ pub enum FailoverMode {
 pub(super) fn desired_failover(given: FailoverSpec) -> Result<FailoverSettings, String> {
     if let Some(seconds) = given.give_up_shard_after_seconds.filter(|s| !(1..=86_400).contains(s)) {
         return Err(format!(
-            "spec.failoverPolicy.giveUpShardAfterSeconds is {seconds}: set it to a number from 1 to 86400, or leave it out"
+            "spec.failoverPolicy.giveUpShardAfterSeconds is {seconds}: set it to a number from 1 to 86400, \
+             or omit it"
         ));
     }
     Ok(FailoverSettings {

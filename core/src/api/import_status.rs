@@ -16,7 +16,7 @@ pub struct ImportStatus {
     /// Highest replica count seen on a standalone source, by address. Cutover is blocked while it
     /// has fewer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("additionalProperties" = {"type": "integer", "format": "int32", "description": "The number."}))]
+    #[schemars(extend("additionalProperties" = {"type": "integer", "format": "int32", "description": "Replica count."}))]
     pub source_replicas: BTreeMap<String, i32>,
 
     /// Why recent data may be missing: the source is unresponsive, was demoted or lost a replica.

@@ -148,7 +148,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
             Value::String(word) => {
                 StrDeserializer::<Unread>::new(word).deserialize_enum(name, variants, visitor)
             }
-            other => Err(Unread::invalid_type(unexpected_type(other), &"a word")),
+            other => Err(Unread::invalid_type(unexpected_type(other), &"a string")),
         }
     }
 

@@ -33,7 +33,7 @@ fn arguments_schema(_: &mut SchemaGenerator) -> Schema {
         "type": "string",
         "maxLength": 256,
         "pattern": r"^[^\x00-\x1f\x7f]*$",
-        "description": "One argument: one line of text."
+        "description": "An argument, on a single line."
     });
     schema::atomic_list(32, &argument)
 }
@@ -43,7 +43,8 @@ fn arguments_schema(_: &mut SchemaGenerator) -> Schema {
 pub(super) const NO_COORDINATOR_OUTSIDE: (&str, &str) = (
     "!has(self.modules) || !has(self.networking) || !has(self.networking.external) || \
      !self.modules.exists(m, has(m.args) && '--use-coordinator' in m.args)",
-    "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their outside names; remove one of them",
+    "modules: --use-coordinator does not work with networking.external, because the nodes would query each \
+     other by their external hostnames; remove one of them",
 );
 
 /// Returns the modules of the spec. `is_external` is whether it has `networking.external`.
@@ -55,7 +56,7 @@ pub(super) fn desired_modules(given: &[ModuleSpec], is_external: bool) -> Result
     let desired = |ModuleSpec { path, args }: &ModuleSpec| {
         if args.iter().chain([path]).any(|text| text.chars().any(|c| c.is_ascii_control())) {
             return Err(format!(
-                "spec.modules: {path:?} or one of its args is not one line of text: correct it"
+                "spec.modules: {path:?} and each of its args must be one line of text"
             ));
         }
         Ok(Module { path: path.clone(), args: args.clone() })

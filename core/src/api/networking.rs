@@ -222,10 +222,10 @@ fn peers_schema(_: &mut SchemaGenerator) -> Schema {
 /// Declares only the field that a validation rule reads.
 fn peer_schema() -> Schema {
     let cidr =
-        json!({ "type": "string", "maxLength": 64, "description": "The network, such as `192.0.2.0/24`." });
+        json!({ "type": "string", "maxLength": 64, "description": "A CIDR block, such as `192.0.2.0/24`." });
     let mut block = schema::open_object("A range of IP addresses.");
     block.insert("properties".to_owned(), json!({ "cidr": cidr }));
-    let mut peer = schema::open_object("One peer, as in a NetworkPolicy.");
+    let mut peer = schema::open_object("A NetworkPolicy peer.");
     peer.insert("properties".to_owned(), json!({ "ipBlock": block }));
     peer
 }
@@ -241,18 +241,19 @@ fn egress_rules_schema(_: &mut SchemaGenerator) -> Schema {
     };
     let number = |description: &str| json_schema!({"type": "integer", "format": "int32", "minimum": 1, "maximum": 65535, "description": description});
     let port = json_schema!({
-        "type": "object", "description": "One port, or a range of ports.", "required": ["port"],
+        "type": "object", "description": "A port or port range.", "required": ["port"],
         "properties": {
-            "port": number("The number of the port."),
+            "port": number("Port number."),
             "endPort": number("The last port of a range."),
-            "protocol": {"type": "string", "enum": ["TCP", "UDP", "SCTP"], "description": "The protocol. The default is `TCP`."}
+            "protocol": {"type": "string", "enum": ["TCP", "UDP", "SCTP"], "description": "Protocol. \
+                Defaults to `TCP`."}
         }
     });
     let rule = json_schema!({
-        "type": "object", "description": "One rule, as in a NetworkPolicy.", "required": ["ports", "to"],
+        "type": "object", "description": "A NetworkPolicy egress rule.", "required": ["ports", "to"],
         "properties": {
-            "to": list("The destinations.", peer_schema()),
-            "ports": list("The ports of these destinations.", port)
+            "to": list("Allowed destinations.", peer_schema()),
+            "ports": list("Allowed destination ports.", port)
         }
     });
     schema::atomic_list(32, &rule)

@@ -103,7 +103,7 @@ pub(super) fn read_pod_part<T: serde::de::DeserializeOwned>(
     given: Option<&serde_json::Value>,
 ) -> Result<Option<T>, String> {
     let read = given.map(lenient::read).transpose();
-    read.map_err(|unread: Unread| format!("{}; write it as in a Pod", unread.within(what)))
+    read.map_err(|unread: Unread| format!("{}; use the same format as in a Pod spec", unread.within(what)))
 }
 
 /// Returns the labels and annotations; empty ones if the field is missing.
@@ -121,7 +121,7 @@ fn labels_schema(_: &mut SchemaGenerator) -> Schema {
             "type": "string",
             "maxLength": 63,
             "pattern": "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$",
-            "description": "Value of the label."
+            "description": "Label value."
         }
     })
 }
@@ -131,7 +131,7 @@ fn annotations_schema(_: &mut SchemaGenerator) -> Schema {
         "type": "object",
         "nullable": true,
         "maxProperties": 32,
-        "additionalProperties": {"type": "string", "maxLength": 4096, "description": "Value of the annotation."}
+        "additionalProperties": {"type": "string", "maxLength": 4096, "description": "Annotation value."}
     })
 }
 
@@ -178,46 +178,51 @@ pub(super) fn containers_schema(_: &mut SchemaGenerator) -> Schema {
         |description: Cow<'static, str>| json_schema!({"type": "boolean", "description": description});
     let refused = || {
         list(
-            "Always refused: remove it, since Pods have no more volumes and containers always restart."
+            "Always rejected: extra volumes are not supported and containers always restart; remove this \
+             field."
                 .into(),
-            schema::open_object("One of them."),
+            schema::open_object("A list entry."),
         )
     };
     let variable = json_schema!({
         "type": "object", "x-kubernetes-preserve-unknown-fields": true, "required": ["name"],
-        "description": "One variable, as in a Pod.",
-        "properties": {"name": {"type": "string", "maxLength": 256, "description": "Its name."}}
+        "description": "An environment variable.",
+        "properties": {"name": {"type": "string", "maxLength": 256, "description": "Variable name."}}
     });
     let container = json_schema!({
             "type": "object",
-            "description": "A container by its name.",
+            "description": "A container, identified by name.",
             "required": ["name"],
             "properties": {
                 "name": {
                     "type": "string", "minLength": 1, "maxLength": 63, "pattern": "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$",
-                    "description": "The name of the container. `server` and `metrics-exporter` are those of the operator, and any other name adds a container."
+                    "description": "Container name. `server` and `metrics-exporter` refer to the operator's \
+                        containers; any other name adds a sidecar."
                 },
-                "image": text("Image of a container that is added.".into()),
+                "image": text("Container image. Sidecars only.".into()),
                 "imagePullPolicy": text("Always, IfNotPresent or Never.".into()),
-                "command": list("Command of a container that is added.".into(), words()),
-                "args": list("Arguments of a container that is added.".into(), words()),
-                "env": list("Variables, as in a Pod.".into(), variable),
-                "envFrom": list("Variables from ConfigMaps and Secrets, as in a Pod.".into(), schema::open_object("One source, as in a Pod.")),
-                "ports": list("Ports of a container that is added, as in a Pod.".into(), schema::open_object("One port, as in a Pod.")),
-                "resources": schema::open_object("CPU and memory of a container that is added, as in a Pod."),
-                "securityContext": schema::open_object("Security context; each field given replaces that of the operator."),
-                "livenessProbe": schema::open_object("Probe of a container that is added, as in a Pod."),
-                "readinessProbe": schema::open_object("Probe of a container that is added, as in a Pod."),
-                "startupProbe": schema::open_object("Probe of a container that is added, as in a Pod."),
-                "workingDir": text("Working directory of a container that is added.".into()),
-                "lifecycle": schema::open_object("Hooks of a container that is added, as in a Pod."),
-                "resizePolicy": list("Resize policy of a container that is added, as in a Pod.".into(), schema::open_object("One resource, as in a Pod.")),
-                "terminationMessagePath": text("As in a Pod. Only a container that is added can have this field.".into()),
-                "terminationMessagePolicy": text("As in a Pod. Only a container that is added can have this field.".into()),
-                "stdin": switch("As in a Pod. Only a container that is added can have this field.".into()),
-                "stdinOnce": switch("As in a Pod. Only a container that is added can have this field.".into()),
-                "tty": switch("As in a Pod. Only a container that is added can have this field.".into()),
-                "restartPolicy": text("Only `Always` is allowed, which is the default: a container that ends is started again.".into()),
+                "command": list("Entrypoint. Sidecars only.".into(), words()),
+                "args": list("Entrypoint arguments. Sidecars only.".into(), words()),
+                "env": list("Environment variables, as in a Pod.".into(), variable),
+                "envFrom": list("Environment variables from ConfigMaps and Secrets.".into(), schema::open_object("A ConfigMap or Secret source.")),
+                "ports": list("Container ports. Sidecars only.".into(), schema::open_object("A container \
+                    port.")),
+                "resources": schema::open_object("CPU and memory resources. Sidecars only."),
+                "securityContext": schema::open_object("Security context. Each field you set overrides the \
+                    operator's value."),
+                "livenessProbe": schema::open_object("Probe, as in a Pod. Sidecars only."),
+                "readinessProbe": schema::open_object("Probe, as in a Pod. Sidecars only."),
+                "startupProbe": schema::open_object("Probe, as in a Pod. Sidecars only."),
+                "workingDir": text("Working directory. Sidecars only.".into()),
+                "lifecycle": schema::open_object("Lifecycle hooks. Sidecars only."),
+                "resizePolicy": list("Resize policy. Sidecars only.".into(), schema::open_object("The policy \
+                    for one resource.")),
+                "terminationMessagePath": text("As in a Pod. Sidecars only.".into()),
+                "terminationMessagePolicy": text("As in a Pod. Sidecars only.".into()),
+                "stdin": switch("As in a Pod. Sidecars only.".into()),
+                "stdinOnce": switch("As in a Pod. Sidecars only.".into()),
+                "tty": switch("As in a Pod. Sidecars only.".into()),
+                "restartPolicy": text("Must be `Always` (the default): a container that exits is restarted.".into()),
                 "restartPolicyRules": refused(),
                 "volumeMounts": refused(),
                 "volumeDevices": refused()

@@ -53,8 +53,9 @@ macro_rules! reasons {
                     $($(Self::$name => (Severity::$severity, $meaning, $remedy),)+)+
                     Self::Other(_) => (
                         Severity::Failure,
-                        "Kubernetes does not start a Pod.",
-                        "create or correct the Secret, volume or image that the Pod waits for; see `kubectl get events -n NAMESPACE`",
+                        "Kubernetes cannot start a Pod.",
+                        "create or fix the Secret, volume or image that the Pod is waiting for; see `kubectl \
+                         get events -n NAMESPACE`",
                     ),
                 }
             }
@@ -64,174 +65,239 @@ macro_rules! reasons {
 
 reasons! {
     Failure {
-        PrimaryLost: "No primary responds in a shard, so its keys cannot be read or written. A replica takes over.",
-            "wait a few seconds for the failover; if this lasts, check the workers and the network of the shard, and run `kubectl valkey check NAME -n NAMESPACE`";
+        PrimaryLost: "A shard's primary is unresponsive, so its keys are unavailable until a replica takes \
+            over.",
+            "wait a few seconds for the failover; if the problem persists, check the shard's workers and \
+             network, and run `kubectl valkey check NAME -n NAMESPACE`";
         Unproven: "A slot owner is unreachable and not proven dead, and no replica can take over safely.",
-            "repair the worker or the network of that node; declare it dead only if it has stopped for good";
-        MemoryFull: "The data fills `maxmemory` and cannot be evicted. Writes fail, and reads work.",
+            "repair the node's worker or network; declare it dead only if it has stopped permanently";
+        MemoryFull: "A node has reached `maxmemory` and cannot evict keys. Writes fail, but reads still \
+            work.",
             "add memory or shards, delete keys, or set a `maxmemory-policy` that evicts keys";
-        TooFewReplicas: "A primary refuses writes, because fewer replicas follow it than `min-replicas-to-write` asks for.",
+        TooFewReplicas: "A primary is rejecting writes because it has fewer replicas than \
+            `min-replicas-to-write` requires.",
             "raise `spec.replicas`, or lower `min-replicas-to-write` in `spec.config`";
-        PersistenceFailed: "A primary refuses writes, because it was asked to write files and cannot.",
-            "stop setting `save` or `appendonly`; the operator switches them off unless the cluster is paused";
-        WritesPaused: "A client has paused the writes of a primary.",
-            "wait for the end of the pause, or run `CLIENT UNPAUSE` on that primary";
-        TooManyClients: "A node has reached `maxclients`, and refuses new connections, also those of the operator.",
-            "raise `maxclients` in `spec.config`, and close some clients so that the operator can connect and apply it";
-        WouldNotFit: "The data does not fit into a shard or under a new memory limit, or a primary has no room for a fork.",
-            "raise `spec.resources.limits.memory` or `spec.shards`, or set the changed field back";
+        PersistenceFailed: "A primary is rejecting writes because persistence was enabled and it cannot \
+            write to disk.",
+            "do not set `save` or `appendonly`; the operator disables them unless the cluster is paused";
+        WritesPaused: "A client has paused writes on a primary.",
+            "wait for the pause to expire, or run `CLIENT UNPAUSE` on that primary";
+        TooManyClients: "A node has reached `maxclients` and is refusing new connections, including the \
+            operator's.",
+            "raise `maxclients` in `spec.config`, and disconnect some clients so that the operator can \
+             connect and apply it";
+        WouldNotFit: "The data would not fit in a shard or within a new memory limit, or a primary has too \
+            little free memory to fork.",
+            "raise `spec.resources.limits.memory` or `spec.shards`, or revert the change";
         SlotsStuck: "A key is too large to move key by key, or four slot migrations have failed in a row.",
-            "for a large key, split it or raise `cluster-node-timeout`; otherwise check port 6379 between the Pods, and their logs: `kubectl valkey logs NAME -n NAMESPACE`";
-        SyncFails: "Full syncs of a shard fail again and again. The operator keeps trying.",
-            "raise `spec.resources.limits.memory` if a buffer overflows, and read the logs of both Pods: `kubectl valkey logs NAME -n NAMESPACE`";
-        NotEmpty: "A node outside of the cluster holds keys or slots, so it is not joined.",
-            "copy the keys that you need from that node; then delete its Pod, which drops them";
-        AddressInUse: "The address of a new Pod is still listed for a removed node.", "";
-        NoWayBack: "A replica cannot copy from a primary of a newer version, for example after `HEXPIRE`.",
-            "set `spec.image` to the newer version again, or delete the keys that need it";
-        ModuleMissing: "New Pods lack a module whose data a shard has, so that shard gets no new copy. Or a shard gets no slots, because it lacks a module of their owner.",
-            "put the module back into `spec.modules`, or delete its data";
+            "split the large key or raise `cluster-node-timeout`; for other failures, check port 6379 \
+             between the Pods, and read their logs: `kubectl valkey logs NAME -n NAMESPACE`";
+        SyncFails: "A shard's full syncs are failing repeatedly. The operator keeps retrying.",
+            "raise `spec.resources.limits.memory` if a buffer overflows, and check both Pods' logs: `kubectl \
+             valkey logs NAME -n NAMESPACE`";
+        NotEmpty: "A node cannot join the cluster because it already holds keys or slots.",
+            "copy any keys you need from that node; then delete its Pod, which discards its data";
+        AddressInUse: "A new Pod's address is still listed for a removed node.", "";
+        NoWayBack: "A replica cannot sync from a primary running a newer version, for example after \
+            `HEXPIRE` was used.",
+            "set `spec.image` back to the newer version, or delete the keys that require it";
+        ModuleMissing: "A missing module prevents new Pods from syncing a shard's data, or a shard from \
+            receiving another shard's slots.",
+            "add the module back to `spec.modules`, or delete its data";
         NodeSilent: "A node has not responded to the operator for 10 s.",
-            "check the process, its worker and the network (port 6379 from the operator); `CLIENT PAUSE ALL` looks the same";
+            "check the process, its worker and the network (port 6379 from the operator); `CLIENT PAUSE ALL` \
+             causes the same symptom";
         NodeRefuses: "A node has refused connections for 10 s.",
-            "read the log of the Pod: `kubectl valkey logs NAME -n NAMESPACE`";
-        NodeResets: "Connections to a node have broken for 10 s.",
-            "check the network between the operator and the Pod; with TLS, a node at `maxclients` looks the same";
-        NodeBusy: "A node has loaded data, or run a script or command, for 10 s.",
-            "end a script with `kubectl valkey cli NAME -n NAMESPACE --pod POD -- script kill`, or a function with `function kill`; a node that loads data only needs time, and deleting its Pod drops its copy";
-        NodeRejectsOperator: "The operator has not been able to log in to a node for 10 s.",
-            "undo manual changes of the user `_operator`, or delete the Pod if its shard has another copy";
-        NodeUnclear: "The responses of a node have not been those of Valkey for 10 s.", "check `spec.image`";
-        NodeClusterDown: "A node has returned `CLUSTERDOWN` for 10 s, because it has no link to most primaries.",
+            "check the Pod's log: `kubectl valkey logs NAME -n NAMESPACE`";
+        NodeResets: "Connections to a node have been dropping for 10 s.",
+            "check the network between the operator and the Pod; with TLS, reaching `maxclients` can also \
+             cause this";
+        NodeBusy: "A node has been loading data or running a script or command for 10 s.",
+            "stop a script with `kubectl valkey cli NAME -n NAMESPACE --pod POD -- script kill`, or a \
+             function with `function kill`; if the node is loading data, wait, because deleting its Pod \
+             discards its copy";
+        NodeRejectsOperator: "The operator has been unable to authenticate to a node for 10 s.",
+            "revert manual changes to the `_operator` user, or delete the Pod if its shard has another copy";
+        NodeUnclear: "A node has not returned a valid Valkey response for 10 s.", "check `spec.image`";
+        NodeClusterDown: "A node has been returning `CLUSTERDOWN` for 10 s because it cannot reach a \
+            majority of primaries.",
             "open port 16379 between the Pods";
-        Unseen: "A running Pod does not respond while the cluster forms.",
-            "check the network to the Pod, and read its log: `kubectl valkey logs NAME -n NAMESPACE`";
-        CrashLoop: "New Pods fail again and again. The message has their last log line.",
-            "correct `spec.image`, `spec.modules` or `spec.config`, which is tried at once; the whole log is in `kubectl valkey logs NAME -n NAMESPACE`";
-        NoWorker: "No worker may take a member, or a member breaks a `Required` rule. The members keep serving.",
-            "correct `spec.scheduling`, or add, label or uncordon a worker";
-        PrimariesUneven: "`spread.primaries` is `Required`, and no hand-over can satisfy it.",
+        Unseen: "A running Pod is unresponsive during cluster formation.",
+            "check the Pod's connectivity and log: `kubectl valkey logs NAME -n NAMESPACE`";
+        CrashLoop: "New Pods keep crashing. The message includes their last log line.",
+            "fix `spec.image`, `spec.modules` or `spec.config`, which triggers an immediate retry; for the \
+             full log, run `kubectl valkey logs NAME -n NAMESPACE`";
+        NoWorker: "A member has no eligible worker or violates a `Required` rule. Existing members keep \
+            serving.",
+            "fix `spec.scheduling`, or add, label or uncordon a worker";
+        PrimariesUneven: "`spread.primaries` is `Required`, and no planned failover can satisfy it.",
             "add replicas, or set `spread.primaries` to `Preferred`";
-        PodUnschedulable: "The scheduler finds no worker for a Pod.",
+        PodUnschedulable: "A Pod cannot be scheduled on any worker.",
             "add a worker, lower `spec.resources.requests`, or relax `spec.scheduling`";
-        ImagePullBackOff: "An image cannot be pulled, which may be that of an exporter.",
+        ImagePullBackOff: "An image, possibly the exporter's, cannot be pulled.",
             "correct the image or the pull secret";
         PodNotStarted: "A Pod has not started after 10 s, and Kubernetes gives no reason.",
-            "read the events of the Pod: `kubectl get events -n NAMESPACE`";
-        SlowStart: "A Pod has not started after 10 s. The message has its last event.",
-            "wait, or read the events of the Pod: `kubectl get events -n NAMESPACE`";
-        PodCreateFailed: "The API server refuses a new Pod.",
-            "adapt the spec to the quota, LimitRange, policy or webhook that refuses the Pod, or change that; create a missing ServiceAccount or PriorityClass";
-        PodDeleteFailed: "The API server refuses to delete a Pod.", "correct the policy or webhook that refuses the deletion";
-        ApplyFailed: "The API server refuses the Service or another object of the cluster.",
-            "raise the quota that refuses the object, or exempt the operator from the policy; if the object is invalid, correct `spec.networking`";
-        StatusFailed: "The API server refuses the status.",
+            "check the Pod's events: `kubectl get events -n NAMESPACE`";
+        SlowStart: "A Pod has not started after 10 s. The message includes its latest event.",
+            "wait, or check the Pod's events: `kubectl get events -n NAMESPACE`";
+        PodCreateFailed: "The API server rejected a new Pod.",
+            "adjust either the spec or the quota, LimitRange, policy or webhook that rejects the Pod; create \
+             any missing ServiceAccount or PriorityClass";
+        PodDeleteFailed: "The API server rejected a Pod deletion.",
+            "fix the policy or webhook that blocks the deletion";
+        ApplyFailed: "The API server rejected one of the cluster's objects, such as its Service.",
+            "raise the quota that blocks the object, or exempt the operator from the policy; if the object \
+             is invalid, fix `spec.networking`";
+        StatusFailed: "The API server rejected a status update.",
             "allow the operator to patch `valkeyclusters/status`, in its role and in any policy or webhook";
-        PasswordsFailed: "The API server refuses the passwords of the system users.",
+        PasswordsFailed: "The API server rejected the system users' password Secret.",
             "allow the operator to write Secrets in this namespace, in its role and in any quota, policy or webhook";
-        SwitchFailed: "The nodes did not change between plain text and TLS. The operator tries again.", "";
-        CertificateRefused: "The TLS Secret is missing or unusable. The cluster stays Ready while its nodes have a former certificate.",
-            "put a valid certificate with all required DNS names into the TLS Secret, under `tls.crt`, `tls.key` and `ca.crt`";
-        CredentialsLost: "The Secret of the system users is gone, and the operator does not know its contents.",
-            "restore the Secret, or delete the Pods and with them the data";
-        ForeignOperator: "An object with a name that the cluster needs was not made by this operator. It is neither changed nor deleted.",
-            "remove the conflicting object if nothing else uses it; a cluster that has no data yet can also get another name";
-        Refilling: "A shard that has lost all copies is loaded from the newest backup and the journal. Its clients get `NOPERM` meanwhile.",
+        SwitchFailed: "The nodes failed to switch between plaintext and TLS. The operator retries.", "";
+        CertificateRefused: "The TLS Secret is missing or invalid. The cluster stays Ready as long as its \
+            nodes have a previous certificate.",
+            "store a valid certificate with all required DNS names in the TLS Secret, under `tls.crt`, \
+             `tls.key` and `ca.crt`";
+        CredentialsLost: "The system users' Secret is missing, and the operator cannot recover its contents.",
+            "restore the Secret, or delete the Pods and lose their data";
+        ForeignOperator: "A name that the cluster needs is taken by an object this operator did not create. \
+            The object is left untouched.",
+            "remove the conflicting object if nothing else uses it; if the cluster has no data yet, you can \
+             recreate it under another name";
+        Refilling: "A shard lost all its copies and is loading the latest backup and journal. Clients get \
+            `NOPERM` until it finishes.",
             "wait until the shard is loaded: `kubectl valkey status NAME -n NAMESPACE -w`";
-        RestoreFailed: "A restore, import or refill has failed. The shards stay closed, and the operator tries again.",
-            "correct the source, its Secret or the field of the spec; the operator then tries again by itself, and the shards stay closed until they have their data";
-        StepFails: "A step has failed again and again for 15 s. The operator keeps trying.",
-            "read why in the log of the operator: `kubectl valkey logs NAME -n NAMESPACE --operator`";
-        NoProgress: "The operator has waited for longer than that stage should take.",
-            "look for the cause with `kubectl valkey check NAME -n NAMESPACE`, and in `kubectl get events -n NAMESPACE`";
-        InvalidSpec: "The spec cannot be used. The Pods stay as they are, and the state is `Failed`.",
-            "correct that field: `kubectl edit vkc NAME -n NAMESPACE`";
+        RestoreFailed: "A restore, import or refill failed. The shards stay closed while the operator \
+            retries.",
+            "fix the source, its Secret or the spec; the operator retries automatically, and the shards stay \
+             closed until their data is loaded";
+        StepFails: "A step has been failing for 15 s. The operator keeps retrying.",
+            "check the operator's log: `kubectl valkey logs NAME -n NAMESPACE --operator`";
+        NoProgress: "The current stage is taking longer than expected.",
+            "investigate with `kubectl valkey check NAME -n NAMESPACE` and `kubectl get events -n NAMESPACE`";
+        InvalidSpec: "The spec is invalid. The Pods are left unchanged, and the state is `Failed`.",
+            "fix the invalid field: `kubectl edit vkc NAME -n NAMESPACE`";
     }
     Mistake {
-        NodeSlow: "Most responses of a node take 250 ms or more.", "check the load of the worker, and long-running commands";
-        PodUpdateFailed: "The API server refuses to change the labels or annotations of a Pod.",
-            "correct the policy or webhook that refuses the change";
-        SettingRefused: "Valkey does not accept a setting. The former value stays.", "correct `spec.config`";
-        UserRefused: "A user cannot be set as the spec asks. The message says why.", "correct the user or its Secret";
-        ExternalRefused: "`spec.networking.external` would expose an open cluster, or needs a newer Valkey. The nodes keep their names, and an exposed cluster stays closed.",
+        NodeSlow: "Most of a node's responses take 250 ms or longer.",
+            "check for an overloaded worker or long-running commands";
+        PodUpdateFailed: "The API server rejected a change to a Pod's labels or annotations.",
+            "fix the policy or webhook that blocks the change";
+        SettingRefused: "Valkey rejected a setting. The previous value stays in effect.",
+            "correct `spec.config`";
+        UserRefused: "A user cannot be configured as specified. The message explains why.",
+            "correct the user or its Secret";
+        ExternalRefused: "`spec.networking.external` would expose an unauthenticated cluster or requires a \
+            newer Valkey version. Hostnames are unchanged, and a cluster that is already exposed still \
+            requires authentication.",
             "give every user a password or require client certificates; for a port other than 6379, set `spec.image` to Valkey 9.0 or newer";
-        AddressUnusable: "A Service for clients cannot be created, or does not lead to its node. That node announces the address of its Pod instead.",
-            "let the operator write its Services and EndpointSlices: raise the quota that refuses them, exempt the operator from the policy, or remove a foreign Service of the same name; otherwise set `spec.networking.addresses` to `Pod`";
-        UsersACLError: "The name of `UserRefused` in the condition `UsersReady`.", "correct the user or its Secret";
+        AddressUnusable: "A client Service cannot be created or does not route to its node. The node \
+            announces its Pod IP instead.",
+            "allow the operator to write its Services and EndpointSlices: raise the quota, exempt the \
+             operator from the policy, or remove a conflicting Service with the same name; otherwise set \
+             `spec.networking.addresses` to `Pod`";
+        UsersACLError: "The equivalent of `UserRefused` in the `UsersReady` condition.",
+            "correct the user or its Secret";
     }
     Notice {
-        KnownFault: "The running version of Valkey has a known fault, or the change to `spec.image` has.",
-            "to avoid the known fault, set `spec.image` to a release that has the fix";
-        FunctionsDiffer: "Primaries have different states of a function library.",
-            "load the right function library on all primaries, or delete it on all";
-        MemoryOvercommitted: "With `spec.config`, a node may exceed its memory limit.",
+        KnownFault: "A known bug affects the running Valkey version or the upgrade to `spec.image`.",
+            "set `spec.image` to a release that fixes the bug";
+        FunctionsDiffer: "A function library differs between primaries.",
+            "load the correct function library on all primaries, or delete it from all of them";
+        MemoryOvercommitted: "The settings in `spec.config` could push a node over its memory limit.",
             "raise `spec.resources.limits.memory`, or remove the memory settings from `spec.config`";
-        GracePeriodTooShort: "A full sync takes longer than a terminating Pod serves.",
+        GracePeriodTooShort: "A full sync takes longer than a terminating Pod keeps serving.",
             "raise `spec.terminationGracePeriodSeconds`";
-        DrainBlocked: "A member on a cordoned worker cannot be evicted, because its shard has no copy to spare and no replacement can start.",
-            "make room for a replacement: add a worker, raise the quota, or resume the cluster if it is paused";
-        WritesSlowed: "The operator delays the writers of a full or very busy node.",
-            "wait for the copy; if this lasts, add memory or shards";
-        ModulesNotLoaded: "The image is `valkey-bundle`, and the spec loads none of its modules.",
-            "list the modules in `spec.modules`, or use the image `valkey`";
-        ModuleLimited: "A module may keep replicas from syncing, or searches only one shard.",
-            "use a version of the module that declares `handle-io-errors`, or add `--use-coordinator` to the `args` of search";
-        RestoreIgnored: "`spec.restore` was added to a cluster that existed already, and has no effect.",
+        DrainBlocked: "A member on a cordoned worker cannot be evicted because its shard has no spare copy \
+            and no replacement can start.",
+            "allow a replacement to start: add a worker, raise the quota, or resume the cluster if it is \
+             paused";
+        WritesSlowed: "The operator is throttling writes to a full or very busy node.",
+            "wait for the sync or snapshot to finish; if throttling persists, add memory or shards";
+        ModulesNotLoaded: "The image is `valkey-bundle`, but the spec loads none of its modules.",
+            "list the modules in `spec.modules`, or use the `valkey` image";
+        ModuleLimited: "A module may prevent replicas from syncing, or searches cover only one shard.",
+            "use a module version that declares `handle-io-errors`, or add `--use-coordinator` to the search \
+             module's `args`";
+        RestoreIgnored: "`spec.restore` has no effect because it was added to an existing cluster.",
             "create a new cluster with this field, or remove it";
-        BackupHeld: "The last backup from before a loss, a purge, an incomplete restore or an empty start is kept. A restore of `latest` stops meanwhile.",
-            "restore the backup if you need its keys; then, or otherwise, run `kubectl valkey backup release NAME -n NAMESPACE BACKUP`";
-        BackupFolderShared: "Another cluster has written backups into the same folder. A restore of `latest` stops meanwhile.",
+        BackupHeld: "The last backup before a data loss, purge, incomplete restore or empty start is being \
+            held. Restoring `latest` is blocked until it is released.",
+            "restore the backup if you need its keys; in either case, finish with `kubectl valkey backup \
+             release NAME -n NAMESPACE BACKUP`";
+        BackupFolderShared: "Another cluster has written backups to the same path, so restoring `latest` is \
+            blocked.",
             "give each cluster its own `storage.path`, and then run `kubectl valkey backup release NAME -n NAMESPACE BACKUP`";
-        BackupWarning: "Backups succeed, but one is damaged, unreadable or from the future, a pinned one is missing, or Valkey is newer than the operator knows.",
-            "check the files in the storage, and make a new backup: `kubectl valkey backup now NAME -n NAMESPACE`";
-        Unbalanced: "With `spec.balance`, a shard stays above the tolerance, or the load cannot be measured. The condition has the reason `HotSlot`, `NoRoom`, `ReportOnly`, `Waiting` or `NoStatistics`.",
-            "see the load of each shard and the hottest slots: `kubectl valkey top NAME -n NAMESPACE --slots`";
+        BackupWarning: "Backups are succeeding, but one is corrupt, unreadable or dated in the future, a \
+            pinned backup is missing, or the Valkey version is too new for the operator to recognise.",
+            "check the stored files and take a new backup: `kubectl valkey backup now NAME -n NAMESPACE`";
+        Unbalanced: "A shard's load remains above the `spec.balance` tolerance, or load cannot be measured. \
+            The condition's reason is `HotSlot`, `NoRoom`, `ReportOnly`, `Waiting` or `NoStatistics`.",
+            "check per-shard load and the hottest slots: `kubectl valkey top NAME -n NAMESPACE --slots`";
     }
     Loss {
-        ShardLost: "Every copy of some slots was lost, and they continue empty.",
-            "load the data of these slots again, from its source or from the backup in `status.lastLoss.backup`, and consider more replicas";
-        WritesLost: "The last writes of a shard are gone: its primary accepted them while it was cut off and was replaced, or only a stale copy was left to take over.",
-            "repeat the last writes to these slots if you can, and consider `spec.failoverPolicy.mode: Safe`";
-        KeysPurged: "All keys were dropped, as `spec.purgeKeysOnRebalance` asks.", "";
+        ShardLost: "All copies of some slots were lost, and those slots started again empty.",
+            "reload these slots' data from its source or from the backup in `status.lastLoss.backup`, and \
+             consider adding replicas";
+        WritesLost: "A shard lost its most recent writes: its primary accepted them during a network \
+            partition and was then replaced, or only a stale replica was left to take over.",
+            "replay recent writes to these slots if you can, and consider `spec.failoverPolicy.mode: Safe`";
+        KeysPurged: "All keys were deleted because `spec.purgeKeysOnRebalance` is set.", "";
     }
     Incident {
-        SlotsRestored: "A primary had given up slots without a new owner, as after `CLUSTER DELSLOTS` or `CLUSTER RESET`. It serves them again.",
-            "before you change slots by hand, run `kubectl valkey pause NAME -n NAMESPACE`";
-        SlotsMovedByHand: "Slots were moved by hand, and the operator spreads them evenly again.",
-            "to keep another layout, first run `kubectl valkey pause NAME -n NAMESPACE`, which also stops repairs";
-        PasswordUndone: "A user had a password that the spec does not have, as after `CONFIG SET requirepass`. The operator has removed it.",
+        SlotsRestored: "A primary left slots unassigned, for example after `CLUSTER DELSLOTS` or `CLUSTER \
+            RESET`. It is serving them again.",
+            "before changing slots manually, run `kubectl valkey pause NAME -n NAMESPACE`";
+        SlotsMovedByHand: "Slots were moved manually, and the operator is rebalancing them.",
+            "to keep a custom layout, first run `kubectl valkey pause NAME -n NAMESPACE`, which also stops \
+             repairs";
+        PasswordUndone: "The operator removed a password that is not in the spec, such as one set with \
+            `CONFIG SET requirepass`.",
             "set passwords in `spec.users`";
-        PasswordEndsWithNewline: "A password ends with a newline. It works with and without it.",
-            "write the password without the newline";
-        SettingFailed: "A node has refused a setting.", "correct `spec.config`";
-        UserFailed: "A node has refused a rule of a user.",
+        PasswordEndsWithNewline: "A password has a trailing newline. It is accepted with or without the \
+            newline.",
+            "remove the newline from the password";
+        SettingFailed: "A node rejected a setting.", "correct `spec.config`";
+        UserFailed: "A node rejected a user's ACL rule.",
             "correct that rule in `spec.users`";
-        BackupFailed: "A backup has failed, or the next one will. This is also a reason of the condition `BackupReady`. The operator tries again.",
-            "correct the storage, the Secret, the quota or `spec.backup`, and try again: `kubectl valkey backup now NAME -n NAMESPACE`";
-        JournalInterrupted: "The continuous backup does not store the writes of some shard, or has a gap that only the next backup closes. `WAITAOF` times out meanwhile. This is also a reason of the condition `ContinuousBackupReady`.",
-            "make sure that the Pod of the journal runs and reaches the storage; the operator then makes a backup if the journal needs one";
-        RetentionFailed: "A backup is complete, but older ones could not be deleted.",
-            "allow the deletion of objects in the storage";
-        BackupDamaged: "A verification has found that a file of a backup is missing or was changed.",
-            "run `kubectl valkey backup now NAME -n NAMESPACE`, and find out what has changed the storage";
-        VerificationFailed: "A backup could not be checked, so that nothing is known about it.",
-            "make sure that the storage can be read, and run `kubectl valkey backup verify NAME -n NAMESPACE BACKUP` again";
-        OlderBackupRestored: "`spec.restore.backup.name` has named a backup although the folder has newer ones.",
+        BackupFailed: "A backup failed, or the next one will. The operator retries. Also reported in the \
+            `BackupReady` condition.",
+            "fix the storage, Secret, quota or `spec.backup`, and try again: `kubectl valkey backup now NAME \
+             -n NAMESPACE`";
+        JournalInterrupted: "Continuous backup is not recording a shard's writes, or has a gap until the \
+            next backup. `WAITAOF` times out in the meantime. Also reported in the `ContinuousBackupReady` \
+            condition.",
+            "make sure the journal Pod is running and can reach the storage; the operator then takes a \
+             backup if the journal needs one";
+        RetentionFailed: "A backup completed, but older ones could not be deleted.",
+            "grant permission to remove objects from the storage";
+        BackupDamaged: "Verification found a missing or modified backup file.",
+            "run `kubectl valkey backup now NAME -n NAMESPACE`, and find out what modified the storage";
+        VerificationFailed: "A backup could not be verified, so its integrity is unknown.",
+            "make sure the storage is readable, and rerun `kubectl valkey backup verify NAME -n NAMESPACE \
+             BACKUP`";
+        OlderBackupRestored: "`spec.restore.backup.name` selected an older backup, although newer ones exist \
+            at that path.",
             "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
-        RestoreIncomplete: "Shards were opened with fewer keys than their source had, without any, without its search indexes, without the last writes of its journal, or from an older backup because the newest is damaged.",
-            "if you need the missing keys, create a new cluster whose `spec.restore` names the right folder and backup";
-        HandOverRefused: "The request in the annotation `valkey.io/hand-over` is impossible.", "correct the annotation";
-        VouchRefused: "A node in the annotation `valkey.io/gone` may still run.", "remove its id from the annotation";
+        RestoreIncomplete: "Shards were opened without some or all of the source's keys, its search indexes \
+            or its last journal writes, or were restored from an older backup because the latest is corrupt.",
+            "if you need the missing keys, create a new cluster with the correct path and backup in \
+             `spec.restore`";
+        HandOverRefused: "The planned failover requested by the `valkey.io/hand-over` annotation is not \
+            possible.", "correct the annotation";
+        VouchRefused: "A node listed in the `valkey.io/gone` annotation may still be running.",
+            "remove its ID from the annotation";
     }
     Delay {
-        Paused: "The cluster is paused, so that nothing is changed or repaired.",
+        Paused: "The cluster is paused, so the operator makes no changes or repairs.",
             "when you are done, run `kubectl valkey resume NAME -n NAMESPACE`";
         Deleting: "The cluster is being deleted.", "";
-        PrimaryBusy: "A primary runs, but has not responded to the operator for a moment. This is a reason of the condition `Ready`.", "";
-        BackingOff: "A step has failed. It is tried again after 0.5 s, and then after twice the time, up to 30 s.", "";
-        DisruptionBudget: "A shard waits for others (`spec.maxDisruptedShards`).", "";
-        WouldLoseCopy: "A member waits for another replica in sync before it leaves.", "";
-        MigrationFailed: "A slot migration has failed, and is tried again.", "";
+        PrimaryBusy: "A primary is running but briefly unresponsive to the operator. Reported in the `Ready` \
+            condition.", "";
+        BackingOff: "A step failed and is retried with exponential backoff, doubling from 0.5 s up to 30 \
+            s.", "";
+        DisruptionBudget: "A shard is waiting for other shards (`spec.maxDisruptedShards`).", "";
+        WouldLoseCopy: "A member cannot leave until another replica is in sync.", "";
+        MigrationFailed: "A slot migration failed and will be retried.", "";
     }
 }
 

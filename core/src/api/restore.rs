@@ -159,10 +159,10 @@ pub struct ServerTlsSpec {
 }
 
 /// The refusal of a restore with no source or with two.
-pub(super) const ONE_SOURCE: &str = "restore needs exactly one of backup, rdb and server";
+pub(super) const ONE_SOURCE: &str = "restore requires exactly one of backup, rdb and server";
 /// The refusal of a backup that is nowhere.
 pub(super) const NO_STORAGE: &str =
-    "restore.backup needs a storage: set spec.restore.backup.storage or spec.backup.storage";
+    "restore.backup requires storage: set spec.restore.backup.storage or spec.backup.storage";
 
 pub(super) fn desired_restore(
     spec: &RestoreSpec,
@@ -232,7 +232,8 @@ fn restore_of_backup(
 fn parse_time(text: &str) -> Result<Moment, String> {
     let time: jiff::Timestamp = text.parse().map_err(|_| {
         format!(
-            "spec.restore.backup.pointInTime is {text:?}; write a date and a time with its zone, such as 2026-12-27T13:05:00Z"
+            "spec.restore.backup.pointInTime is {text:?}; specify a date, time and time zone, such as \
+             2026-12-27T13:05:00Z"
         )
     })?;
     Ok(Moment(time.as_millisecond()))

@@ -182,20 +182,22 @@ fn node_selector_schema(_: &mut SchemaGenerator) -> Schema {
         "type": "object",
         "nullable": true,
         "maxProperties": 32,
-        "additionalProperties": {"type": "string", "maxLength": 63, "description": "Value of the label."}
+        "additionalProperties": {"type": "string", "maxLength": 63, "description": "Label value."}
     })
 }
 
 fn tolerations_schema(_: &mut SchemaGenerator) -> Schema {
     let toleration = json_schema!({
         "type": "object",
-        "description": "One toleration, as in a Pod.",
+        "description": "A toleration, as in a Pod.",
         "properties": {
-            "key": {"type": "string", "description": "Key of the taint; none with operator Exists tolerates all."},
+            "key": {"type": "string", "description": "Taint key. An empty key with operator Exists matches \
+                all taints."},
             "operator": {"type": "string", "enum": ["Exists", "Equal"], "description": "Equal (default) compares the value, Exists does not."},
-            "value": {"type": "string", "description": "Value of the taint."},
-            "effect": {"type": "string", "enum": ["NoSchedule", "PreferNoSchedule", "NoExecute"], "description": "Effect of the taint; none is any."},
-            "tolerationSeconds": {"type": "integer", "format": "int64", "description": "How long a NoExecute taint is tolerated; none is for ever."}
+            "value": {"type": "string", "description": "Taint value."},
+            "effect": {"type": "string", "enum": ["NoSchedule", "PreferNoSchedule", "NoExecute"], "description": "Taint effect. Omit to match all effects."},
+            "tolerationSeconds": {"type": "integer", "format": "int64", "description": "How long to tolerate \
+                a NoExecute taint. Unset means forever."}
         }
     });
     schema::atomic_list(32, &toleration)
@@ -206,5 +208,5 @@ fn as_in_a_pod(_: &mut SchemaGenerator) -> Schema {
 }
 
 fn spread_constraints(_: &mut SchemaGenerator) -> Schema {
-    schema::atomic_list(8, &schema::open_object("One constraint, as in a Pod."))
+    schema::atomic_list(8, &schema::open_object("A constraint, as in a Pod."))
 }

@@ -42,7 +42,8 @@ use super::{DEFAULT_GRACE_SECONDS, DEFAULT_IMAGE, schema, valkey_io};
     namespaced,
     status = "ValkeyClusterStatus",
     derive = "PartialEq",
-    doc = "A Valkey Cluster: shards of one primary and its replicas, each node a Pod that the operator owns. Data lives in memory only."
+    doc = "A Valkey Cluster made up of shards, each with one primary and its replicas. Every node runs in an \
+        operator-managed Pod. Data is kept in memory only."
 )]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(rename = "ValkeyClusterSpec")]
@@ -376,7 +377,7 @@ fn deserialize_settings<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<S
         Value::String(text) => Ok((name, text)),
         Value::Number(number) => Ok((name, number.to_string())),
         Value::Bool(on) => Ok((name, if on { "yes" } else { "no" }.to_owned())),
-        _ => Err(D::Error::custom(format!("{name} is neither a text nor a number"))),
+        _ => Err(D::Error::custom(format!("{name} must be a string or a number"))),
     };
     let given = Option::<BTreeMap<String, Value>>::deserialize(from)?.unwrap_or_default();
     given.into_iter().filter(|(_, value)| !value.is_null()).map(text).collect()
@@ -395,7 +396,7 @@ fn default_grace() -> i64 {
 fn pull_secrets_schema(_: &mut SchemaGenerator) -> Schema {
     let secret = json_schema!({
         "type": "object",
-        "description": "Reference to a Secret of this namespace.",
+        "description": "Reference to a Secret in the same namespace.",
         "required": ["name"],
         "properties": {
             "name": {"type": "string", "minLength": 1, "maxLength": 253, "description": "The name of the Secret."}
@@ -431,15 +432,17 @@ pub(super) fn resources_schema(_: &mut SchemaGenerator) -> Schema {
             "additionalProperties": {
                 "x-kubernetes-int-or-string": true,
                 "maxLength": 32,
-                "description": "Amount, such as 500m of cpu or 1Gi of memory."
+                "description": "A quantity, such as 500m for cpu or 1Gi for memory."
             }
         })
     };
     json_schema!({
         "type": "object",
         "properties": {
-            "limits": amounts("The most that the container may use of each resource, such as `memory: 1Gi`. A container that exceeds its memory limit is killed. If that is `server`, the operator replaces the Pod.".into()),
-            "requests": amounts("What the worker sets aside for the container of each resource, such as `cpu: 500m`. The requests default to the limits.".into())
+            "limits": amounts("Resource limits, such as `memory: 1Gi`. A container that exceeds its memory \
+                limit is OOMKilled. If this happens to `server`, the operator replaces the Pod.".into()),
+            "requests": amounts("Resources reserved for the container, such as `cpu: 500m`. Requests default \
+                to the limits.".into())
         }
     })
 }

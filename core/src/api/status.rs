@@ -146,7 +146,7 @@ fn functions_schema(_: &mut SchemaGenerator) -> Schema {
         "x-kubernetes-map-type": "atomic",
         "additionalProperties": {
             "type": "string",
-            "description": "First 16 digits of the SHA-256 of its text."
+            "description": "First 16 hex digits of the SHA-256 of the library's code."
         }
     })
 }

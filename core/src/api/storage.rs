@@ -211,9 +211,9 @@ pub struct EncryptionSpec {
 }
 
 /// The refusal of a storage with no place or with several.
-pub(super) const ONE_PLACE: &str = "storage needs exactly one of s3, gcs, azure and persistentVolumeClaim";
+pub(super) const ONE_PLACE: &str = "storage requires exactly one of s3, gcs, azure and persistentVolumeClaim";
 /// The refusal of a bucket of Google Cloud Storage with no identity or with two.
-pub(super) const ONE_GCS_IDENTITY: &str = "storage.gcs needs either secretName or workloadIdentity: true";
+pub(super) const ONE_GCS_IDENTITY: &str = "storage.gcs requires either secretName or workloadIdentity: true";
 
 pub(super) fn desired_storage(spec: &StorageSpec, key: &ClusterKey) -> Result<Storage, &'static str> {
     let place = match (spec.s3.clone(), spec.gcs.clone(), spec.azure.clone(), &spec.persistent_volume_claim) {

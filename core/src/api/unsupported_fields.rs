@@ -70,7 +70,7 @@ impl Refused {
             Kind::Object => open(),
             Kind::List => JSONSchemaProps {
                 items: Some(JSONSchemaPropsOrArray::Schema(Box::new(JSONSchemaProps {
-                    description: Some("One of them.".to_owned()),
+                    description: Some("A list entry.".to_owned()),
                     ..open()
                 }))),
                 x_kubernetes_list_type: Some("atomic".to_owned()),
@@ -79,8 +79,8 @@ impl Refused {
             Kind::Text | Kind::Default(_) => plain("string"),
         };
         let text = match self.accepted_value() {
-            Some(value) => format!("Only {value}, which has no effect: {}.", self.sentence),
-            None => format!("Always refused: {}.", self.sentence),
+            Some(value) => format!("Accepts only {value}, which has no effect: {}.", self.sentence),
+            None => format!("Always rejected: {}.", self.sentence),
         };
         JSONSchemaProps { description: Some(text), ..schema }
     }
@@ -103,45 +103,52 @@ pub const FIELDS: &[Refused] = &[
     spec_field(
         "workloadType",
         Kind::Default("StatefulSet"),
-        "workloadType is not supported: this operator manages the pods itself, without StatefulSets or Deployments; remove spec.workloadType",
+        "workloadType is not supported: this operator manages Pods directly, without StatefulSets or \
+         Deployments; remove spec.workloadType",
     ),
     Refused {
         within: &["spec", "acl"],
         field: "systemUsers",
         kind: Kind::Object,
-        sentence: "systemUsers are not supported: the annotation valkey.io/rotate-passwords requests new passwords for them; remove spec.acl.systemUsers",
+        sentence: "systemUsers are not supported: use the valkey.io/rotate-passwords annotation to rotate \
+            their passwords; remove spec.acl.systemUsers",
     },
     spec_field(
         "failover",
         Kind::Object,
-        "failover is not supported: the operator keeps primaries spread by itself (spec.scheduling); remove spec.failover",
+        "failover is not supported: the operator spreads primaries automatically (spec.scheduling); remove \
+         spec.failover",
     ),
     spec_field(
         "externalAccess",
         Kind::Object,
-        "externalAccess is not supported: write spec.networking.external for clients outside Kubernetes; remove spec.externalAccess",
+        "externalAccess is not supported: use spec.networking.external for external clients; remove \
+         spec.externalAccess",
     ),
     spec_field(
         "restoreFrom",
         Kind::Object,
-        "restoreFrom is not supported: write spec.restore to load a backup or to import a server; remove spec.restoreFrom",
+        "restoreFrom is not supported: use spec.restore to load a backup or import from a server; remove \
+         spec.restoreFrom",
     ),
     spec_field(
         "valkeyConfig",
         Kind::Text,
-        "valkeyConfig is called config here: write each of its lines as an entry of spec.config",
+        "valkeyConfig is not supported: add each line as an entry in spec.config",
     ),
     spec_field(
         "auth",
         Kind::Object,
-        "auth is not supported: write each user into spec.users, with its passwords from the Secret that passwordSecret names",
+        "auth is not supported: define users in spec.users, and reference their passwords with \
+         passwordSecret",
     ),
     spec_field(
         "password",
         Kind::Text,
-        "password is not supported: put it into a Secret, and name that in passwordSecret of a user of spec.users (clients that log in without a name are the user default)",
+        "password is not supported: store it in a Secret and reference that in spec.users[].passwordSecret \
+         (clients that send no username authenticate as the default user)",
     ),
-    spec_field("tls", Kind::Object, "tls is a part of networking here: write spec.networking.tls"),
+    spec_field("tls", Kind::Object, "tls belongs under networking: use spec.networking.tls"),
     spec_field(
         "probes",
         Kind::Object,
@@ -150,39 +157,40 @@ pub const FIELDS: &[Refused] = &[
     spec_field(
         "affinity",
         Kind::Object,
-        "affinity is a part of scheduling here: write spec.scheduling.affinity",
+        "affinity belongs under scheduling: use spec.scheduling.affinity",
     ),
     spec_field(
         "nodeSelector",
         Kind::Object,
-        "nodeSelector is a part of scheduling here: write spec.scheduling.nodeSelector",
+        "nodeSelector belongs under scheduling: use spec.scheduling.nodeSelector",
     ),
     spec_field(
         "tolerations",
         Kind::List,
-        "tolerations are a part of scheduling here: write spec.scheduling.tolerations",
+        "tolerations belong under scheduling: use spec.scheduling.tolerations",
     ),
     spec_field(
         "topologySpreadConstraints",
         Kind::List,
-        "topologySpreadConstraints are a part of scheduling here: write spec.scheduling.topologySpreadConstraints",
+        "topologySpreadConstraints belong under scheduling: use spec.scheduling.topologySpreadConstraints",
     ),
     spec_field(
         "priorityClassName",
         Kind::Text,
-        "priorityClassName is a part of scheduling here: write spec.scheduling.priorityClassName",
+        "priorityClassName belongs under scheduling: use spec.scheduling.priorityClassName",
     ),
     Refused {
         within: NETWORKING,
         field: "preferredEndpointType",
         kind: Kind::Text,
-        sentence: "preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType",
+        sentence: "preferredEndpointType belongs under discovery: use \
+            spec.networking.discovery.preferredEndpointType",
     },
     Refused {
         within: &["spec", "scheduling", "node", "spread"],
         field: "shards",
         kind: Kind::Object,
-        sentence: "shards is called shard here: write spec.scheduling.node.spread.shard",
+        sentence: "shards is called shard in this operator: use spec.scheduling.node.spread.shard",
     },
     Refused {
         within: &["spec", "networking", "tls"],
@@ -194,12 +202,12 @@ pub const FIELDS: &[Refused] = &[
         within: &["spec", "resources"],
         field: "claims",
         kind: Kind::List,
-        sentence: "claims are not supported: write spec.resources.limits and requests alone",
+        sentence: "claims are not supported: use only spec.resources.limits and requests",
     },
     Refused {
         within: &["spec", "exporter", "resources"],
         field: "claims",
         kind: Kind::List,
-        sentence: "claims are not supported: write spec.exporter.resources.limits and requests alone",
+        sentence: "claims are not supported: use only spec.exporter.resources.limits and requests",
     },
 ];

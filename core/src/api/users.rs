@@ -175,11 +175,13 @@ const KEY: &str = r"^[-._a-zA-Z0-9]+$";
 /// Returns the schema of the list of users.
 pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
     users_schema_with(&json!({
-        "enabled": {"type": "boolean", "description": "Whether the user may log in. The default is true. When you set it to false, open connections stay."},
-        "nopass": {"type": "boolean", "description": "If this is true, any password is valid. The default is false."},
-        "resetpass": {"type": "boolean", "description": "If this is true, no password is valid, and the user can log in only with a certificate. The default is false."},
-        "password": schema::open_object("Always refused: write passwordSecret instead."),
-        "state": {"type": "string", "description": "Always refused: write enabled instead."},
+        "enabled": {"type": "boolean", "description": "Whether the user can authenticate. Defaults to true. \
+            Disabling a user does not close existing connections."},
+        "nopass": {"type": "boolean", "description": "Accept any password. Defaults to false."},
+        "resetpass": {"type": "boolean", "description": "Reject all passwords, so that the user can \
+            authenticate only with a certificate. Defaults to false."},
+        "password": schema::open_object("Always rejected: use passwordSecret instead."),
+        "state": {"type": "string", "description": "Always rejected: use enabled instead."},
         "passwordSecret": password_secret_schema()
     }))
 }
@@ -190,29 +192,38 @@ pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
 pub(super) fn users_schema_with(own: &Value) -> Schema {
     let mut item = json_schema!({
         "type": "object",
-        "description": "One user.",
+        "description": "An ACL user.",
         "required": ["name"],
         "properties": {
-            "name": {"type": "string", "minLength": 1, "maxLength": LONGEST_NAME, "description": "The name of the user, made of letters, digits and the characters `._@+:/-`. It must not begin with `_`, as the names of the operator's own users do. A client that logs in without a name is the user `default`."},
-            "permissions": {"type": "string", "maxLength": LONGEST_TEXT, "description": "More rules in the syntax of `ACL SETUSER`, separated by spaces, such as `+@read ~app:*`. They are applied after all others, and must not contain passwords."},
+            "name": {"type": "string", "minLength": 1, "maxLength": LONGEST_NAME, "description": "Username, \
+                consisting of letters, digits and `._@+:/-`. Names starting with `_` are reserved for the \
+                operator. Clients that send no username authenticate as `default`."},
+            "permissions": {"type": "string", "maxLength": LONGEST_TEXT, "description": "Additional \
+                space-separated rules in `ACL SETUSER` syntax, such as `+@read ~app:*`. They are applied \
+                last and must not contain passwords."},
             "commands": {
-                "type": "object", "description": "The commands that the user may run: those in `allow` without those in `deny`. By default the user may run none.",
+                "type": "object", "description": "Commands the user can run: everything in `allow` that is \
+                    not in `deny`. Defaults to none.",
                 "properties": {
-                    "allow": word_list_schema("The commands (`get`), subcommands (`config|get`) and categories (`@read`) that the user may run.", COMMAND),
-                    "deny": word_list_schema("The commands, subcommands and categories that are removed from the allowed ones, such as `@dangerous`.", COMMAND)
+                    "allow": word_list_schema("Commands (`get`), subcommands (`config|get`) and categories \
+                        (`@read`) to allow.", COMMAND),
+                    "deny": word_list_schema("Commands, subcommands and categories to exclude from `allow`, \
+                        such as `@dangerous`.", COMMAND)
                 }
             },
             "keys": {
-                "type": "object", "description": "The keys that the user may access, as patterns such as `app:*`. By default the user may access none.",
+                "type": "object", "description": "Keys the user can access, as patterns such as `app:*`. \
+                    Defaults to none.",
                 "properties": {
-                    "readWrite": word_list_schema("The patterns of the keys that the user may read and write.", WORD),
-                    "readOnly": word_list_schema("The patterns of the keys that the user may only read.", WORD),
-                    "writeOnly": word_list_schema("The patterns of the keys that the user may only write.", WORD)
+                    "readWrite": word_list_schema("Key patterns with read and write access.", WORD),
+                    "readOnly": word_list_schema("Key patterns with read-only access.", WORD),
+                    "writeOnly": word_list_schema("Key patterns with write-only access.", WORD)
                 }
             },
             "channels": {
-                "type": "object", "description": "The channels that the user may publish and subscribe to. By default the user may access none.",
-                "properties": {"patterns": word_list_schema("The patterns of the channels, such as `news:*`.", WORD)}
+                "type": "object", "description": "Channels the user can publish and subscribe to. Defaults \
+                    to none.",
+                "properties": {"patterns": word_list_schema("Channel patterns, such as `news:*`.", WORD)}
             },
             "databases": databases_schema()
         }
@@ -225,15 +236,19 @@ pub(super) fn users_schema_with(own: &Value) -> Schema {
 
 fn databases_schema() -> Value {
     json!({
-        "type": "object", "description": "The databases that the user may access. By default the user may access all. Set at most one of the fields. A limit needs Valkey 9.1 or newer: on an older node that has other databases than the allowed ones, the user may run no command, and the cluster shows `UserRefused`.",
+        "type": "object", "description": "Databases the user can access. Defaults to all. Set at most one \
+            field. Restricting access requires Valkey 9.1 or later: on an older node with databases outside \
+            the allowed set, the user is denied all commands and the cluster reports `UserRefused`.",
         "properties": {
             "ids": {
                 "type": "array", "minItems": 1, "maxItems": MOST_DATABASES, "x-kubernetes-list-type": "atomic",
-                "description": "The numbers of the databases. A cluster has only database 0 unless `spec.config` sets `cluster-databases`.",
+                "description": "Database numbers. A cluster has only database 0 unless `spec.config` sets \
+                    `cluster-databases`.",
                 "items": {"type": "integer", "format": "int32", "minimum": 0, "maximum": i32::MAX}
             },
-            "allDbs": {"type": "boolean", "description": "If this is true, the user may access all databases, as without this field."},
-            "resetDbs": {"type": "boolean", "description": "If this is true, the user may access no database."}
+            "allDbs": {"type": "boolean", "description": "Allow access to all databases, which is the \
+                default behaviour."},
+            "resetDbs": {"type": "boolean", "description": "Deny access to all databases."}
         }
     })
 }
@@ -241,10 +256,14 @@ fn databases_schema() -> Value {
 /// Returns the schema of the reference to a Secret with passwords.
 pub(super) fn password_secret_schema() -> Value {
     json!({
-        "type": "object", "description": "The Secret with the passwords of the user. Each listed key holds one valid password, so two can be valid while clients change over. A change of the Secret is applied within seconds.",
+        "type": "object", "description": "Secret containing the user's passwords. Each listed key holds one \
+            valid password, so two can be valid during a rotation. Changes to the Secret take effect within \
+            seconds.",
         "properties": {
-            "name": {"type": "string", "maxLength": 253, "description": "The name of the Secret, in the namespace of the cluster. The default is `NAME-users`, where `NAME` is the name of the cluster."},
-            "keys": word_list_schema("The keys in the Secret. Each holds a password, or `#` followed by the SHA-256 of a password in 64 hexadecimal digits. By default the only key is the name of the user.", KEY)
+            "name": {"type": "string", "maxLength": 253, "description": "Name of a Secret in the cluster's \
+                namespace. Defaults to `NAME-users`, where `NAME` is the cluster name."},
+            "keys": word_list_schema("Keys in the Secret. Each holds a password, or `#` followed by its \
+                SHA-256 hash (64 hex digits). Defaults to a single key named after the user.", KEY)
         }
     })
 }
@@ -252,30 +271,34 @@ pub(super) fn password_secret_schema() -> Value {
 /// CEL rule and its message: names are valid, and not those of the operator's users.
 pub(super) const NAMES: (&str, &str) = (
     "self.all(u, u.name.matches('^[A-Za-z0-9.@+:/-][A-Za-z0-9_.@+:/-]*$'))",
-    "users: a name consists of letters, digits and . _ @ + : / - and does not begin with '_': those are the operator's own users",
+    "users: a name must consist of letters, digits and . _ @ + : / - and must not start with '_', which is \
+     reserved for the operator",
 );
 /// CEL rule and its message: no passwords in plain text.
 pub(super) const PERMISSIONS: (&str, &str) = (
     r"self.all(u, !has(u.permissions) || !u.permissions.matches('(^|\\s)[><#!]|[\\x00-\\x1f\\x7f]'))",
-    "users: permissions are one line of rules without passwords (>…, <…, #…, !…); put passwords into a Secret and name it in passwordSecret",
+    "users: permissions must be one line of rules without passwords (>…, <…, #…, !…); store passwords in a \
+     Secret and reference it in passwordSecret",
 );
 /// CEL rule and its message: the fields of `databases` exclude each other.
 pub(super) const DATABASES: (&str, &str) = (
     "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) \
      + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)",
-    "users: ids, allDbs and resetDbs of databases exclude each other; keep one of them",
+    "users: databases.ids, allDbs and resetDbs are mutually exclusive; keep one of them",
 );
 /// CEL rule and its message: no fields of `acl.users`. They would be dropped silently, and an
 /// account that is meant to be closed would be open.
 pub(super) const FOREIGN: (&str, &str) = (
     "self.all(u, !has(u.password) && !has(u.state))",
-    "users: password and state are not supported: write passwordSecret with name and keys (or nopass, or resetpass), and enabled false for a user that may not log in",
+    "users: password and state are not supported: use passwordSecret with name and keys (or nopass or \
+     resetpass), and enabled: false to disable a user",
 );
 
 /// CEL rule and its message: the reverse for `acl.users`.
 pub(super) const FOREIGN_TO_ACL: (&str, &str) = (
     "self.all(u, !has(u.enabled) && !has(u.nopass) && !has(u.resetpass) && !has(u.passwordSecret))",
-    "acl.users: enabled, nopass, resetpass and passwordSecret are fields of spec.users: write state Disabled, password.type Any or Disabled, and password.secret",
+    "acl.users: enabled, nopass, resetpass and passwordSecret are valid only in spec.users; use state: \
+     Disabled, password.type: Any or Disabled, and password.secret",
 );
 
 /// Returns the ACL users that the nodes must have.
@@ -300,11 +323,11 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
     add("+", &u.commands.allow);
     add("-", &u.commands.deny);
     if let Some(odd) = rules.iter().find(|w| w.chars().any(|c| c.is_whitespace() || c.is_control())) {
-        return Err(format!("spec.users: {} has {odd:?}, which is more than one word: correct it", u.name));
+        return Err(format!("spec.users: user {}: {odd:?} must not contain whitespace or control characters", u.name));
     }
     let secret = |w: &&str| w.starts_with(['>', '<', '#', '!']);
     if u.permissions.split_whitespace().any(|w| secret(&w)) || u.permissions.chars().any(char::is_control) {
-        return Err(format!("spec.users: of {}: {}", u.name, PERMISSIONS.1));
+        return Err(format!("spec.users: user {}: {}", u.name, PERMISSIONS.1));
     }
     rules.extend(u.permissions.split_whitespace().map(str::to_owned));
     let passwords = match (u.enabled && !u.resetpass, u.nopass) {
@@ -321,7 +344,7 @@ fn allowed_databases(u: &UserSpec) -> Result<Option<BTreeSet<u32>>, String> {
         (None, _, false) => Ok(None),
         (None, false, true) => Ok(Some(BTreeSet::new())),
         (Some(ids), false, false) => Ok(Some(ids)),
-        _ => Err(format!("spec.users: of {}: {}", u.name, DATABASES.1)),
+        _ => Err(format!("spec.users: user {}: {}", u.name, DATABASES.1)),
     }
 }
 
@@ -373,8 +396,8 @@ mod tests {
             (serde_json::json!({"name": "_operator"}), "not a valid user name"),
             (serde_json::json!({"name": "a b"}), "not a valid user name"),
             (serde_json::json!({"name": "a\nuser b"}), "not a valid user name"),
-            (serde_json::json!({"name": "a", "keys": {"readOnly": ["x +@all"]}}), "more than one word"),
-            (serde_json::json!({"name": "a", "commands": {"allow": ["get\n+set"]}}), "more than one word"),
+            (serde_json::json!({"name": "a", "keys": {"readOnly": ["x +@all"]}}), "contain whitespace"),
+            (serde_json::json!({"name": "a", "commands": {"allow": ["get\n+set"]}}), "contain whitespace"),
             (serde_json::json!({"name": "a", "permissions": "+get >plain"}), "without passwords"),
             (serde_json::json!({"name": "a", "permissions": "+get\nuser b on"}), "without passwords"),
         ] {

@@ -195,7 +195,8 @@ pub fn replicas(replicas: i32, per_shard: Option<i32>) -> Result<i32, String> {
         (replicas, None) | (0, Some(replicas)) => Ok(replicas),
         (replicas, Some(same)) if same == replicas => Ok(same),
         (replicas, Some(other)) => Err(format!(
-            "spec.replicas is {replicas} and spec.replicasPerShard is {other}: they mean the same, so remove one of them"
+            "spec.replicas is {replicas} and spec.replicasPerShard is {other}: they are aliases, so remove \
+             one of them"
         )),
     }
 }
@@ -208,7 +209,7 @@ pub fn replicas(replicas: i32, per_shard: Option<i32>) -> Result<i32, String> {
 pub fn users<'a>(users: &'a [UserSpec], acl: Option<&AclSpec>) -> Result<Cow<'a, [UserSpec]>, String> {
     let Some(acl) = acl else { return Ok(Cow::Borrowed(users)) };
     if !acl.users.is_empty() && !users.is_empty() {
-        return Err("spec.users and spec.acl.users both have users: move all of them to one list".to_owned());
+        return Err("spec.users and spec.acl.users both define users: move all of them to one list".to_owned());
     }
     let converted = acl.users.iter().map(convert_user).collect::<Result<Vec<_>, _>>()?;
     let mut all: Vec<UserSpec> = users.iter().cloned().chain(converted).collect();
@@ -222,7 +223,7 @@ fn convert_user(given: &AclUserSpec) -> Result<UserSpec, String> {
     let kind = given.password.kind;
     if kind != PasswordKind::Secret && given.password.secret.is_some() {
         return Err(format!(
-            "spec.acl.users: {} has password.secret beside password.type {kind:?}: remove one of them",
+            "spec.acl.users: {} sets both password.secret and password.type {kind:?}: remove one of them",
             given.name
         ));
     }
@@ -280,8 +281,8 @@ fn authority_source(given: &AuthoritySpec) -> Result<AuthoritySource, String> {
         ("", name) if !name.is_empty() => (name, true),
         _ => {
             return Err(
-                "spec.networking.tls.clientAuth.ca: each entry names either a Secret (secretName) or a \
-                        ConfigMap (configMapName); correct it"
+                "spec.networking.tls.clientAuth.ca: each entry must reference either a Secret (secretName) \
+                 or a ConfigMap (configMapName)"
                     .to_owned(),
             );
         }
@@ -308,18 +309,23 @@ pub(super) fn acl_schema(generator: &mut SchemaGenerator) -> Schema {
 
 fn acl_users(_: &mut SchemaGenerator) -> Schema {
     let refused =
-        || json!({"description": "Always refused: write state and password instead.", "type": "boolean"});
+        || json!({"description": "Always rejected: use state and password instead.", "type": "boolean"});
     users::users_schema_with(&json!({
-        "state": {"type": "string", "enum": ["Enabled", "Disabled"], "description": "Whether the user may log in. The default is `Enabled`. When you set it to `Disabled`, open connections stay."},
+        "state": {"type": "string", "enum": ["Enabled", "Disabled"], "description": "Whether the user can \
+            authenticate. Defaults to `Enabled`. Setting it to `Disabled` does not close existing \
+            connections."},
         "password": {
-            "type": "object", "description": "Which passwords are valid. By default they are those of the Secret.",
+            "type": "object", "description": "Which passwords are accepted. Defaults to the passwords in the \
+                Secret.",
             "properties": {
-                "type": {"type": "string", "enum": ["Secret", "Any", "Disabled"], "description": "With `Secret`, the default, the passwords in `secret` are valid. With `Any`, every password is valid. With `Disabled` none is, and the user can log in only with a certificate."},
+                "type": {"type": "string", "enum": ["Secret", "Any", "Disabled"], "description": "`Secret` \
+                    (the default) accepts the passwords in `secret`. `Any` accepts any password. `Disabled` \
+                    accepts none, so the user can authenticate only with a certificate."},
                 "secret": users::password_secret_schema()
             }
         },
         "enabled": refused(), "nopass": refused(), "resetpass": refused(),
-        "passwordSecret": schema::open_object("Always refused: write password.secret instead.")
+        "passwordSecret": schema::open_object("Always rejected: use password.secret instead.")
     }))
 }
 
@@ -329,17 +335,20 @@ pub(super) fn client_auth_schema(_: &mut SchemaGenerator) -> Schema {
     word_or_object(
         "^(Optional|Required|Disabled)$",
         &json!({
-            "mode": {"type": "string", "enum": ["Optional", "Required", "Disabled"], "default": "Optional", "description": "Whether clients present a certificate. The words mean the same as in `spec.networking.tls.clientAuth`, and the default is `Optional`."},
-            "certificateUser": {"type": "string", "enum": ["Disabled", "CN", "URI"], "default": "Disabled", "description": "Logs a client in as the user that its certificate names. `CN` uses the common name and needs Valkey 9.0. `URI` uses a URI among the subject alternative names and needs Valkey 9.1. The default is `Disabled`."},
+            "mode": {"type": "string", "enum": ["Optional", "Required", "Disabled"], "default": "Optional", "description": "Whether clients must present a certificate. Takes the same values as `spec.networking.tls.clientAuth`. Defaults to `Optional`."},
+            "certificateUser": {"type": "string", "enum": ["Disabled", "CN", "URI"], "default": "Disabled", "description": "Authenticates a client as the user named in its certificate. `CN` uses the common name and requires Valkey 9.0. `URI` uses a URI subject alternative name and requires Valkey 9.1. Defaults to `Disabled`."},
             "ca": {
                 "type": "array", "maxItems": 16, "x-kubernetes-list-type": "atomic", "default": [],
-                "description": "More CAs for client certificates, each from a Secret or a ConfigMap. Nodes trust them for each other, too, but the operator does not.",
+                "description": "Additional CAs for client certificates, each from a Secret or ConfigMap. \
+                    They are also trusted between nodes, but not by the operator.",
                 "items": {
-                    "type": "object", "description": "One source: secretName or configMapName.",
+                    "type": "object", "description": "A CA source: secretName or configMapName.",
                     "properties": {
-                        "secretName": name("The name of a Secret with the CAs."),
-                        "configMapName": name("The name of a ConfigMap with the CAs. The operator reads a change within two minutes."),
-                        "key": name("The key that holds the certificates in PEM, or a SPIFFE bundle. The default is `ca.crt`.")
+                        "secretName": name("Name of a Secret containing the CAs."),
+                        "configMapName": name("Name of a ConfigMap containing the CAs. Changes are picked up \
+                            within two minutes."),
+                        "key": name("Key that holds the PEM certificates or a SPIFFE bundle. Defaults to \
+                            `ca.crt`.")
                     }
                 }
             }
@@ -354,7 +363,8 @@ pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
         &json!({
             "mode": {
                 "type": "string", "enum": ["Cluster", "Disabled"], "default": "Cluster",
-                "description": "With `Cluster`, the default, evictions remove one Pod of a shard at a time, and never its last copy. With `Disabled`, the cluster has no PodDisruptionBudgets."
+                "description": "`Cluster` (the default) allows one eviction per shard at a time and protects \
+                    the shard's last copy. `Disabled` creates no PodDisruptionBudgets."
             }
         }),
     )

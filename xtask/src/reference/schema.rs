@@ -42,7 +42,7 @@ const FIRST: [&str; 10] = [
 const ALIASES: [&str; 2] = ["spec.acl", "spec.replicasPerShard"];
 
 /// Starts the description of a field that exists only to be rejected.
-const ALWAYS_REJECTED: &str = "Always refused: ";
+const ALWAYS_REJECTED: &str = "Always rejected: ";
 
 /// Maximum length of a Kubernetes object name, which is not worth repeating for every reference.
 const OBJECT_NAME_LENGTH: i64 = 253;

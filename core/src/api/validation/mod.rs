@@ -80,7 +80,8 @@ fn name_is_a_label() -> Placed {
         "name-is-a-label",
         ROOT,
         "self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",
-        "metadata.name must consist of lower case letters, digits and '-' (no dots): it becomes part of host names",
+        "metadata.name must consist of lowercase letters, digits and '-' (no dots), because it is used in \
+         hostnames",
     )
 }
 
@@ -90,7 +91,8 @@ fn name_is_short() -> Placed {
         ROOT,
         &format!("self.metadata.name.size() <= {MAX_NAME}"),
         &format!(
-            "metadata.name must be at most {MAX_NAME} characters: pods are named valkey-<name>-<shard>-<n> and host names end at 63"
+            "metadata.name must be at most {MAX_NAME} characters: Pods are named valkey-<name>-<shard>-<n> \
+             and hostnames are limited to 63"
         ),
     )
 }
@@ -100,7 +102,8 @@ fn image_reference(id: &str, path: &'static [&'static str]) -> Placed {
         id,
         path,
         r"!self.matches('\\s|://|[:/@]$|/[^:@]*[A-Z]')",
-        "image must be one image reference without spaces and without https://, with its repository in lower case, such as docker.io/valkey/valkey:9.1",
+        "image must be one image reference without spaces or https:// and with a lowercase repository, such \
+         as docker.io/valkey/valkey:9.1",
     )
 }
 
@@ -109,7 +112,7 @@ fn max_disrupted() -> Placed {
         "max-disrupted-shards",
         MAX_DISRUPTED,
         "string(self).matches('^([1-9][0-9]{0,3}|([1-9][0-9]?|100)%)$')",
-        "maxDisruptedShards is a number of shards from 1 on, or a percentage of them such as 25%; leave it out for 1",
+        "maxDisruptedShards must be a positive number or a percentage such as 25%; it defaults to 1",
     )
 }
 
@@ -147,7 +150,8 @@ fn cluster_domain() -> Placed {
         "cluster-domain",
         CLUSTER_DOMAIN,
         &domain_rule(),
-        "networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower case and without a dot at its end; leave it out for cluster.local",
+        "networking.clusterDomain must be the Kubernetes cluster's DNS domain, in lowercase and without a \
+         trailing dot; it defaults to cluster.local",
     )
 }
 
@@ -161,7 +165,8 @@ fn pinning_excludes_spread() -> Placed {
         "pinning-alone",
         ZONE,
         &format!("!has(self.pinning) || !has(self.spread) || ({} && {})", off("shard"), off("pods")),
-        "scheduling.zone: pinning gives every copy its zone already; leave out spread.shard and spread.pods beside it, or set their mode to Disabled",
+        "scheduling.zone: pinning already assigns each copy to a zone; omit spread.shard and spread.pods, or \
+         set their mode to Disabled",
     )
 }
 
@@ -170,7 +175,7 @@ fn pinned_zones_once() -> Placed {
         "pinned-zones-once",
         PINNING,
         "self.zones.all(z, self.zones.exists_one(y, y == z))",
-        "scheduling.zone.pinning: name each zone once; copies are assigned to the zones in turn",
+        "scheduling.zone.pinning: list each zone only once; copies are assigned to zones round-robin",
     )
 }
 
@@ -179,7 +184,8 @@ fn pinning_excludes_zone_selector() -> Placed {
         "pinned-by-one",
         SCHEDULING,
         "!has(self.zone) || !has(self.zone.pinning) || !has(self.nodeSelector) || !('topology.kubernetes.io/zone' in self.nodeSelector)",
-        "scheduling: nodeSelector cannot name topology.kubernetes.io/zone beside zone.pinning, which names the zone of each copy; remove one of them",
+        "scheduling: a topology.kubernetes.io/zone nodeSelector conflicts with zone.pinning, which sets each \
+         copy's zone; remove one of them",
     )
 }
 
@@ -196,10 +202,10 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
         let recommended = " || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version'";
         let recommended = if *labels { recommended } else { "" };
         let ours = format!("k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'){recommended}");
-        let says_why = "belongs to the operator, which tells members by it; give yours another prefix";
+        let says_why = "is reserved for the operator to identify members; use a different prefix";
         let reserved = ValidationRule {
             rule: format!("!self.exists(k, {ours})"),
-            message: Some(format!("a key of {id} {says_why}")),
+            message: Some(format!("a key in {id} {says_why}")),
             message_expression: Some(format!("self.filter(k, {ours})[0] + \" {says_why}\"")),
             ..Default::default()
         };
@@ -213,7 +219,9 @@ fn own_containers_fixed_fields() -> Placed {
         "ours-changed",
         CONTAINERS,
         &format!("self.all(c, !(c.name in ['server', 'metrics-exporter']) || !({given}))"),
-        "containers: of server and metrics-exporter only env, envFrom, imagePullPolicy and securityContext can be changed here; write spec.image, spec.resources, spec.config or spec.exporter for the rest (a failing probe would stop a node during a sync)",
+        "containers: only env, envFrom, imagePullPolicy and securityContext can be overridden for server and \
+         metrics-exporter; use spec.image, spec.resources, spec.config or spec.exporter for the rest (a \
+         failing probe would stop a node during a sync)",
     )
 }
 
@@ -222,7 +230,8 @@ fn server_environment() -> Placed {
         "ours-environment",
         CONTAINERS,
         "self.all(c, c.name != 'server' || !has(c.env) || c.env.all(e, !(e.name in ['POD_IP', 'POD_NAME', 'POD_UID'])))",
-        "containers: POD_IP, POD_NAME and POD_UID of server are set by the operator, which announces the node by them; give your variable another name",
+        "containers: the operator sets POD_IP, POD_NAME and POD_UID in the server container to announce the \
+         node; rename your variable",
     )
 }
 
@@ -231,7 +240,8 @@ fn added_image() -> Placed {
         "added-image",
         CONTAINERS,
         "self.all(c, c.name in ['server', 'metrics-exporter'] || has(c.image))",
-        "containers: one that is added needs an image; to change one of the operator's, its name is server or metrics-exporter",
+        "containers: a sidecar requires an image; to override one of the operator's containers, use the name \
+         server or metrics-exporter",
     )
 }
 
@@ -242,7 +252,9 @@ fn added_volumes() -> Placed {
         "added-volumes",
         CONTAINERS,
         &format!("self.all(c, {none} && (!has(c.restartPolicy) || c.restartPolicy == 'Always'))"),
-        "containers: volumeMounts, volumeDevices, restartPolicyRules and a restartPolicy other than Always are not supported, since pods have no further volumes and a container that ends is started again; remove them, and bring files in the image",
+        "containers: volumeMounts, volumeDevices, restartPolicyRules and a restartPolicy other than Always \
+         are not supported, because Pods have no extra volumes and containers always restart; remove them, \
+         and build any files into the image",
     )
 }
 
@@ -251,7 +263,8 @@ fn exporter_changed() -> Placed {
         "exporter-changed",
         SPEC,
         "!has(self.containers) || !self.containers.exists(c, c.name == 'metrics-exporter') || (has(self.exporter) && has(self.exporter.enabled) && self.exporter.enabled)",
-        "containers: metrics-exporter is changed, but it is not enabled; set spec.exporter.enabled to true, or give your container another name",
+        "containers: metrics-exporter is overridden but not enabled; set spec.exporter.enabled to true, or \
+         rename your container",
     )
 }
 
@@ -260,7 +273,7 @@ fn modules_once() -> Placed {
         "modules-once",
         MODULES,
         "self.all(m, self.exists_one(n, n.path == m.path))",
-        "modules: name each path once; a node that loads a module twice does not start",
+        "modules: list each path only once; a node that loads a module twice fails to start",
     )
 }
 
@@ -273,7 +286,8 @@ fn config_names() -> Placed {
         "config-names",
         CONFIG,
         "self.all(k, k.matches('^[a-z]([a-z0-9-]*|[a-z0-9_-]*[.][a-z0-9_.-]*[a-z0-9])$'))",
-        "config: names of settings are lower case letters, digits and '-', as in valkey.conf, such as maxmemory-policy; those of modules have a dot, such as json.max-document-size",
+        "config: setting names must consist of lowercase letters, digits and '-', as in valkey.conf \
+         (maxmemory-policy); module settings also contain a dot (json.max-document-size)",
     )
 }
 
@@ -282,7 +296,7 @@ fn config_name_length() -> Placed {
         "config-name-length",
         CONFIG,
         "self.all(k, k.size() <= 64)",
-        "config: names of settings have at most 64 characters; no setting of Valkey is longer",
+        "config: setting names must be at most 64 characters; no Valkey setting has a longer name",
     )
 }
 
@@ -299,7 +313,8 @@ fn node_timeout() -> Placed {
             "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{{1,6}}$') && int(self['cluster-node-timeout']) >= {least} && int(self['cluster-node-timeout']) <= {most})"
         ),
         &format!(
-            "config: cluster-node-timeout is in milliseconds, {least} to {most}, digits only; leave it out for a default that fits the cluster"
+            "config: cluster-node-timeout must be in milliseconds, from {least} to {most}, digits only; omit \
+             it for a default suited to the cluster"
         ),
     )
 }
@@ -309,7 +324,8 @@ fn diskless_load() -> Placed {
         "repl-diskless-load",
         CONFIG,
         "!('repl-diskless-load' in self) || self['repl-diskless-load'] in ['on-empty-db', 'swapdb']",
-        "config: repl-diskless-load is on-empty-db or swapdb: the others need a disk, or can lose a shard whose primary dies during a sync; leave it out",
+        "config: repl-diskless-load must be on-empty-db or swapdb, or omitted; other values require a disk, \
+         or can lose a shard if its primary dies during a sync",
     )
 }
 
@@ -351,7 +367,7 @@ fn replicas_once() -> Placed {
         "replicas-once",
         SPEC,
         "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard",
-        "replicas and replicasPerShard mean the same; remove one of them",
+        "replicas and replicasPerShard are aliases; remove one of them",
     )
 }
 
@@ -360,7 +376,7 @@ fn users_once() -> Placed {
         "users-once",
         SPEC,
         "!has(self.users) || self.users.size() == 0 || !has(self.acl) || !has(self.acl.users) || self.acl.users.size() == 0",
-        "users and acl.users both have users; move all of them to one list",
+        "users and acl.users both define users; move all of them to one list",
     )
 }
 
@@ -405,7 +421,7 @@ fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
         id,
         path,
         "self.all(r, type(self[r]) == int || isQuantity(self[r]))",
-        "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi",
+        "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi",
     )
 }
 
@@ -416,7 +432,8 @@ fn least_memory() -> Placed {
         RESOURCES,
         &format!("!({given}) || {limit}.compareTo(quantity('{MIN_MEMORY}')) >= 0"),
         &format!(
-            "resources: limits.memory must be at least {MIN_MEMORY}: with less a node is killed while it starts or copies; raise it (the suffix is Mi or Gi, not m)"
+            "resources: limits.memory must be at least {MIN_MEMORY}, or nodes are OOMKilled during startup \
+             or a full sync; raise it (the suffix is Mi or Gi, not m)"
         ),
     )
 }
@@ -426,7 +443,7 @@ fn cpu_within_limit() -> Placed {
         "cpu-within-limit",
         RESOURCES,
         &request_within_limit("cpu"),
-        "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit",
+        "resources: requests.cpu must not exceed limits.cpu; lower the request or raise the limit",
     )
 }
 
@@ -438,7 +455,8 @@ fn exporter_resources() -> Placed {
         "exporter-resources",
         &["spec", "exporter", "resources"],
         &format!("(!({is_limited}) || {limit}.compareTo(quantity('1Mi')) >= 0) && {within}"),
-        "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit",
+        "exporter.resources: limits.memory must use the suffix Mi or Gi, not m, and a request must not \
+         exceed its limit",
     )
 }
 
@@ -447,6 +465,6 @@ fn requests_within_limits() -> Placed {
         "requests-within-limits",
         RESOURCES,
         &request_within_limit("memory"),
-        "resources: requests.memory must not be above limits.memory; lower the request or raise the limit",
+        "resources: requests.memory must not exceed limits.memory; lower the request or raise the limit",
     )
 }

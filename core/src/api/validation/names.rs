@@ -18,7 +18,7 @@ const QUALIFIED_NAME: &str =
     "([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?";
 
 const NAME_ADVICE: &str =
-    "is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace";
+    "must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace";
 
 pub(super) fn all() -> Vec<Placed> {
     let mut rules = Vec::new();
@@ -64,7 +64,8 @@ fn qualified_names() -> [Placed; 3] {
             "external-class-name",
             &["spec", "networking", "external", "loadBalancerClass"],
             &format!("self.matches('^{QUALIFIED_NAME}$')"),
-            "networking.external.loadBalancerClass is a name such as example.com/internal; take it from the manual of your load balancer",
+            "networking.external.loadBalancerClass must be a name such as example.com/internal; see your \
+             load balancer's documentation",
         ),
     ]
 }
@@ -75,6 +76,7 @@ pub(super) fn metadata_keys(id: &str, path: &'static [&'static str]) -> Placed {
         &format!("{id}-names"),
         path,
         &format!("self.all(k, k.matches('^{QUALIFIED_NAME}$'))"),
-        "keys of labels and annotations are letters, digits, '-', '_' and '.', at most 63, after a prefix such as example.com/ if you like",
+        "label and annotation keys must consist of up to 63 letters, digits, '-', '_' and '.', with an \
+         optional prefix such as example.com/",
     )
 }

@@ -11,25 +11,25 @@ pub(super) fn all() -> [Placed; 4] {
             "external-source-range-values",
             &["spec", "networking", "external", "loadBalancerSourceRanges"],
             &format!("self.all(r, {})", is_network("r")),
-            &format!("networking.external.loadBalancerSourceRanges are networks {NETWORK_ADVICE}"),
+            &format!("networking.external.loadBalancerSourceRanges must be CIDR blocks {NETWORK_ADVICE}"),
         ),
         rule_at(
             "client-networks",
             &["spec", "networking", "allowedClients"],
             &have_networks("self"),
-            &format!("networking.allowedClients: the cidr of an ipBlock is a network {NETWORK_ADVICE}"),
+            &format!("networking.allowedClients: ipBlock.cidr must be a CIDR block {NETWORK_ADVICE}"),
         ),
         rule_at(
             "egress-networks",
             EGRESS,
             &in_each_egress_rule(&have_networks("r.to")),
-            &format!("networking.egress: the cidr of an ipBlock is a network {NETWORK_ADVICE}"),
+            &format!("networking.egress: ipBlock.cidr must be a CIDR block {NETWORK_ADVICE}"),
         ),
         rule_at(
             "egress-port-ranges",
             EGRESS,
             &in_each_egress_rule("r.ports.all(p, !has(p.endPort) || p.endPort >= p.port)"),
-            "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them",
+            "networking.egress: endPort is the end of the range and must not be less than port; swap them",
         ),
     ]
 }

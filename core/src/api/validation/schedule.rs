@@ -36,6 +36,7 @@ pub(super) fn schedule_values() -> Placed {
         "backup-schedule-values",
         &["spec", "backup", "schedule"],
         &format!("self.matches('(?i)^(@.*|([^a-z]|{WORDS})*)$') && {}", absent.join(" && ")),
-        "backup.schedule names a time that never comes; write minutes 0-59, hours 0-23, a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or an interval in h, m and s",
+        "backup.schedule would never run; use minutes 0-59, hours 0-23, a day that exists in the month, \
+         months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or an interval in h, m and s",
     )
 }

@@ -56,33 +56,39 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
         rule(
             "object-names",
             &names.join(" && "),
-            "secretName, caSecretName and claimName are the name of an object in the namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without a namespace",
+            "secretName, caSecretName and claimName must be object names (lowercase letters, digits, '-' and \
+             '.') without a namespace; the cluster's namespace is used",
         ),
         rule(
             "path",
             &format!("!has(self.path) || self.path.matches('^{folder}(/{folder})*$')"),
-            "storage.path consists of folders with letters, digits, '-', '_' and '.', without a slash at either end, such as prod/demo",
+            "storage.path segments must consist of letters, digits, '-', '_' and '.', with no leading or \
+             trailing slash, such as prod/demo",
         ),
         rule(
             "endpoint",
             &["s3", "gcs", "azure"].map(|place| matches(place, "endpoint", url)).join(" && "),
-            "the endpoint of a storage is a URL without a login, with a port up to 65535, such as https://s3.example; put the access key into a Secret",
+            "the storage endpoint must be a URL without credentials, such as https://s3.example, and any \
+             port must be at most 65535; store the access key in a Secret",
         ),
         rule(
             "bucket",
             &["s3", "gcs"].map(|place| matches(place, "bucket", "[A-Za-z0-9][-A-Za-z0-9_.]*")).join(" && "),
-            "bucket is only the name of the bucket, such as backups, without s3:// or a slash; put a folder into storage.path",
+            "bucket must be a plain bucket name, such as backups, without s3:// or slashes; use storage.path \
+             for a prefix",
         ),
         rule(
             "region",
             &matches("s3", "region", "[A-Za-z0-9][-A-Za-z0-9_]*"),
-            "storage.s3.region is a name with letters, digits and '-', such as eu-central-1; put a host name into endpoint",
+            "storage.s3.region must consist of letters, digits and '-', such as eu-central-1; use endpoint \
+             for a hostname",
         ),
         rule(
             "kms-key",
             "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || \
              (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))",
-            "storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key, without spaces, and needs the algorithm aws:kms",
+            "storage.s3.serverSideEncryption.kmsKeyId must be a key ID, alias or ARN without spaces, and \
+             requires the aws:kms algorithm",
         ),
         rule(
             "gcs-identity",
@@ -92,17 +98,20 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
         rule(
             "azure-account",
             &matches("azure", "account", "[a-z0-9]{3,24}"),
-            "storage.azure.account is the name of the storage account, with 3 to 24 lower-case letters and digits; put a URL into endpoint",
+            "storage.azure.account must be a storage account name of 3 to 24 lowercase letters and digits; \
+             use endpoint for a URL",
         ),
         rule(
             "azure-container",
             &matches("azure", "container", "[a-z0-9][-a-z0-9]+[a-z0-9]"),
-            "storage.azure.container is only the name of the container, with 3 to 63 lower-case letters, digits and '-'; put a folder into storage.path",
+            "storage.azure.container must be a plain container name of 3 to 63 lowercase letters, digits and \
+             '-'; use storage.path for a prefix",
         ),
         rule(
             "proxy",
             &matches("proxy", "url", url),
-            "storage.proxy.url is a URL without a login, such as http://proxy.example:3128; put the login into a Secret",
+            "storage.proxy.url must be a URL without credentials, such as http://proxy.example:3128; store \
+             the credentials in a Secret",
         ),
     ]
 }
@@ -123,7 +132,7 @@ fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
             path,
             &["memory", "cpu"].map(request_within_limit).join(" && "),
             &format!(
-                "{id}.resources: a request must not be above its limit; lower the request or raise the limit"
+                "{id}.resources: a request must not exceed its limit; lower the request or raise the limit"
             ),
         ),
     ]
@@ -142,20 +151,23 @@ fn backup_rules() -> [Placed; 6] {
             "backup-schedule",
             &["spec", "backup", "schedule"],
             r"self.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every \\S+|\\s*\\S+(\\s+\\S+){4}\\s*)$')",
-            "backup.schedule has five fields in UTC (minute, hour, day, month, weekday), such as \"0 */6 * * *\", or is like @hourly, @daily, @weekly or \"@every 90m\"",
+            "backup.schedule must have five cron fields in UTC (minute, hour, day, month, weekday), such as \
+             \"0 */6 * * *\", or be a shorthand such as @hourly, @daily, @weekly or \"@every 90m\"",
         ),
         schedule_values(),
         rule_at(
             "backup-identity",
             &["spec", "backup"],
             &format!("has(self.serviceAccountName) || ({} && {})", has_login("s3"), has_login("azure")),
-            "backup needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or serviceAccountName",
+            "backup requires bucket credentials: set secretName in storage.s3 or storage.azure, or set \
+             serviceAccountName",
         ),
         rule_at(
             "backup-names",
             &["spec", "backup", "keep"],
             &["pinned", "released"].map(are_names).join(" && "),
-            "backup.keep.pinned and released list the names of backups, such as 20261225T060000Z-3f2a9c1e; kubectl valkey backup list shows them",
+            "backup.keep.pinned and released must list backup names, such as 20261225T060000Z-3f2a9c1e; see \
+             kubectl valkey backup list",
         ),
         rule_at(
             "refill-without-purge",
@@ -170,7 +182,8 @@ fn backup_rules() -> [Placed; 6] {
             &["spec", "backup"],
             "!has(self.continuous) || !self.continuous || (has(oldSelf.continuous) && oldSelf.continuous) || \
              !has(self.onShardLoss) || self.onShardLoss != 'StartEmpty' || !has(oldSelf.onShardLoss) || oldSelf.onShardLoss != 'StartEmpty'",
-            "backup.onShardLoss is StartEmpty, so a lost shard would not come back from the continuous backup; set it to Refill together with continuous (you can change it back afterwards)",
+            "backup.onShardLoss is StartEmpty, so a lost shard would not be recovered from the continuous \
+             backup; set it to Refill when you enable continuous (you can change it back afterwards)",
         ),
     ]
 }
@@ -188,20 +201,24 @@ fn restore_rules() -> [Placed; 7] {
             &["spec", "restore"],
             "!has(self.backup) || ((!has(self.excludeKeys) || size(self.excludeKeys) == 0) && \
              (!has(self.sourceDatabases) || size(self.sourceDatabases) == 0))",
-            "restore.excludeKeys and sourceDatabases apply only to rdb and server, because a backup is always loaded whole; remove them",
+            "restore.excludeKeys and sourceDatabases apply only to rdb and server, because a backup is \
+             always restored in full; remove them",
         ),
         rule_at(
             "restore-followed-databases",
             &["spec", "restore"],
             "!has(self.server) || !has(self.server.follow) || !self.server.follow || !has(self.sourceDatabases) || \
              size(self.sourceDatabases) <= 1",
-            "restore.sourceDatabases takes only one database while an import follows, because later writes to keys of the same name would overwrite each other; list one, or set server.follow to false",
+            "restore.sourceDatabases allows only one database when an import follows its source, because \
+             later writes to keys with the same name would overwrite each other; list one, or set \
+             server.follow to false",
         ),
         rule_at(
             "rdb-encryption",
             &["spec", "restore", "rdb"],
             "!has(self.storage.encryption)",
-            "restore.rdb.storage.encryption applies only to backups; remove it, and store the RDB files plain or compressed with gzip",
+            "restore.rdb.storage.encryption applies only to backups; remove it, and store the RDB files \
+             unencrypted (gzip is supported)",
         ),
         rule_at(
             "rdb-identity",
@@ -210,7 +227,8 @@ fn restore_rules() -> [Placed; 7] {
              (has(self.backup) && has(self.backup.serviceAccountName)) || \
              ((!has(self.restore.rdb.storage.s3) || has(self.restore.rdb.storage.s3.secretName)) && \
              (!has(self.restore.rdb.storage.azure) || has(self.restore.rdb.storage.azure.secretName)))",
-            "restore.rdb needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or restore.serviceAccountName",
+            "restore.rdb requires bucket credentials: set secretName in storage.s3 or storage.azure, or set \
+             restore.serviceAccountName",
         ),
         rule_at(
             "restore-storage",
@@ -222,7 +240,8 @@ fn restore_rules() -> [Placed; 7] {
             "restore-address",
             &["spec", "restore", "server", "address"],
             &format!(r"self.matches('^([-A-Za-z0-9_.]+|[\\[]?[0-9A-Fa-f:.]+[\\]]?):{PORT}$')"),
-            "restore.server.address is one HOST:PORT without a scheme or a login, with a port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret",
+            "restore.server.address must be a single HOST:PORT (port 1 to 65535) without a scheme or \
+             credentials, such as redis-master.old:6379; store the password in a Secret",
         ),
     ]
 }

@@ -100,7 +100,7 @@ acl:
     ("shards: 1\nusers: [{name: a}]\nacl: {users: [{name: b}]}", Sentence("move all of them to one list")),
     (
         "shards: 1\nacl: {users: [{name: a, password: {type: Any, secret: {name: s}}}]}",
-        Sentence("a has password.secret beside password.type Any"),
+        Sentence("a sets both password.secret and password.type Any"),
     ),
     (
         "shards: 3\nacl: {systemUsers: {passwordRotation: {intervalDays: 30}}}",
@@ -144,7 +144,7 @@ networking:
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, clientAuth: {ca: [{key: a}]}}}",
-        Sentence("names either a Secret (secretName) or a ConfigMap"),
+        Sentence("must reference either a Secret (secretName) or a ConfigMap"),
     ),
     (
         "shards: 1\nnetworking: {tls: {certificates: {server: {secretName: a}}, clientAuth: {mod: Required}}}",
@@ -155,7 +155,7 @@ networking:
         Sentence("remove spec.networking.tls.serverName"),
     ),
     ("shards: 1\nnetworking: {perNodeServices: {}}", Cluster(|d| d.access.has_node_services)),
-    ("shards: 1\ntls: {certificate: {secretName: a}}", Sentence("write spec.networking.tls")),
+    ("shards: 1\ntls: {certificate: {secretName: a}}", Sentence("use spec.networking.tls")),
     (
         r"
 shards: 3
@@ -228,7 +228,7 @@ users:
     ("shards: 1\nbackup: {storage: {}}", Sentence("exactly one of s3, gcs, azure and persistentVolumeClaim")),
     ("shards: 1\nrestoreFrom: {path: a}", Sentence("remove spec.restoreFrom")),
     ("shards: 1\nvalkeyConf: 1", Sentence("unknown field spec.valkeyConf")),
-    ("shards: 1\nvalkeyConfig: maxmemory 50mb", Sentence("an entry of spec.config")),
+    ("shards: 1\nvalkeyConfig: maxmemory 50mb", Sentence("an entry in spec.config")),
 ];
 
 #[test]
