@@ -128,7 +128,7 @@ pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -
     // The pause that guards a copy is long too, but admits writes.
     let is_paused = |info: &Info| {
         let syncs = info.full_syncs();
-        info.write_state().paused_ms > FOREIGN_PAUSE_MS && !syncs.is_forked && syncs.waiting.is_empty()
+        info.write_state().paused_ms > FOREIGN_PAUSE_MS && !syncs.is_forked && syncs.receivers.is_empty()
     };
     let trial = if info.as_ref().is_some_and(is_paused) {
         WriteTrial::Paused

@@ -166,7 +166,7 @@ async fn read_summary(
         state_ok: cluster.ok,
         epoch: cluster.my_epoch,
         online_replicas: replication.online_replicas().into_iter().collect(),
-        has_waiting: !info.full_syncs().waiting.is_empty(),
+        has_waiting: !info.full_syncs().receivers.is_empty(),
         primary_link: link_to_primary(&replication)?,
         slots,
         keys: info.keys()?,

@@ -13,7 +13,7 @@ use super::pacing::GuardFailure;
 pub struct FullSyncs {
     /// Addresses of the connections that wait for a fork, or receive from the running one; `None`
     /// stands for a client on the Unix socket.
-    pub waiting: BTreeSet<Option<IpAddr>>,
+    pub receivers: BTreeSet<Option<IpAddr>>,
     /// Whether a child process runs, for any purpose.
     pub is_forked: bool,
     /// Number of forks since the start (`total_forks`).
@@ -27,7 +27,34 @@ pub struct FullSyncs {
 impl FullSyncs {
     /// Whether the node at this address waits for a fork that has not begun.
     pub fn is_due_for(&self, ip: IpAddr) -> bool {
-        !self.is_forked && self.waiting.contains(&Some(ip))
+        !self.is_forked && self.receivers.contains(&Some(ip))
+    }
+
+    /// Whether a child is running and there is a receiver. Valkey does not report whether that
+    /// receiver is served by this child or waits for the next one.
+    pub fn has_started(&self) -> bool {
+        self.is_forked && !self.receivers.is_empty()
+    }
+}
+
+/// Whether a fork guard lets a full sync start.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum SyncPermission {
+    /// Allows no sync, and only guards a fork that is started by other means. An earlier order's
+    /// unused permission is not withdrawn.
+    GuardOnly,
+    /// Allows one full sync.
+    AllowOne {
+        /// Replicas that must not receive it. One fork serves all waiting replicas, so the permission
+        /// is withdrawn if one of these is waiting.
+        excluded: BTreeSet<IpAddr>,
+    },
+}
+
+impl SyncPermission {
+    /// Whether this is [`Self::AllowOne`].
+    pub fn allows_one(&self) -> bool {
+        matches!(self, Self::AllowOne { .. })
     }
 }
 

@@ -123,7 +123,7 @@ pub fn is_settled(n: &NodeReport) -> bool {
         && !n.is_retiring()
         && (n.slots().is_empty() || n.write_refusal().is_none())
         && !n.syncs.is_forked
-        && n.syncs.waiting.is_empty()
+        && n.syncs.receivers.is_empty()
 }
 
 /// Returns what both lists have in common. A node on one list only is left out, and different

@@ -32,6 +32,15 @@ pub const ASSUMED_SPEED: u64 = 50_000;
 const CYCLE_MS: u64 = 100;
 /// Longest admission, in milliseconds.
 const LONGEST_ADMISSION_MS: u64 = 50;
+/// Writes are held if the headroom lasts for less writing than this, in milliseconds. Even the
+/// shortest admission, of 1 ms, would use more than half of it.
+const LEAST_AFFORDABLE_MS: u64 = 2;
+/// An admission is sized to use at most the headroom divided by this, which leaves most of it for the
+/// rest of the fork.
+const ADMISSION_SHARE: u64 = 4;
+/// Replicas are far behind once their unread writes exceed the replica buffer divided by this. The
+/// node disconnects them when it is full.
+const FAR_BEHIND_SHARE: u64 = 3;
 /// Longest pause between two admissions while memory is left, in milliseconds.
 const LONGEST_WAIT_MS: u64 = LONGEST_HOLD_MS / 2;
 /// The same until the child reports its progress: the fork may be much faster than assumed.
@@ -182,7 +191,7 @@ pub struct Pacer {
     /// The previous sample, and the pace after it.
     last: Option<(ForkSample, Pace)>,
     /// What the writers cost in each millisecond of their last admission.
-    rate: Cost,
+    rate: Rate,
     fork: Option<Fork>,
     /// The memory that was free at the previous sample, in bytes; `None` if no fork could use it.
     free_memory: Option<u64>,
@@ -192,8 +201,8 @@ pub struct Pacer {
     is_batched: bool,
 }
 
-/// Memory and replica buffer, in bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// The memory and replica buffer that some writes have used, in bytes.
+#[derive(Clone, Copy)]
 struct Cost {
     memory: u64,
     buffer: u64,
@@ -218,16 +227,32 @@ impl Cost {
         }
         Self { memory, buffer }
     }
+}
 
+/// The [`Cost`] of one millisecond of writing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Rate {
+    memory_per_ms: u64,
+    buffer_per_ms: u64,
+}
+
+/// The memory and replica buffer that writes may still use, in bytes.
+#[derive(Clone, Copy)]
+struct Headroom {
+    memory: u64,
+    buffer: u64,
+}
+
+impl Headroom {
     /// Returns the longest admission in which even the fastest writers leave most of this memory.
     fn safe_ms(self) -> u64 {
-        (self.memory / 4 / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS)
+        (self.memory / ADMISSION_SHARE / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS)
     }
 
-    /// Returns how often `part` fits into this.
-    fn how_often_fits(self, part: Self) -> u64 {
-        let by_memory = self.memory.checked_div(part.memory).unwrap_or(u64::MAX);
-        let by_buffer = self.buffer.checked_div(part.buffer).unwrap_or(u64::MAX);
+    /// Returns how many milliseconds of writing at this rate fit into both the memory and the buffer.
+    fn affordable_ms(self, rate: Rate) -> u64 {
+        let by_memory = self.memory.checked_div(rate.memory_per_ms).unwrap_or(u64::MAX);
+        let by_buffer = self.buffer.checked_div(rate.buffer_per_ms).unwrap_or(u64::MAX);
         by_memory.min(by_buffer)
     }
 }
@@ -262,17 +287,20 @@ impl Pacer {
         pace
     }
 
-    /// Checks an admission right before it, and returns the pace that holds. `queued` are the bytes
+    /// Checks an admission right before it, and returns the resulting pace. `queued` are the bytes
     /// that paused clients have sent: a node executes them all at once, however short the
     /// admission.
-    pub fn confirm(&mut self, queued: u64) -> Pace {
+    pub fn check_queues(&mut self, queued: u64) -> Pace {
         let Some((now, mut pace)) = self.last else { return Pace::Held };
-        let memory_per_byte =
-            self.rate.memory.checked_div(self.rate.buffer).unwrap_or(BYTES_A_CHANGE / SHORT_WRITE);
+        let memory_per_byte = self
+            .rate
+            .memory_per_ms
+            .checked_div(self.rate.buffer_per_ms)
+            .unwrap_or(BYTES_A_CHANGE / SHORT_WRITE);
         let queued_cost = queued.saturating_mul(memory_per_byte.max(1));
         let is_too_much = self.free_memory.is_some_and(|free| queued_cost > free / 2);
         if is_too_much && matches!(pace, Pace::Slowed { .. }) {
-            pace = self.hold(&now);
+            pace = self.hold_or_abort(&now);
         }
         self.last = Some((now, pace));
         pace
@@ -291,8 +319,8 @@ impl Pacer {
         let cost = Cost::between(&before, &now, limits);
         if let Some(admitted_ms) = NonZeroU64::new(admitted_ms) {
             // An admission may miss a writer, so the rate drops by at most half.
-            self.rate.memory = (cost.memory / admitted_ms).max(self.rate.memory / 2);
-            self.rate.buffer = (cost.buffer / admitted_ms).max(self.rate.buffer / 2);
+            self.rate.memory_per_ms = (cost.memory / admitted_ms).max(self.rate.memory_per_ms / 2);
+            self.rate.buffer_per_ms = (cost.buffer / admitted_ms).max(self.rate.buffer_per_ms / 2);
         }
         self.track_fork(&before, &now, cost);
     }
@@ -323,66 +351,71 @@ impl Pacer {
     fn decide(&mut self, now: &ForkSample, limits: &ForkLimits) -> Pace {
         self.free_memory = None;
         if now.only_replicates {
-            let free = Cost { memory: u64::MAX, buffer: limits.replica_buffer };
+            let headroom = Headroom { memory: u64::MAX, buffer: limits.replica_buffer };
             return if self.keeps_up(now.unread, limits) {
                 Pace::Free
             } else {
-                self.without_child(now, limits, free)
+                self.without_child(now, limits, headroom)
             };
         }
         let server = now.resident.saturating_sub(CODE).max(now.allocated);
         let copied = now.child.map_or(0, |child| child.copied);
         // Both processes have page tables: 8 bytes for each page of 4 kB.
-        let Some(left) = limits.memory.checked_sub(server + server / 256 + CHILD + copied) else {
+        let Some(below_limit) = limits.memory.checked_sub(server + server / 256 + CHILD + copied) else {
             return Pace::Abort(GuardFailure::NoRoom);
         };
         let safety_margin = limits.memory / 32;
-        let left = left.saturating_sub(safety_margin);
-        let can_copy_all_pages = left.saturating_add(copied) >= server + limits.replica_buffer;
+        let usable = below_limit.saturating_sub(safety_margin);
+        let can_copy_all_pages = usable.saturating_add(copied) >= server + limits.replica_buffer;
         let unreported = self.fork.as_ref().map_or(0, Fork::unreported_memory).min(server);
         let buffered = self.fork.as_ref().map_or(0, |fork| now.written.saturating_sub(fork.start.written));
         if can_copy_all_pages && !limits.cautious && self.keeps_up(buffered.max(now.unread), limits) {
             return Pace::Free;
         }
-        let free = Cost {
-            memory: left.saturating_sub(unreported),
+        let headroom = Headroom {
+            memory: usable.saturating_sub(unreported),
             buffer: limits.replica_buffer.saturating_sub(buffered),
         };
-        self.free_memory = Some(free.memory);
-        let affordable_ms = free.how_often_fits(self.rate);
-        if free.memory == 0 || affordable_ms < 2 {
-            return self.hold(now);
+        self.free_memory = Some(headroom.memory);
+        let affordable_ms = headroom.affordable_ms(self.rate);
+        if headroom.memory == 0 || affordable_ms < LEAST_AFFORDABLE_MS {
+            return self.hold_or_abort(now);
         }
         match self.remaining_ms(now, limits) {
-            Some(remaining_ms) => self.spread(now, free, remaining_ms),
-            None => self.without_child(now, limits, free),
+            Some(remaining_ms) => self.spread(now, headroom, remaining_ms),
+            None => self.without_child(now, limits, headroom),
         }
     }
 
     /// Whether the replica buffer, with this much in it, has room for free writers.
     fn keeps_up(&self, used: u64, limits: &ForkLimits) -> bool {
-        used.saturating_add(self.rate.buffer.saturating_mul(CYCLE_MS)) < limits.replica_buffer / 2
+        used.saturating_add(self.rate.buffer_per_ms.saturating_mul(CYCLE_MS)) < limits.replica_buffer / 2
     }
 
     /// Returns the pace while no child runs. A fork may begin during the admission.
-    fn without_child(&self, now: &ForkSample, limits: &ForkLimits, free: Cost) -> Pace {
-        if now.unread > limits.replica_buffer / 3 {
+    fn without_child(&self, now: &ForkSample, limits: &ForkLimits, headroom: Headroom) -> Pace {
+        if now.unread > limits.replica_buffer / FAR_BEHIND_SHARE {
             return Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 };
         }
-        let admit_ms = (free.how_often_fits(self.rate) / 4).clamp(1, self.longest_admission_ms(now, free));
+        let admit_ms = (headroom.affordable_ms(self.rate) / ADMISSION_SHARE)
+            .clamp(1, self.longest_admission_ms(now, headroom));
         Pace::Slowed { wait_ms: 0, admit_ms }
     }
 
-    fn longest_admission_ms(&self, now: &ForkSample, free: Cost) -> u64 {
-        if self.is_batched && !now.only_replicates { 1 } else { free.safe_ms() }
+    fn longest_admission_ms(&self, now: &ForkSample, headroom: Headroom) -> u64 {
+        if self.is_batched && !now.only_replicates { 1 } else { headroom.safe_ms() }
     }
 
     /// Spreads the milliseconds of writing that are affordable evenly over the rest of the fork. A
     /// long wait is decided again with each sample, because the fork may end earlier.
-    fn spread(&self, now: &ForkSample, free: Cost, remaining_ms: u64) -> Pace {
-        let affordable_ms = free.how_often_fits(self.rate).max(1);
+    ///
+    /// For example, if 200 ms of writing are affordable and the fork has 4000 ms to go, clients may
+    /// write for a twentieth of the time. A backup waits 95 ms and admits for 5 ms, if that is within
+    /// [`Headroom::safe_ms`]. The operator's batches count as 1 ms, so it waits 19 ms before each.
+    fn spread(&self, now: &ForkSample, headroom: Headroom, remaining_ms: u64) -> Pace {
+        let affordable_ms = headroom.affordable_ms(self.rate).max(1);
         let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms)
-            .clamp(1, self.longest_admission_ms(now, free));
+            .clamp(1, self.longest_admission_ms(now, headroom));
         let waited_ms = now.at_ms.saturating_sub(self.admitted_at_ms);
         let period_ms = admit_ms * (waited_ms + remaining_ms) / affordable_ms;
         let has_progress = now.child.is_some_and(|child| child.percent_done > 0);
@@ -392,13 +425,16 @@ impl Pacer {
     }
 
     /// Keeps writes paused, or aborts the fork if none were admitted for [`LONGEST_HOLD_MS`].
-    fn hold(&self, now: &ForkSample) -> Pace {
+    fn hold_or_abort(&self, now: &ForkSample) -> Pace {
         let is_over = now.at_ms.saturating_sub(self.admitted_at_ms) >= LONGEST_HOLD_MS;
         if is_over { Pace::Abort(GuardFailure::TooSlow) } else { Pace::Held }
     }
 
     /// Estimates how long the running fork still lasts. One that reports no progress and has
     /// outlasted the assumed speed is taken to be half done.
+    ///
+    /// An estimate that is too short only spends the headroom early, after which writes are held. One
+    /// that is too long delays writes needlessly. `Writers::pause_ms` must be far more pessimistic.
     fn remaining_ms(&self, now: &ForkSample, limits: &ForkLimits) -> Option<u64> {
         let elapsed = now.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
         let done = now.child?.percent_done.min(100);

@@ -117,7 +117,7 @@ impl Info {
             parse_field::<String>(name, line, "state").is_ok_and(|s| s == "wait_bgsave")
         };
         FullSyncs {
-            waiting: self
+            receivers: self
                 .replica_lines()
                 .filter(waits)
                 .map(|(name, line)| parse_field(name, line, "ip").ok())
@@ -260,7 +260,7 @@ mod tests {
                     current_cow_size:7\r\ncurrent_cow_size_age:1\r\nrdb_changes_since_last_save:5\r\n\
                     evicted_keys:2\r\nused_cpu_sys:1.000020\r\nused_cpu_user:0.500000\r\n";
         let info = Info::parse(text).unwrap();
-        assert_eq!(info.full_syncs().waiting, [None, "10.0.0.2".parse().ok()].into());
+        assert_eq!(info.full_syncs().receivers, [None, "10.0.0.2".parse().ok()].into());
         let child = Some(Child { number: 3, copied: 7, copied_age_ms: 2000, percent_done: 25 });
         let expected = ForkSample { changes: 7, cpu_us: Some(1_500_020), child, ..ForkSample::default() };
         assert_eq!(info.fork_sample(0), expected);

@@ -171,7 +171,7 @@ fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot)
 /// Whether a deposed primary may have other keys than its successor, and gets no full sync by
 /// itself.
 pub(super) fn may_differ(pod: &Pod, deposed: &NodeReport, successor: &NodeReport) -> bool {
-    let is_copying = deposed.loading || successor.syncs.waiting.contains(&pod.ip);
+    let is_copying = deposed.loading || successor.syncs.receivers.contains(&pod.ip);
     !is_copying && (deposed.keys > 0 || successor.keys > 0)
 }
 
@@ -191,7 +191,7 @@ fn record_behind(
             continue;
         }
         let since = *past.unlinked_since.entry(node.id.clone()).or_insert(now);
-        if primary.syncs.waiting.contains(&pod.ip) || now.since(since) >= BEHIND_MS {
+        if primary.syncs.receivers.contains(&pod.ip) || now.since(since) >= BEHIND_MS {
             past.behind.insert(node.id.clone());
         }
     }
@@ -201,7 +201,7 @@ fn record_behind(
 fn record_durations(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     for (pod, node) in nodes.values() {
         let Some(primary) = primary_of(node, nodes) else { continue };
-        if primary.syncs.is_forked && primary.syncs.waiting.contains(&pod.ip) {
+        if primary.syncs.is_forked && primary.syncs.receivers.contains(&pod.ip) {
             past.copying_since.entry(node.id.clone()).or_insert(now);
         }
         let Some(since) = past.copying_since.get(&node.id) else { continue };

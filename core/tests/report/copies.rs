@@ -65,11 +65,11 @@ fn a_sync_that_outlasts_the_grace_period_is_a_warning() {
         link(&mut s, false);
         change(&mut s, 0, 0, |n| {
             n.memory = Some(Memory { data: 1 << 30, ..Memory::default() });
-            (n.syncs.is_forked, n.syncs.waiting) = (true, [Some(ip(0, 1))].into());
+            (n.syncs.is_forked, n.syncs.receivers) = (true, [Some(ip(0, 1))].into());
         });
         pass(&mut s, ms);
         link(&mut s, true);
-        change(&mut s, 0, 0, |n| (n.syncs.is_forked, n.syncs.waiting) = (false, [].into()));
+        change(&mut s, 0, 0, |n| (n.syncs.is_forked, n.syncs.receivers) = (false, [].into()));
         pass(&mut s, 1000);
         condition(&s, "GracePeriodTooShort")
     };

@@ -150,8 +150,8 @@ impl ValkeyExecutor {
             NodeStep::RaiseEpochs { on, above } => self.raise_epochs(on, *above).await,
             NodeStep::Meet { on, with } => self.meet(on, with).await,
             NodeStep::Replicate { on, primary } => self.replicate(on, primary).await,
-            NodeStep::GuardFork { on, limits, sync_except } => {
-                self.guard_fork(on, Order { limits: *limits, sync_except: sync_except.clone() }).await
+            NodeStep::GuardFork { on, limits, sync } => {
+                self.guard_fork(on, Order { limits: *limits, sync: sync.clone() }).await
             }
             NodeStep::MarkStale { on, primary, deposed } => self.mark_stale(on, primary, *deposed).await,
             NodeStep::AcceptStale { on } => self.accept_stale(on).await,

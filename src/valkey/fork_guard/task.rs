@@ -64,7 +64,7 @@ impl Shared {
 
 struct Task {
     primary: Primary,
-    /// Exists from the first release of the writers on.
+    /// Exists once the first batch of writes has been admitted.
     releaser: Option<Releaser>,
     /// The dead man's switch. Dropping it closes its connection, which disarms it.
     switch: Option<AbortOnDropHandle<()>>,
@@ -170,7 +170,7 @@ impl Task {
 
     async fn carry_out(&mut self, actions: Vec<Action>) -> Result<(), ValkeyError> {
         for action in actions {
-            let lifts = matches!(action, Action::Lift | Action::Admit { .. } | Action::Release(_));
+            let lifts = matches!(action, Action::Lift | Action::Admit { .. } | Action::AdmitBatch(_));
             let _held =
                 if lifts { Some(Arc::clone(&self.shared.unpause_lock).lock_owned().await) } else { None };
             self.act(action).await?;
@@ -187,7 +187,7 @@ impl Task {
             Action::Admit { admit_ms, pause_ms } => {
                 pause::send(node, &guard_commands::admit(admit_ms, pause_ms)).await?;
             }
-            Action::Release(pause_ms) => self.release_writes(pause_ms).await?,
+            Action::AdmitBatch(pause_ms) => self.admit_batch(pause_ms).await?,
             Action::Mark(is_guarded) => pause::send(node, &guard_commands::mark(is_guarded)).await?,
             Action::AllowSync(allows) => {
                 pause::send(node, &guard_commands::allow_sync(allows)).await?;
@@ -197,7 +197,7 @@ impl Task {
             Action::Disarm => self.switch = None,
             Action::EndCopy => {
                 let syncs = &self.reading.syncs;
-                commands::disconnect_replicas(node, |ip| syncs.is_forked && syncs.waiting.contains(&ip))
+                commands::disconnect_replicas(node, |ip| syncs.is_forked && syncs.receivers.contains(&ip))
                     .await?;
                 commands::cancel_slot_migrations(node).await?;
             }
@@ -211,7 +211,7 @@ impl Task {
         Ok(())
     }
 
-    async fn release_writes(&mut self, pause_ms: u64) -> Result<(), ValkeyError> {
+    async fn admit_batch(&mut self, pause_ms: u64) -> Result<(), ValkeyError> {
         let Primary { node, connector, addr, access } = &self.primary;
         let mut releaser = match self.releaser.take().filter(Releaser::is_open) {
             Some(open) => open,
@@ -222,8 +222,11 @@ impl Task {
         Ok(())
     }
 
-    /// Arms a dead man's switch on a new connection. If the node accepts none, the pause alone
-    /// protects it.
+    /// Arms a dead man's switch on a new connection. Returns `None` if connecting fails.
+    ///
+    /// The caller drops the previous switch either way, so the node then has none until a renewal
+    /// succeeds. Throttled writes still have their pause. Unthrottled writes have no protection if the
+    /// guard also freezes, although their fork fitted with every page copied at the last reading.
     async fn arm_switch(&self) -> Option<AbortOnDropHandle<()>> {
         let Primary { connector, addr, access, .. } = &self.primary;
         let mut access = access.clone();

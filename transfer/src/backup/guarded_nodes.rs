@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::fork_guard::{Action, ForkGuard, Order, Owner, Reading};
+use valkey_cluster_core::model::full_sync::SyncPermission;
 use valkey_cluster_core::model::pacing::ForkLimits;
 use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::client_list::queued_bytes_in;
@@ -69,7 +70,7 @@ impl GuardedNodes {
             copy: size,
             cautious: false,
         };
-        let order = Order { limits, sync_except: Some(BTreeSet::new()) };
+        let order = Order { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } };
         let user = access.login.as_ref().map_or("default", |login| &login.user);
         let key = if replica.is_some() { switch_key_in(slots) } else { None };
         let mut this = Self {
@@ -104,15 +105,15 @@ impl GuardedNodes {
         Ok(())
     }
 
-    /// Pauses the writers until [`Self::end_hold`].
-    pub(super) fn hold_writers(&mut self) -> Result<()> {
-        let actions = self.guard.hold(self.elapsed_ms());
+    /// Pauses the writers until [`Self::end_snapshot_pause`].
+    pub(super) fn pause_for_snapshot(&mut self) -> Result<()> {
+        let actions = self.guard.pause_for_snapshot(self.elapsed_ms());
         self.carry_out(actions)
     }
 
     /// Lifts the pause, unless the fork needs it.
-    pub(super) fn end_hold(&mut self) -> Result<()> {
-        let actions = self.guard.end_hold();
+    pub(super) fn end_snapshot_pause(&mut self) -> Result<()> {
+        let actions = self.guard.end_snapshot_pause();
         self.carry_out(actions)
     }
 
@@ -144,9 +145,9 @@ impl GuardedNodes {
         let reads_from_primary = self.replica.is_none();
         self.has_competing_fork = if reads_from_primary && self.is_requested {
             // One of the receivers is this backup.
-            syncs.waiting.len() > 1
+            syncs.receivers.len() > 1
         } else {
-            syncs.is_forked || !syncs.waiting.is_empty()
+            syncs.is_forked || !syncs.receivers.is_empty()
         };
         if self.has_competing_fork && (reads_from_primary || self.guard.paces_writers()) {
             return Err(Error::Interrupted("a full sync or slot migration takes priority".to_owned()));
@@ -177,7 +178,9 @@ impl GuardedNodes {
         let yields = self.has_competing_fork && self.has_memory_limit;
         match action {
             Action::Sleep(ms) => sleep(Duration::from_millis(ms)),
-            Action::Pause(ms) | Action::Release(ms) => send(&mut self.primary, &guard_commands::pause(ms))?,
+            Action::Pause(ms) | Action::AdmitBatch(ms) => {
+                send(&mut self.primary, &guard_commands::pause(ms))?;
+            }
             Action::Lift | Action::Admit { .. } if yields => {}
             Action::Lift => send(&mut self.primary, &guard_commands::lift())?,
             Action::Admit { admit_ms, pause_ms } => {

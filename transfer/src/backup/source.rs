@@ -111,7 +111,7 @@ impl Source {
 /// primary has changed between two readings, one before the first fork and one after the last.
 pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<Snapshot>, Duration)> {
     let began = Instant::now();
-    sources.iter_mut().try_for_each(|source| source.guard.hold_writers())?;
+    sources.iter_mut().try_for_each(|source| source.guard.pause_for_snapshot())?;
     let before = sources.iter_mut().map(Source::primary_state).collect::<Result<Vec<_>>>()?;
     for (source, primary) in sources.iter_mut().zip(&before) {
         source.guard.replica.iter_mut().try_for_each(|replica| wait_for_writes(replica, primary))?;
@@ -126,7 +126,7 @@ pub(super) fn snapshots_at_one_moment(mut sources: Vec<Source>) -> Result<(Vec<S
             return Err(source.guard.primary.failure(Error::Interrupted(why.to_owned())));
         }
     }
-    sources.iter_mut().try_for_each(|source| source.guard.end_hold())?;
+    sources.iter_mut().try_for_each(|source| source.guard.end_snapshot_pause())?;
     let pause = began.elapsed();
     let snapshots = sources.into_iter().zip(positions).map(|(source, position)| source.forked_at(position));
     Ok((snapshots.collect::<Result<_>>()?, pause))

@@ -60,7 +60,7 @@ pub enum Action {
     },
     /// Executes the writes that are waiting, and pauses for this time. The node does both in one
     /// go, so it is never left with free writers.
-    Release(u64),
+    AdmitBatch(u64),
     /// Records on the node that its pause belongs to a guard, or removes the record.
     Mark(bool),
     /// Lets a full sync fork, or makes it wait.

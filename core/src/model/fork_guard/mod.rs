@@ -7,7 +7,7 @@
 //! [`ForkGuard::next_actions`] in a loop with a fresh [`Reading`], and execute the [`Action`]s.
 //! [`pacing`](super::pacing) computes the affordable write rate, and `writers` turns it into pauses.
 //!
-//! # When a full node may fork
+//! # When a full sync may start
 //!
 //! Under a memory limit, nodes postpone full syncs indefinitely. A guard allows one sync if:
 //!
@@ -30,7 +30,8 @@
 //!
 //! # When the guard itself fails
 //!
-//! Every action leaves the node safe even if no other action follows.
+//! A fork that needs throttling is allowed only after writes are paused. That fork stays protected if
+//! the guard fails:
 //!
 //! * **Its process freezes or is partitioned.** The *dead man's switch* aborts the fork. It is a
 //!   blocked connection with the abort commands queued behind it, which a healthy guard keeps
@@ -40,15 +41,14 @@
 //!   tells the next operator that it may take over that pause.
 //! * **The backup Pod is killed.** The child exits with its reader, and the pause expires.
 //!
-//! See `docs/contribute/design/memory.md`.
+//! The protection has gaps, which `docs/contribute/design/memory.md` lists under "Remaining risks".
+//! In particular, `AllowSync(true)` does not expire. If the guard is killed before it withdraws the
+//! permission, later syncs fork unguarded until an operator resets the setting.
 
 mod action;
 mod writers;
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
-
-use super::full_sync::FullSyncs;
+use super::full_sync::{FullSyncs, SyncPermission};
 use super::pacing::{ForkLimits, ForkSample, GuardFailure};
 use writers::{POLL_MS, Writers};
 
@@ -75,9 +75,8 @@ const HARMLESS_SHARE: u64 = 8;
 pub struct Order {
     /// What a fork has to fit into.
     pub limits: ForkLimits,
-    /// `Some` allows one full sync, unless a replica at one of these addresses would receive it too.
-    /// `None` only guards a fork that is started by other means.
-    pub sync_except: Option<BTreeSet<IpAddr>>,
+    /// Whether the guard also allows a full sync.
+    pub sync: SyncPermission,
 }
 
 /// The state machine that guards one node's forks.
@@ -97,7 +96,14 @@ pub struct ForkGuard {
     /// When the guard ends if no fork is left.
     stays_until_ms: u64,
     phase: Phase,
-    failure: Option<GuardFailure>,
+    abort_cause: Option<AbortCause>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum AbortCause {
+    /// [`ForkGuard::stop`] was called while a fork depended on throttling.
+    Stopped,
+    Failed(GuardFailure),
 }
 
 /// The state of the one fork that an order covers.
@@ -139,7 +145,7 @@ impl ForkGuard {
             armed_at_ms: None,
             stays_until_ms: 0,
             phase: Phase::Guarding,
-            failure: None,
+            abort_cause: None,
         }
     }
 
@@ -165,6 +171,7 @@ impl ForkGuard {
     pub fn stop(&mut self) -> Vec<Action> {
         match self.phase {
             Phase::Guarding if self.fork.is_some() && self.writers.are_paced() => {
+                self.abort_cause = Some(AbortCause::Stopped);
                 self.phase = Phase::Aborting;
                 self.forbid_sync().into_iter().collect()
             }
@@ -183,8 +190,8 @@ impl ForkGuard {
         actions
     }
 
-    /// Pauses the writers until [`Self::end_hold`], so that several nodes can fork at one moment.
-    pub fn hold(&mut self, at_ms: u64) -> Vec<Action> {
+    /// Pauses writes until [`Self::end_snapshot_pause`], so that several nodes can fork at one moment.
+    pub fn pause_for_snapshot(&mut self, at_ms: u64) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.armed_at_ms.is_some() {
             self.armed_at_ms = Some(at_ms);
@@ -193,12 +200,12 @@ impl ForkGuard {
         if self.allows_sync {
             actions.push(Action::AllowSync(true));
         }
-        actions.push(self.writers.hold(at_ms, &self.order.limits));
+        actions.push(self.writers.pause_for_snapshot(at_ms, &self.order.limits));
         actions
     }
 
-    /// Lifts the pause of [`Self::hold`], unless the fork needs it.
-    pub fn end_hold(&mut self) -> Vec<Action> {
+    /// Lifts the pause of [`Self::pause_for_snapshot`], unless the fork needs it.
+    pub fn end_snapshot_pause(&mut self) -> Vec<Action> {
         self.writers.lift_if_free().into_iter().collect()
     }
 
@@ -225,7 +232,10 @@ impl ForkGuard {
 
     /// Returns why the guard aborted or prevented the fork, if it did.
     pub fn failure(&self) -> Option<GuardFailure> {
-        self.failure
+        match self.abort_cause {
+            Some(AbortCause::Failed(failure)) => Some(failure),
+            Some(AbortCause::Stopped) | None => None,
+        }
     }
 
     /// Whether a fork is running or expected.
@@ -271,13 +281,13 @@ impl ForkGuard {
         let throttling = match self.throttle_writes(now) {
             Ok(actions) => actions,
             Err(failure) => {
-                self.failure = Some(failure);
+                self.abort_cause = Some(AbortCause::Failed(failure));
                 return self.abort_fork(now);
             }
         };
         let is_newly_confirmed = self.advance_confirmation();
         // An order grants its sync once. After that, the permission can only be kept or withdrawn.
-        let grants_sync = is_newly_confirmed && self.order.sync_except.is_some();
+        let grants_sync = is_newly_confirmed && self.order.sync.allows_one();
         let may_sync = (grants_sync || self.allows_sync) && !self.must_forbid_sync(&now.syncs);
 
         // The order matters: a sync is forbidden first, but allowed only after the switch and the pause.
@@ -325,7 +335,7 @@ impl ForkGuard {
             return;
         }
         let has_new_order = self.unconfirmed_samples.is_some();
-        let is_sync_imminent = self.allows_sync && !now.syncs.waiting.is_empty();
+        let is_sync_imminent = self.allows_sync && !now.syncs.receivers.is_empty();
         if has_new_order || is_sync_imminent {
             self.fork = Some(Fork::Expected { forks_before: now.syncs.forks, announced_at_ms: now_ms });
             return;
@@ -361,10 +371,13 @@ impl ForkGuard {
 
     /// Whether the permission for one sync has expired, is used up, or would serve an excluded replica.
     fn must_forbid_sync(&self, syncs: &FullSyncs) -> bool {
-        let has_started = syncs.is_forked && !syncs.waiting.is_empty();
-        let is_excluded_replica_waiting =
-            self.order.sync_except.iter().flatten().any(|ip| syncs.is_due_for(*ip));
-        self.fork.is_none() || has_started || is_excluded_replica_waiting
+        if self.fork.is_none() || syncs.has_started() {
+            return true;
+        }
+        match &self.order.sync {
+            SyncPermission::GuardOnly => false,
+            SyncPermission::AllowOne { excluded } => excluded.iter().any(|ip| syncs.is_due_for(*ip)),
+        }
     }
 
     fn forbid_sync(&mut self) -> Option<Action> {
@@ -420,8 +433,12 @@ impl ForkGuard {
     }
 
     /// Whether a child is running, or [`Self::stop`] would leave a slot migration to fork unguarded.
+    ///
+    /// A failure cancels migrations only if a child is running. An order that fails before it is
+    /// confirmed starts no migration, but one that is already queued is left to fork unguarded, until
+    /// a reconcile pass starts another guard.
     fn has_work_to_abort(&self, now: &Reading) -> bool {
-        let was_stopped = self.failure.is_none();
+        let was_stopped = self.abort_cause == Some(AbortCause::Stopped);
         now.syncs.is_forked || (was_stopped && now.is_exporting)
     }
 }

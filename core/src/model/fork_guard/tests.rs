@@ -1,5 +1,7 @@
 //! Runs guards against given readings, and checks the state in which their actions leave a node.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::model::pacing::Child;
 
@@ -8,7 +10,11 @@ const MIB: u64 = 1 << 20;
 /// Returns the guard of a node with a limit of 128 MiB.
 fn guard_of(owner: Owner, is_marked: bool) -> ForkGuard {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
-    ForkGuard::new(owner, Order { limits, sync_except: Some(BTreeSet::new()) }, is_marked)
+    ForkGuard::new(
+        owner,
+        Order { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
+        is_marked,
+    )
 }
 
 /// Returns the reading of a full primary, which is forked if its copy has a progress.
@@ -28,7 +34,7 @@ fn the_operator_never_frees_writers_in_a_fork_and_each_pause_outlasts_the_copy()
     for at_ms in (0..50_000).step_by(100) {
         for action in guard.next_actions(&full(at_ms, Some(at_ms / 500))) {
             match action {
-                Action::Pause(ms) | Action::Release(ms) => assert!(at_ms + ms > 70_000, "{ms} at {at_ms}"),
+                Action::Pause(ms) | Action::AdmitBatch(ms) => assert!(at_ms + ms > 70_000, "{ms} at {at_ms}"),
                 Action::Lift | Action::Admit { .. } | Action::Disarm => panic!("{action:?} at {at_ms}"),
                 _ => {}
             }
@@ -40,7 +46,10 @@ fn the_operator_never_frees_writers_in_a_fork_and_each_pause_outlasts_the_copy()
 fn a_sync_is_allowed_after_the_pause_and_again_with_each_reading() {
     let mut guard = guard_of(Owner::Operator, false);
     let first = guard.next_actions(&full(0, None));
-    assert!(matches!(first[..], [Action::Arm, Action::Mark(true), Action::Pause(_), .., Action::Release(_)]));
+    assert!(matches!(
+        first[..],
+        [Action::Arm, Action::Mark(true), Action::Pause(_), .., Action::AdmitBatch(_)]
+    ));
     assert!(guard.next_actions(&full(5, None)).ends_with(&[Action::AllowSync(true), Action::Confirm]));
     assert!(guard.next_actions(&full(10, None)).contains(&Action::AllowSync(true)));
 }
@@ -78,7 +87,7 @@ fn a_long_pause_is_lifted_only_if_the_node_has_the_mark() {
 /// shard with few, large keys never `reports` its progress.
 fn backup_fails_at_ms(copy: u64, copy_ms: u64, reports: bool) -> Option<u64> {
     let limits = ForkLimits { memory: copy / 65 * 100, replica_buffer: copy / 5, copy, cautious: false };
-    let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync_except: None }, false);
+    let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync: SyncPermission::GuardOnly }, false);
     let (mut at_ms, mut changes) = (0, 0);
     while at_ms < copy_ms {
         let mut reading = full(at_ms, Some(if reports { at_ms * 100 / copy_ms } else { 0 }));

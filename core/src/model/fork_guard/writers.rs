@@ -1,7 +1,9 @@
 //! Turns a [`Pace`] into the actions that pause and admit writes.
 //!
-//! A healthy guard lifts or renews each pause long before it expires. The length of a pause only
-//! matters if the guard dies, and is chosen to protect the node in that case.
+//! A guard normally lifts or renews each pause long before it expires, so the length is chosen to
+//! protect the node if the guard dies. The exception is a backup that yields to one of the operator's
+//! forks. It lets its pause expire, because lifting it would lift the operator's too (see
+//! `transfer/src/backup/guarded_nodes.rs`).
 
 use super::action::{Action, Owner, Reading};
 use crate::model::pacing::{
@@ -12,7 +14,7 @@ use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 
 /// Time between two samples while writers are free, or held, in milliseconds.
 pub(super) const POLL_MS: u64 = 20;
-/// Time between two releases while nothing is written, in milliseconds.
+/// Time between two batches while nothing is written, in milliseconds.
 const IDLE_MS: u64 = 4;
 /// The pause while no fork can begin, in milliseconds.
 const SHORT_PAUSE_MS: u64 = 200;
@@ -50,8 +52,7 @@ pub(super) struct Writers {
     is_marked: bool,
     /// Whether someone else has set a longer pause, which the guard must not lift.
     has_foreign_pause: bool,
-    /// Whether the admission in `pace` waits for the size of the queues.
-    asks_for_queues: bool,
+    next_reading: NextReading,
     /// [`ForkSample::changes`] at the last admission.
     changes_at_admission: u64,
     /// How long writes have waited since the last admission, in milliseconds.
@@ -63,6 +64,15 @@ pub(super) struct Writers {
     delayed_ms: u64,
     /// The delay that the fork's progress justifies, in milliseconds.
     earned_ms: u64,
+}
+
+/// What the next reading is used for. An admission after a long wait takes two readings.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum NextReading {
+    /// Decides a new pace.
+    DecidesPace,
+    /// The wait is over, and the admission follows unless clients have queued too much meanwhile.
+    ChecksQueues,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,7 +92,7 @@ impl Writers {
             pause: if is_marked { Some(Pause { at_ms: 0, ms: UNKNOWN_LENGTH }) } else { None },
             is_marked,
             has_foreign_pause: false,
-            asks_for_queues: false,
+            next_reading: NextReading::DecidesPace,
             changes_at_admission: 0,
             waited_ms: 0,
             forked_at_ms: None,
@@ -101,7 +111,7 @@ impl Writers {
     }
 
     pub(super) fn asks_for_queues(&self) -> bool {
-        self.asks_for_queues
+        self.next_reading == NextReading::ChecksQueues
     }
 
     pub(super) fn delayed_ms(&self) -> u64 {
@@ -117,14 +127,50 @@ impl Writers {
     /// # Errors
     /// If the fork must be aborted.
     pub(super) fn pace(&mut self, now: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
-        let sample = &now.sample;
         self.record_progress(now, limits);
         self.detect_foreign_pause(now, limits);
-        // An admission after a long wait takes two readings. The second checks what clients have queued.
-        let is_queue_check = std::mem::take(&mut self.asks_for_queues);
-        self.pace =
-            if is_queue_check { self.pacer.confirm(now.queued) } else { self.pacer.pace(*sample, limits) };
+        match self.next_reading {
+            NextReading::DecidesPace => self.decide_pace(&now.sample, limits),
+            NextReading::ChecksQueues => self.check_queues(now, limits),
+        }
+    }
 
+    /// Decides a new pace. Throttled writes wait and are then admitted, unless they have waited so
+    /// long that [`Self::check_queues`] must come first.
+    fn decide_pace(&mut self, now: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+        self.pace = self.pacer.pace(*now, limits);
+        let mut actions = self.update_pause(now, limits)?;
+        if let Pace::Slowed { wait_ms, admit_ms } = self.pace
+            && !self.has_foreign_pause
+        {
+            if wait_ms > 0 {
+                actions.push(self.delay_writes(wait_ms));
+            }
+            if !now.only_replicates && self.may_have_queued() {
+                self.next_reading = NextReading::ChecksQueues;
+            } else {
+                actions.extend(self.admit(now, admit_ms, self.pause_ms(now, limits)));
+            }
+        }
+        Ok(actions)
+    }
+
+    /// Makes the admission that [`Self::decide_pace`] postponed, if the queued writes fit.
+    fn check_queues(&mut self, now: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+        let sample = &now.sample;
+        self.next_reading = NextReading::DecidesPace;
+        self.pace = self.pacer.check_queues(now.queued);
+        let mut actions = self.update_pause(sample, limits)?;
+        if let Pace::Slowed { admit_ms, .. } = self.pace
+            && !self.has_foreign_pause
+        {
+            actions.extend(self.admit(sample, admit_ms, self.pause_ms(sample, limits)));
+        }
+        Ok(actions)
+    }
+
+    /// Lifts, keeps or renews the pause as the current pace requires. Fails if the fork must be aborted.
+    fn update_pause(&mut self, now: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
         let mut actions = Vec::new();
         match self.pace {
             Pace::Abort(failure) => return Err(failure),
@@ -132,30 +178,21 @@ impl Writers {
             _ if self.has_foreign_pause => {}
             Pace::Free => actions.extend(self.lift()),
             Pace::Held => {
-                actions.extend(self.renew_pause(sample, self.pause_ms(sample, limits)));
+                actions.extend(self.renew_pause(now, self.pause_ms(now, limits)));
                 actions.push(self.delay_writes(POLL_MS));
             }
-            Pace::Slowed { wait_ms, admit_ms } => {
-                let pause_ms = self.pause_ms(sample, limits);
-                if self.needs_mark(sample) || !self.has_reliable_pause(sample, pause_ms) {
-                    actions.extend(self.renew_pause(sample, pause_ms));
-                }
-                if !is_queue_check {
-                    if wait_ms > 0 {
-                        actions.push(self.delay_writes(wait_ms));
-                    }
-                    self.asks_for_queues = !sample.only_replicates && self.may_have_queued();
-                }
-                if !self.asks_for_queues {
-                    actions.extend(self.admit(sample, admit_ms, pause_ms));
+            Pace::Slowed { .. } => {
+                let pause_ms = self.pause_ms(now, limits);
+                if self.needs_mark(now) || !self.has_reliable_pause(now, pause_ms) {
+                    actions.extend(self.renew_pause(now, pause_ms));
                 }
             }
         }
         Ok(actions)
     }
 
-    /// Returns the pause that holds the writers until the node has forked.
-    pub(super) fn hold(&mut self, at_ms: u64, limits: &ForkLimits) -> Action {
+    /// Returns the pause that lasts until the node has forked.
+    pub(super) fn pause_for_snapshot(&mut self, at_ms: u64, limits: &ForkLimits) -> Action {
         let ms =
             if self.are_paced() { self.backup_pause_ms(limits) } else { SNAPSHOT_PAUSE_MS + fork_ms(limits) };
         self.pause = Some(Pause { at_ms, ms });
@@ -168,7 +205,7 @@ impl Writers {
 
     /// Frees the writers, and then removes the mark.
     pub(super) fn leave(&mut self) -> Vec<Action> {
-        self.asks_for_queues = false;
+        self.next_reading = NextReading::DecidesPace;
         let mut actions = Vec::new();
         actions.extend(self.lift());
         if self.is_marked {
@@ -266,14 +303,14 @@ impl Writers {
             return vec![Action::Admit { admit_ms, pause_ms }];
         }
         if has_waited {
-            return vec![Action::Release(pause_ms)];
+            return vec![Action::AdmitBatch(pause_ms)];
         }
-        // A release does not block, so the guard would spin without this sleep.
+        // A batch does not block, so the guard would spin without this sleep.
         let sleep_ms = if is_idle { IDLE_MS } else { 1 };
-        vec![Action::Sleep(sleep_ms), Action::Release(pause_ms)]
+        vec![Action::Sleep(sleep_ms), Action::AdmitBatch(pause_ms)]
     }
 
-    /// Whether writes are released in batches instead of admitted for a time. An operator that is
+    /// Whether writes are admitted in batches instead of for a time. An operator that is
     /// killed during a timed admission would leave the fork running with writes unpaused.
     fn is_batched(&self, now: &ForkSample) -> bool {
         self.owner == Owner::Operator && !now.only_replicates
@@ -292,6 +329,9 @@ impl Writers {
         let elapsed_ms = now.at_ms.saturating_sub(self.forked_at_ms.unwrap_or(now.at_ms));
         let remaining_ms = match now.child.map_or(0, |child| child.percent_done.min(100)) {
             0 if elapsed_ms < REPORTED_MS => (limits.copy / ASSUMED_SPEED).max(UNKNOWN_COPY_MS),
+            // Still no progress, so assume only 1 % is done. Nobody corrects this estimate after a kill,
+            // and a pause that is too short risks the node. The pacer can assume half, because it
+            // estimates again with each sample.
             0 => (limits.copy / ASSUMED_SPEED).max(elapsed_ms * 100),
             done => elapsed_ms.max(SHORTEST_ELAPSED_MS) * (100 - done) / done,
         };

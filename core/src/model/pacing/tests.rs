@@ -117,7 +117,7 @@ fn writers_stay_paused_if_they_have_queued_more_than_fits() {
         let mut pacer = Pacer::default();
         pacer.pace(forked, &limits);
         pacer.pace(ForkSample { at_ms: 2, changes: 100, written: 14_000, ..forked }, &limits);
-        pacer.confirm(queued)
+        pacer.check_queues(queued)
     };
     assert!(matches!(after(14_000), Pace::Slowed { .. }));
     assert_eq!(after(1_400_000), Pace::Held);

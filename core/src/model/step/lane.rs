@@ -1,6 +1,7 @@
 //! The order in which the steps of a plan are executed.
 
 use super::{ApiStep, NodeStep, Object, Step};
+use crate::model::full_sync::SyncPermission;
 use crate::model::ids::{NodeId, Shard};
 
 /// Order of execution: the steps of one lane run one after another, different lanes run in
@@ -75,7 +76,7 @@ impl Step {
                     | NodeStep::Library { .. }
                     | NodeStep::MarkStale { .. }
                     | NodeStep::CloseClients { .. }
-                    | NodeStep::GuardFork { sync_except: Some(_), .. }
+                    | NodeStep::GuardFork { sync: SyncPermission::AllowOne { .. }, .. }
                     | NodeStep::MigrateSlots { .. }
                     | NodeStep::MigrateSlotsByKey { .. }
                     | NodeStep::RollBackSlots { .. }

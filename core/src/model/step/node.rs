@@ -1,12 +1,13 @@
 //! Steps that are commands to Valkey nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::preconditions::{DeletionPrecondition, FailoverBasis};
 use super::target::Target;
+use crate::model::full_sync::SyncPermission;
 use crate::model::functions::LibraryDigest;
 use crate::model::ids::{NodeId, PodName, Shard};
 use crate::model::pacing::ForkLimits;
@@ -183,9 +184,8 @@ pub enum NodeStep {
         on: Target,
         /// What a fork has to fit into.
         limits: ForkLimits,
-        /// Allows one full sync, unless a replica at one of these addresses asks for it, too.
-        /// `None` allows none.
-        sync_except: Option<BTreeSet<IpAddr>>,
+        /// Whether the guard also allows a full sync.
+        sync: SyncPermission,
     },
     /// Marks a replica as stale: it is not elected, and asks for no further sync.
     MarkStale {
@@ -443,8 +443,8 @@ impl fmt::Display for NodeStep {
             Self::BumpEpoch { on } => write!(f, "bump epoch of {}", on.pod),
             Self::Meet { on, with } => write!(f, "meet {} with {}", on.pod, pod_names(with)),
             Self::Replicate { on, primary } => write!(f, "replicate {} of {primary}", on.pod),
-            Self::GuardFork { on, limits, sync_except } => {
-                f.write_str(&fork_guard_text(on, sync_except.is_some(), limits.cautious))
+            Self::GuardFork { on, limits, sync } => {
+                f.write_str(&fork_guard_text(on, sync.allows_one(), limits.cautious))
             }
             Self::MarkStale { on, .. } => write!(f, "mark {} as stale", on.pod),
             Self::AcceptStale { on } => write!(f, "accept the stale copy {}", on.pod),

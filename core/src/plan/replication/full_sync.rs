@@ -22,14 +22,14 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
         }
         if node.syncs.is_forked && guard.is_none() {
             plan.steps.extend(fork_guard::guard_step(v, source, GuardPurpose::Running, Reason::Repair));
-        } else if !node.syncs.is_forked && !node.syncs.waiting.is_empty() {
+        } else if !node.syncs.is_forked && !node.syncs.receivers.is_empty() {
             plan.steps.extend(fork_guard::allow_sync_step(v, source, Reason::Repair));
         }
         if node.syncs.is_forked && guard.is_some_and(|guard| guard.slows_writers) && !has_just_migrated(node)
         {
             let message =
                 format!("Writes to shard {shard} are slowed, so that its copy fits into the memory limit");
-            let is_for_slots = node.runs_slot_migration() && node.syncs.waiting.is_empty();
+            let is_for_slots = node.runs_slot_migration() && node.syncs.receivers.is_empty();
             plan.wait(Some(shard), if is_for_slots { Stage::MovingSlots } else { Stage::Syncing }, message);
         }
     }
@@ -58,7 +58,7 @@ fn starts_guard_on(plan: &Plan, member: &Member<'_>) -> bool {
 /// Whether the fork is that of a migration which has ended. A node notices the end of a child only
 /// with its next timer, and tells the age of a migration in whole seconds.
 fn has_just_migrated(node: &NodeReport) -> bool {
-    node.syncs.waiting.is_empty()
+    node.syncs.receivers.is_empty()
         && !node.runs_slot_migration()
         && node.slot_migrations.iter().any(|job| !job.incoming && job.age_ms <= 1000)
 }
@@ -67,7 +67,7 @@ fn has_just_migrated(node: &NodeReport) -> bool {
 /// and two guards would lift each other's pauses.
 fn is_read_by_backup_alone(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let backup = v.snapshot.kubernetes.transfers.backup.as_ref().and_then(|pod| pod.ip);
-    backup.is_some() && node.syncs.waiting.iter().eq([&backup])
+    backup.is_some() && node.syncs.receivers.iter().eq([&backup])
 }
 
 /// Returns the problem of a shard that lacks a copy after several full syncs.

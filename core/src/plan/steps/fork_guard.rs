@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::{ForkLimits, GuardFailure};
 use crate::model::{NodeReport, NodeStep, Observed, Proposal, Reason, Shard};
 use crate::plan::analysis::forks;
@@ -63,11 +64,15 @@ pub(crate) fn guard_step(
         copy,
         cautious: has_lost_a_primary_during_fork(v, source.pod.shard),
     };
-    let sync_except = match purpose {
-        GuardPurpose::FullSync => Some(replicas_that_must_not_sync(v, source, node)),
-        GuardPurpose::Migration(_) | GuardPurpose::Running | GuardPurpose::Abandoned => None,
+    let sync = match purpose {
+        GuardPurpose::FullSync => {
+            SyncPermission::AllowOne { excluded: replicas_that_must_not_sync(v, source, node) }
+        }
+        GuardPurpose::Migration(_) | GuardPurpose::Running | GuardPurpose::Abandoned => {
+            SyncPermission::GuardOnly
+        }
     };
-    Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync_except }, why, occasion))
+    Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync }, why, occasion))
 }
 
 /// Whether a full sync from this primary failed so recently that the next one must wait.

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
 
 use super::*;
+use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::ForkLimits;
 use crate::model::{NodeId, PodName, Shard};
 use crate::valkey::testing::{CLOSE, SILENCE, TinyServer, access, bulk};
@@ -68,7 +69,10 @@ impl Primary {
         let (pod, uid, node) = (PodName::new("p"), PodUid::new("u"), NodeId::new("n"));
         let on = Target { pod, uid, shard: Shard(0), node, ip: self.server.addr.ip() };
         let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: false };
-        let order = Order { limits, sync_except: Some(except.iter().copied().map(IpAddr::from).collect()) };
+        let order = Order {
+            limits,
+            sync: SyncPermission::AllowOne { excluded: except.iter().copied().map(IpAddr::from).collect() },
+        };
         let (addr, connector) = (self.server.addr, Arc::new(FredConnector));
         let node = connector.connect(addr, &access()).await.unwrap();
         self.guards.start(&on, super::Primary { node, connector, addr, access: access() }, order).await

@@ -11,6 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use valkey_cluster_transfer::{Access, Connection as Client};
 
 use super::super::*;
+use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::ForkLimits;
 use crate::model::valkey_config::{SYNC_DELAY, SYNCS_WAIT};
 use crate::model::{NodeId, PodName, Shard};
@@ -133,7 +134,11 @@ fn survives(program: &str, fault: Fault) {
     };
 
     let (guards, (addr, network)) = (ForkGuards::default(), network(server.addr()));
-    let first = operator(guards.clone(), addr, Order { limits, sync_except: Some(BTreeSet::new()) });
+    let first = operator(
+        guards.clone(),
+        addr,
+        Order { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
+    );
     wait_until("the primary forks", || state().1);
     let at_fork = state().0;
     wait_until("writers are admitted during the fork", || state().0 > at_fork + 50);
@@ -153,7 +158,7 @@ fn survives(program: &str, fault: Fault) {
         !is_forked
     });
     let (fork_ended, at_end) = (stopped.elapsed(), state().0);
-    let order = Order { limits, sync_except: None };
+    let order = Order { limits, sync: SyncPermission::GuardOnly };
     let _next = (fault == Fault::Killed).then(|| operator(ForkGuards::default(), server.addr(), order));
     wait_until("the writers go on", || state().0 > at_end + 10);
     println!(

@@ -89,7 +89,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
         "used" => n.memory.get_or_insert_default().used = parse(value)?,
         "limit" => n.memory.get_or_insert_default().limit = parse(value)?,
         "policy" => policy(n.memory.get_or_insert_default(), value)?,
-        "waiting" => drop(n.syncs.waiting.insert(value.parse().ok())),
+        "waiting" => drop(n.syncs.receivers.insert(value.parse().ok())),
         "forked" => n.syncs.is_forked = true,
         "overflows" => n.syncs.overflows = parse(value)?,
         "stale" => n.config.extend(

@@ -3,11 +3,10 @@
 //! A task ends with the operator that has started it. What waits on its connections is then lost,
 //! and the node keeps its pause and its settings. A frozen task keeps its connections.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::IpAddr;
+use std::collections::{BTreeMap, VecDeque};
 
 use valkey_cluster_operator::model::fork_guard::{Action, CHILD_EXIT_MS, ForkGuard, Order, Owner, Reading};
-use valkey_cluster_operator::model::full_sync::GuardState;
+use valkey_cluster_operator::model::full_sync::{GuardState, SyncPermission};
 use valkey_cluster_operator::model::pacing::{ASSUMED_SPEED, ForkLimits, GuardFailure};
 use valkey_cluster_operator::model::valkey_config::{
     COMPRESSION, GUARD_MARK, GUARDED, SYNC_DELAY, SYNCS_WAIT, is_marked_by_guard,
@@ -35,13 +34,13 @@ impl World {
         &mut self,
         on: &Target,
         mut limits: ForkLimits,
-        sync_except: Option<BTreeSet<IpAddr>>,
+        sync: SyncPermission,
     ) -> Result<(), GuardFailure> {
         let key = (self.watch.turns.acting.map_or(0, |acting| acting.operator), on.uid.clone());
         if self.mutant == Mutant::Protection(PACING) {
             (limits.memory, limits.replica_buffer, limits.cautious) = (1 << 60, 1 << 60, false);
         }
-        let order = Order { limits, sync_except };
+        let order = Order { limits, sync };
         if let Some(task) = self.guards.get_mut(&key).filter(|task| task.state.is_running) {
             task.guard.renew(order);
             return Ok(());
@@ -155,7 +154,7 @@ impl World {
                 task.admission = Some((task.acts_at, pause_ms));
             }
             // The writes of one millisecond stand for those that have waited.
-            Action::Release(pause_ms) => {
+            Action::AdmitBatch(pause_ms) => {
                 self.valkey.get_mut(id).paused_until_ms = 0;
                 if let Some(load) = self.valkey.load {
                     self.write_slice(id, load, 1);

@@ -62,7 +62,7 @@ impl Valkey {
     /// Returns what a node reports about the full syncs that it serves.
     pub(crate) fn full_syncs(&self, node: &Node) -> FullSyncs {
         FullSyncs {
-            waiting: self.linked_to(&node.id).filter(|n| n.repl.is_full).map(|n| Some(n.ip)).collect(),
+            receivers: self.linked_to(&node.id).filter(|n| n.repl.is_full).map(|n| Some(n.ip)).collect(),
             is_forked: node.fork.is_some() || self.receiving_from(&node.id).next().is_some(),
             forks: node.stream.forks,
             requested: node.stream.full_syncs,

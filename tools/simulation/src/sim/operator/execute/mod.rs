@@ -168,10 +168,9 @@ impl World {
                     self.valkey.replicate(&on.node, primary, self.now).map_err(No::Failed)?;
                 }
             }
-            NodeStep::GuardFork { on, limits, sync_except } => {
+            NodeStep::GuardFork { on, limits, sync } => {
                 self.identity(on).map_err(stale)?;
-                self.guard_fork(on, *limits, sync_except.clone())
-                    .map_err(|why| No::Failed(why.to_string()))?;
+                self.guard_fork(on, *limits, sync.clone()).map_err(|why| No::Failed(why.to_string()))?;
             }
             NodeStep::MarkStale { on, primary, deposed } => {
                 self.mark_stale(on, primary, *deposed).map_err(stale)?;
