@@ -81,10 +81,10 @@ fn held_backup(held: transfer::HeldBackup) -> HeldBackup {
             (cause.to_string(), format!("is the last one before {}", cause.event()))
         }
         (HoldReason::OtherCluster, Some(other)) => {
-            (OTHER_CLUSTER.to_owned(), format!("is of the cluster {other}"))
+            (OTHER_CLUSTER.to_owned(), format!("belongs to cluster {other}"))
         }
         (HoldReason::OtherCluster, None) => {
-            (OTHER_CLUSTER.to_owned(), "is of another cluster with the same namespace and name".to_owned())
+            (OTHER_CLUSTER.to_owned(), "belongs to another cluster with the same namespace and name".to_owned())
         }
     };
     let message = format!("Backup {name} with {keys} keys {what}");
@@ -124,7 +124,7 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
         (Some(error), _) => (false, "BackupFailed", error),
         (None, Some(newest)) => (true, "BackupCompleted", describe_backup(newest)),
         (None, None) => {
-            (false, "NoBackupYet", "The first backup into this storage is not complete yet".to_owned())
+            (false, "NoBackupYet", "The first backup to this storage has not completed yet".to_owned())
         }
     }
 }
@@ -142,7 +142,7 @@ fn schedule_error(s: &Snapshot) -> Option<String> {
 }
 
 fn describe_backup(backup: &RecentBackup) -> String {
-    format!("Backup {} has {} keys in {} bytes", backup.name, backup.keys, backup.bytes)
+    format!("Backup {} contains {} keys ({} bytes)", backup.name, backup.keys, backup.bytes)
 }
 
 /// Returns the events of a backup that has ended.

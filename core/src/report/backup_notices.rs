@@ -23,9 +23,9 @@ pub(super) fn backup_notices(
         joined(chosen.take(NAMED).map(|held| held.message.clone()))
     };
     let kept = held(false)
-        .map(|text| format!("{text}. Until you release it, it is kept, and a restore of latest stops"));
+        .map(|text| format!("{text}. It is held until you release it, and blocks restoring from latest"));
     let shared =
-        held(true).map(|text| format!("{text}, which shares the folder. A restore of latest would stop"));
+        held(true).map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
     let damage = verification
         .filter(|last| last.result == VerificationResult::Damaged && is_listed(status, &last.backup));
     let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version(v));

@@ -84,7 +84,7 @@ pub(super) fn unbalanced(
     let shard = busiest_shards(facts).into_iter().find(named).unwrap_or(shard);
     let remedy = lasting_remedy(facts, remedy, before);
     let excess =
-        format!("{}has more {} than spec.balance tolerates", message_start(shard), facts.settings.by);
+        format!("{}has more {} than spec.balance allows", message_start(shard), facts.settings.by);
     let (reason, rest) = match remedy {
         Remedy::HotSlot => {
             let text = |slot| hot_slot_text(facts.settings.by, slot);
@@ -95,7 +95,7 @@ pub(super) fn unbalanced(
         }
         Remedy::NoRoom => (
             NO_ROOM,
-            ", and the other shards have no room for its slots; raise the memory limits, or add shards"
+            ", and the other shards have no capacity for its slots; raise the memory limits, or add shards"
                 .to_owned(),
         ),
         Remedy::Round(_) if facts.settings.is_automatic => ("Waiting", next_round_text(health, facts)),
@@ -130,13 +130,14 @@ fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
 fn hot_slot_text(by: Measure, slot: u16) -> String {
     let excess = by.excess_of_slot();
     format!(
-        ", and no move helps, because slot {slot} is {excess}; list its keys with CLUSTER GETKEYSINSLOT {slot} 10, and \
-         spread them over more names or hash tags, or give the nodes more resources"
+        ", and moving slots would not help because slot {slot} is {excess}; list its keys with CLUSTER \
+         GETKEYSINSLOT {slot} 10, and spread them across more key names or hash tags, or give the nodes \
+         more resources"
     )
 }
 
 fn next_round_text(health: &Health<'_, '_>, facts: &LoadFacts) -> String {
-    let text = "; a round starts when the cluster has no other work";
+    let text = "; rebalancing will start when no other operation is in progress";
     match newest_record(health).and_then(|record| record.reached_at) {
         Some(at) => format!("{text}, but not before {}", at.plus_ms(facts.settings.pause_ms()).time_of_day()),
         None => text.to_owned(),
@@ -171,15 +172,15 @@ pub(super) fn round_event(
         {
             (
                 "BalancingCompleted",
-                "The round has ended without the slots for which there was no room".to_owned(),
+                "Rebalancing finished, but skipped slots that did not fit".to_owned(),
             )
         }
-        Some(_) => ("BalancingCompleted", "All slots of the round have moved".to_owned()),
+        Some(_) => ("BalancingCompleted", "Rebalancing finished; all planned slots have moved".to_owned()),
         None if is_proposed(status) && !previous.is_some_and(is_proposed) => {
             let facts = health.load.as_ref()?;
             (
                 "BalancingProposed",
-                format!("Automatic would move {}", describe_round(facts, &round_layout(facts)?)),
+                format!("Automatic mode would move {}", describe_round(facts, &round_layout(facts)?)),
             )
         }
         None => return None,
@@ -198,7 +199,7 @@ fn describe_round(facts: &LoadFacts, layout: &Layout) -> String {
         part_of(100, busiest, facts.load.mean(layout.len()))
     };
     format!(
-        "{moves}, which takes the {} of the busiest shard from {} % to {} % of the mean",
+        "{moves}, which takes the busiest shard's {} from {}% to {}% of the mean",
         facts.settings.by,
         percent(&facts.owners),
         percent(layout)

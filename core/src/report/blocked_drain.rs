@@ -21,8 +21,8 @@ pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
     let workers: BTreeSet<String> =
         held.iter().filter_map(|m| m.pod.worker.as_ref()).map(ToString::to_string).collect();
     Some(format!(
-        "A drain of {} waits for {}, which cannot be evicted before a replacement is in sync; {remedy}. If \
-         the data may be lost, set spec.podDisruptionBudget.mode to Disabled",
+        "The drain of {} is waiting for {}, which cannot be evicted until a replacement is in sync; \
+         {remedy}. If data loss is acceptable, set spec.podDisruptionBudget.mode to Disabled",
         short_list(workers.into_iter().collect()),
         short_list(held.iter().map(|m| m.pod.name.to_string()).collect()),
     ))
@@ -54,7 +54,7 @@ fn remedy(health: &Health<'_, '_>) -> Option<String> {
     }
     health.problems.iter().find_map(|problem| {
         let advice = advice_for(&problem.reason)?;
-        Some(format!("{advice} (see {} in the condition Degraded)", problem.reason))
+        Some(format!("{advice} (see {} in the Degraded condition)", problem.reason))
     })
 }
 
@@ -64,10 +64,10 @@ fn advice_for(reason: &StatusReason) -> Option<&'static str> {
         CrashLoop, ImagePullBackOff, NoWorker, Other, PodCreateFailed, PodNotStarted, PodUnschedulable,
     };
     match reason {
-        NoWorker | PodUnschedulable => Some("add a worker with room for one more Pod"),
-        PodCreateFailed => Some("raise the quota, or correct the policy that refuses a new Pod"),
+        NoWorker | PodUnschedulable => Some("add a worker with capacity for another Pod"),
+        PodCreateFailed => Some("raise the quota, or fix the policy that rejects the new Pod"),
         ImagePullBackOff | CrashLoop | PodNotStarted | Other(_) => {
-            Some("correct what keeps the new Pod from starting")
+            Some("fix whatever prevents the new Pod from starting")
         }
         _ => None,
     }

@@ -32,9 +32,10 @@ fn removed_passwords<'s>(s: &Snapshot, steps: impl Iterator<Item = &'s Step>) ->
         }
     }
     let warning = |((user, is_open), pods): ((&str, bool), Vec<String>)| {
-        let effect = if is_open { ", which now needs none" } else { "" };
+        let effect = if is_open { ", which now requires no password" } else { "" };
         let message = format!(
-            "{}: removed a password that the spec does not have from the user {user}{effect}; set passwords in spec.users",
+            "{}: removed a password that is not in the spec from user {user}{effect}; set passwords in \
+             spec.users",
             short_list(pods)
         );
         Problem::new(StatusReason::PasswordUndone, message)
@@ -59,8 +60,8 @@ fn removes_foreign_password(s: &Snapshot, on: &Target, user: &str, rules: &[Stri
 fn restored_slots(step: &Step) -> Option<Problem> {
     let Step::Node(NodeStep::RestoreSlots { on, slots }) = step else { return None };
     let message = format!(
-        "{} had given up slots {slots} without a new owner, as after CLUSTER DELSLOTS or CLUSTER RESET; it serves them \
-         again with the keys that it still has",
+        "{} dropped slots {slots} without a new owner (as happens after CLUSTER DELSLOTS or CLUSTER RESET); \
+         it is serving them again with its remaining keys",
         on.pod
     );
     Some(Problem::new(StatusReason::SlotsRestored, message))
@@ -82,9 +83,10 @@ fn moved_slots(
     }
     let key = &v.snapshot.desired.key;
     let repair =
-        if status.balance.is_some() { "return to status.balance.layout" } else { "are spread evenly again" };
+        if status.balance.is_some() { "will be moved back to match status.balance.layout" } else { "will be redistributed evenly" };
     let message = format!(
-        "Slots were moved by hand, and {repair}; to keep another layout, first run: kubectl valkey pause {} -n {}",
+        "Slots were moved manually and {repair}; to keep a different layout, first run: kubectl valkey \
+         pause {} -n {}",
         key.name, key.namespace
     );
     Some(Problem::new(StatusReason::SlotsMovedByHand, message))

@@ -278,7 +278,7 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
 /// annotation.
 fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionDraft> {
     let desired = &health.view.snapshot.desired;
-    let message = format!("{}: the operator only observes the cluster", desired.pause_message());
+    let message = format!("{}: the operator is only observing the cluster", desired.pause_message());
     let by_annotation = desired.paused && desired.paused_by_annotation;
     let all =
         [("Paused", "Paused", desired.paused), ("ReconciliationPaused", "PauseAnnotationSet", by_annotation)];
@@ -291,7 +291,7 @@ fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionD
 fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let desired = &health.view.snapshot.desired;
     let (outdated, all) = (health.outdated, desired.members());
-    let message = format!("{outdated} of {all} Pods run an earlier spec and are being replaced");
+    let message = format!("{outdated} of {all} Pods run an outdated spec and are being replaced");
     (outdated > 0 && !desired.paused && !desired.deleting)
         .then(|| draft_condition(RECONCILING, true, "UpdatingNodes", message))
 }

@@ -115,7 +115,7 @@ pub(super) fn journal_readiness(
         _ => (
             false,
             STARTING.to_owned(),
-            "Writes are stored once the journal and a backup have begun".to_owned(),
+            "Writes will be stored once the journal and a backup have started".to_owned(),
         ),
     }
 }
@@ -130,7 +130,7 @@ fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String
         return Some(problem.clone());
     }
     if pods.contact.as_ref().is_some_and(|contact| contact.silent_ms >= SILENT_MS) {
-        return Some("the Pod of the journal does not reply to the operator on port 8080".to_owned());
+        return Some("the journal Pod is not responding to the operator on port 8080".to_owned());
     }
     let Some(report) = journal_report(s).filter(|report| report.has_begun || report.problem.is_some()) else {
         return status.last_error.clone();
@@ -140,10 +140,10 @@ fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String
     let has_worked = status.last_restorable_time.is_some();
     match &report.wants_backup {
         _ if report.problem.is_some() => report.problem.clone(),
-        _ if report.is_whole => is_late.then(|| "the storage is too slow for them".to_owned()),
-        Some(why) if has_worked => Some(format!("{why}, and waits for the next backup")),
+        _ if report.is_whole => is_late.then(|| "the storage cannot keep up".to_owned()),
+        Some(why) if has_worked => Some(format!("{why}; waiting for the next backup")),
         None if is_late && !is_following_all(v, report) => {
-            Some("the journal cannot read every primary".to_owned())
+            Some("the journal cannot read from every primary".to_owned())
         }
         Some(_) | None => None,
     }

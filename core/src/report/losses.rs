@@ -46,12 +46,13 @@ fn loss_of_former_primary(lost: &LostWrites) -> Loss {
     let pod = lost.pod.as_ref().map_or("a node whose Pod no longer exists", PodName::as_str);
     let message = match lost.extent {
         Extent::Bytes(bytes) => format!(
-            "Writes to shard {shard} were lost: {pod} was replaced as the primary during a network cut or a \
-             stall, and had accepted about {bytes} bytes of writes that its successor lacks"
+            "Writes to shard {shard} were lost: {pod} was replaced as the primary during a network \
+             partition or a stall, and had accepted about {bytes} bytes of writes that the new primary is \
+             missing"
         ),
         Extent::Unknown => format!(
-            "The last writes to shard {shard} may have been lost: {pod} was replaced as the primary during a \
-             network cut or a stall, and may have accepted writes that its successor lacks"
+            "The last writes to shard {shard} may have been lost: {pod} was replaced as the primary during \
+             a network partition or a stall, and may have accepted writes that the new primary is missing"
         ),
     };
     Loss { reason: StatusReason::WritesLost, slots: lost.slots.clone(), message, pod: None }
@@ -64,23 +65,23 @@ fn loss_of_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {
         Step::Node(NodeStep::ReassignLostSlots { on, slots }) if is_refilled() => (
             StatusReason::ShardLost,
             slots.clone(),
-            format!("Data of slots {slots} was lost; {} has taken them over for a refill", on.pod),
+            format!("Data in slots {slots} was lost; {} has taken them over for a refill", on.pod),
         ),
         Step::Node(NodeStep::ReassignLostSlots { on, slots }) => (
             StatusReason::ShardLost,
             slots.clone(),
-            format!("Data of slots {slots} was lost; {} now serves them without data", on.pod),
+            format!("Data in slots {slots} was lost; {} now serves them without data", on.pod),
         ),
         Step::Node(NodeStep::ForceFailover { on, dead, by: FailoverBasis::WithoutData(_), .. }) => (
             StatusReason::ShardLost,
             v.listed_slots(dead),
-            format!("Data of shard {} was lost; {} now serves its slots without data", on.shard, on.pod),
+            format!("Data in shard {} was lost; {} now serves its slots without data", on.shard, on.pod),
         ),
         Step::Node(NodeStep::AcceptStale { on }) => (
             StatusReason::WritesLost,
             v.by_id(&on.node).and_then(Member::node).map(|node| node.slots().clone()).unwrap_or_default(),
             format!(
-                "The last writes of shard {} were lost; its new primary {} is a stale copy",
+                "The last writes to shard {} were lost; its new primary {} is a stale copy",
                 on.shard, on.pod
             ),
         ),

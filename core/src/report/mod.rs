@@ -162,7 +162,7 @@ fn declared_dead_nodes(view: &ClusterView<'_>) -> Vec<GoneNode> {
             declared_dead::DeathConfirmation::Believed => (GoneState::Believed, String::new()),
             declared_dead::DeathConfirmation::Refused(why) => (GoneState::Refused, why),
             declared_dead::DeathConfirmation::Unknown => {
-                let why = "unknown node id: already forgotten, or misspelled (40 hexadecimal digits)";
+                let why = "unknown node ID: already forgotten, or mistyped (expected 40 hexadecimal digits)";
                 (GoneState::Unknown, why.to_owned())
             }
         };

@@ -10,8 +10,8 @@ use crate::view::ClusterView;
 pub(super) fn modules_not_loaded(desired: &Desired) -> Option<String> {
     let name = desired.template.image.rsplit('/').next()?.split([':', '@']).next()?;
     (name == BUNDLE && desired.template.modules.is_empty()).then(|| {
-        "The image valkey-bundle runs without its modules; list those that you need in spec.modules, such as \
-         {path: /usr/lib/valkey/libjson.so}"
+        "The valkey-bundle image is running without its modules; list the ones you need in spec.modules, \
+         such as {path: /usr/lib/valkey/libjson.so}"
             .to_owned()
     })
 }
@@ -23,8 +23,8 @@ pub(super) fn module_limits(v: &ClusterView<'_>) -> Option<String> {
         loaded().filter(|(_, options)| !options.handles_io_errors).map(|(name, _)| name).collect();
     let cannot_sync = |name| {
         format!(
-            "Module {name} does not declare handle-io-errors. If it has a data type, no replica can sync, because Pods \
-             have no disk; use a version that declares it"
+            "Module {name} does not declare handle-io-errors. If it defines a data type, no replica can \
+             sync because Pods have no disk; use a version that declares it"
         )
     };
     let mut all: Vec<String> = needs_file.into_iter().map(cannot_sync).collect();
@@ -34,7 +34,8 @@ pub(super) fn module_limits(v: &ClusterView<'_>) -> Option<String> {
         && !uses_coordinator(&desired.template.modules)
     {
         all.push(format!(
-            "Module {SEARCH} searches only the shard that gets a query; add {USE_COORDINATOR} to its args"
+            "Module {SEARCH} searches only the shard that receives the query; add {USE_COORDINATOR} to its \
+             args"
         ));
     }
     (!all.is_empty()).then(|| all.join("; "))

@@ -49,8 +49,9 @@ fn functions_differ(v: &ClusterView<'_>) -> Option<String> {
     let names: Vec<String> = unclear.map(|(name, _)| name.to_owned()).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "Function library {} was changed in different ways on different primaries; load the intended version on all of them \
-             (valkey-cli --cluster call ADDRESS FUNCTION LOAD REPLACE …), or delete it on all",
+            "Function library {} has conflicting changes on different primaries; load the intended version \
+             on every primary (valkey-cli --cluster call ADDRESS FUNCTION LOAD REPLACE …), or delete it \
+             everywhere",
             super::types::short_list(names)
         )
     })
@@ -65,9 +66,10 @@ fn memory_overcommitted(v: &ClusterView<'_>) -> Option<String> {
         [budget.limit, budget.data, budget.replica_buffer, budget.client_buffers, budget.server]
             .map(|bytes| bytes >> 20);
     Some(format!(
-        "With spec.config a node may exceed its memory limit of {limit} MiB and be killed: {data} MiB for data (maxmemory), \
-         {replicas} for replicas (client-output-buffer-limit), {clients} for clients (maxmemory-clients) and {server} for \
-         the server; lower or remove these settings, or raise spec.resources.limits.memory"
+        "spec.config allows a node to exceed its memory limit of {limit} MiB and be OOMKilled: {data} MiB \
+         for data (maxmemory), {replicas} for replicas (client-output-buffer-limit), {clients} for clients \
+         (maxmemory-clients) and {server} for the server; lower or remove these settings, or raise \
+         spec.resources.limits.memory"
     ))
 }
 
@@ -76,8 +78,9 @@ fn memory_overcommitted(v: &ClusterView<'_>) -> Option<String> {
 fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
     let seconds = forks::sync_beyond_grace_s(v)?.checked_next_power_of_two()?;
     Some(format!(
-        "A full sync of the largest shard takes up to {seconds} s at the measured rate, so a deleted or evicted Pod ends \
-         before its replacement is in sync; set spec.terminationGracePeriodSeconds to {} or more",
+        "A full sync of the largest shard takes up to {seconds} s at the measured rate, so a deleted or \
+         evicted Pod would terminate before its replacement is in sync; set \
+         spec.terminationGracePeriodSeconds to {} or more",
         seconds * 2
     ))
 }
@@ -88,8 +91,8 @@ fn writes_slowed(v: &ClusterView<'_>) -> Option<String> {
         v.snapshot.history.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();
     (!slowed.is_empty()).then(|| {
         format!(
-            "Writes to shard {} are slowed, so that a copy of the data, or what replicas have not read yet, fits into the \
-             memory limit; if this lasts, raise spec.resources.limits.memory or add shards",
+            "Writes to shard {} are throttled to keep a fork or the replication buffer within the memory \
+             limit; if this persists, raise spec.resources.limits.memory or add shards",
             super::types::short_list(slowed.iter().map(ToString::to_string).collect())
         )
     })

@@ -132,7 +132,8 @@ fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     (s.recorded.formation_complete && health.without_primary.is_empty() && !names.is_empty()).then(|| Problem {
         reason: StatusReason::NodeClusterDown,
         message: format!(
-            "{}: returns CLUSTERDOWN, because it has no connection to a majority of the primaries. Check the cluster bus port",
+            "{}: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster \
+             bus port",
             short_list(names)
         ),
     })
@@ -145,8 +146,8 @@ fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
     (!names.is_empty()).then(|| Problem {
         reason: StatusReason::NodeSlow,
         message: format!(
-            "{}: slow responses (250 ms or more), unlike the other nodes. Check the load of its worker, and long-running commands and \
-             scripts",
+            "{}: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and \
+             look for long-running commands and scripts",
             short_list(names)
         ),
     })
@@ -173,8 +174,8 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
     (!names.is_empty()).then(|| Problem {
         reason: StatusReason::NoWayBack,
         message: format!(
-            "{}: cannot replicate from a primary with a newer version, because of data that only the newer version supports (such as \
-             HEXPIRE). Set spec.image to the newer version, or delete those keys",
+            "{}: cannot replicate from a primary with a newer version because of data that only the newer \
+             version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys",
             short_list(names)
         ),
     })
@@ -204,13 +205,14 @@ fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
             }
             ProbeFailure::Reset => (StatusReason::NodeResets, "connection reset"),
             ProbeFailure::Auth => (StatusReason::NodeRejectsOperator,
-                "authentication of the operator failed. Check whether the ACL was changed manually",
+                "the operator failed to authenticate. Check whether the ACL was changed manually",
             ),
             ProbeFailure::Busy => (StatusReason::NodeBusy, "loading data, or busy with a script or command"),
             ProbeFailure::TooManyClients => (
                 StatusReason::TooManyClients,
-                "new connections fail with \"ERR max number of clients reached\". Raise maxclients in spec.config, and close \
-                 some clients so that the operator can connect and apply it",
+                "new connections fail with \"ERR max number of clients reached\". Raise maxclients in \
+                 spec.config, and close some client connections so that the operator can connect and apply \
+                 it",
             ),
             ProbeFailure::Garbled => (StatusReason::NodeUnclear, "unexpected response"),
         };
@@ -331,7 +333,7 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
         other => StatusReason::from(other),
     };
     let what = match (pod.phase, &reason) {
-        (Phase::Running, _) => "is not complete",
+        (Phase::Running, _) => "is only partially running",
         (_, StatusReason::PodUnschedulable) => "is unschedulable",
         _ => "cannot start",
     };

@@ -38,7 +38,7 @@ const ERROR_REPLIES: [ErrorReply; 6] = [
 impl ErrorReply {
     /// Returns the problem of Pods that reply with this error. `rest` is the rest of the reply.
     fn into_problem(self, pods: &str, rest: &str, advice: &str) -> Problem {
-        Problem::new(self.reason, format!("Writes fail on {pods}: \"{} {rest}\"; {advice}", self.start))
+        Problem::new(self.reason, format!("Writes are failing on {pods}: \"{} {rest}\"; {advice}", self.start))
     }
 }
 
@@ -91,7 +91,7 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
     let desired = &v.snapshot.desired;
     let pods = short_list(members.iter().map(|m| m.pod.name.to_string()).collect());
     let without_disk = |rest: &str, setting: &str| {
-        MISCONF.into_problem(&pods, rest, &format!("{setting} was set by hand, and Pods have no disk"))
+        MISCONF.into_problem(&pods, rest, &format!("{setting} was set manually, but Pods have no disk"))
     };
     match refusal {
         WriteRefusal::FailingLog => without_disk("Errors writing to the AOF file", "appendonly"),
@@ -102,11 +102,11 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
         WriteRefusal::TooFewReplicas { wanted } => {
             let advice = if wanted > u64::from(desired.replicas) {
                 format!(
-                    "and spec.replicas is {}; raise spec.replicas, or lower the setting",
+                    "but spec.replicas is {}; raise spec.replicas, or lower the setting",
                     desired.replicas
                 )
             } else {
-                "and fewer replicas are in sync; wait for them, or lower the setting".to_owned()
+                "but fewer replicas are in sync; wait for them, or lower the setting".to_owned()
             };
             let advice = format!("{MIN_REPLICAS} is {wanted}, {advice} in spec.config");
             NOREPLICAS.into_problem(&pods, "Not enough good replicas to write", &advice)
@@ -115,8 +115,8 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
             let (key, first) =
                 (&desired.key, members.first().map(|m| m.pod.name.as_str()).unwrap_or_default());
             let message = format!(
-                "Writes hang on {pods}: a client has sent CLIENT PAUSE; to end it, run: kubectl valkey cli {} -n {} --pod \
-                 {first} -- client unpause",
+                "Writes are blocked on {pods}: a client has sent CLIENT PAUSE; to resume them, run: kubectl \
+                 valkey cli {} -n {} --pod {first} -- client unpause",
                 key.name, key.namespace
             );
             Problem::new(StatusReason::WritesPaused, message)
@@ -139,8 +139,8 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
         let has_limit = valkey_conf::memory_limit(&v.snapshot.desired).is_some();
         let field = if has_limit { "spec.resources.limits.memory" } else { "maxmemory in spec.config" };
         let message = format!(
-            "Writes fail because maxmemory is reached: {}; raise {field}, add shards, delete keys, or set maxmemory-policy \
-             in spec.config to one that evicts keys",
+            "Writes are failing because maxmemory has been reached: {}; raise {field}, add shards, delete \
+             keys, or set maxmemory-policy in spec.config to one that evicts keys",
             short_list(shards)
         );
         Problem::new(StatusReason::MemoryFull, message)

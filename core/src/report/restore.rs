@@ -99,7 +99,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
     let (v, s) = (health.view, health.view.snapshot);
     let Some(load) = wanted_load(v) else {
         let warning =
-            "the spec has stopped the loading, so that the shards have only the keys that had arrived";
+            "a spec change stopped the load, so the shards contain only the keys loaded up to that point";
         return Some(Loaded { warning: Some(warning.to_owned()), ..Loaded::default() });
     };
     let last = s.recorded.restore.as_ref()?.run.as_ref();
@@ -151,7 +151,7 @@ pub(super) fn refilling_problem(v: &ClusterView<'_>) -> Option<Problem> {
     let record =
         v.snapshot.recorded.restore.as_ref().filter(|record| record.reason == RestoreReason::ShardLost)?;
     let shards = short_list(record.shards.iter().map(ToString::to_string).collect());
-    let message = format!("Shard {shards} is closed to users until it is loaded from the newest backup");
+    let message = format!("Shard {shards} is closed to clients until it is loaded from the latest backup");
     Some(Problem::new(StatusReason::Refilling, message))
 }
 
@@ -160,8 +160,8 @@ pub(super) fn ignored_restore(s: &Snapshot) -> Option<String> {
     let recorded = &s.recorded;
     let is_ignored = recorded.formation_started && recorded.restore.is_none() && !recorded.was_restored;
     (s.desired.restore.is_some() && is_ignored).then(|| {
-        "spec.restore counts only when a cluster is created, and never overwrites its data; create a new cluster \
-         with it, or remove it"
+        "spec.restore applies only when a cluster is created and never overwrites existing data; create a \
+         new cluster with it, or remove it"
             .to_owned()
     })
 }

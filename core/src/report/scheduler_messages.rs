@@ -52,10 +52,10 @@ pub fn explain_unscheduled_transfer(message: &str) -> String {
     let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
     let says = |words: &str| verdict.to_lowercase().contains(words);
     let next = if says("persistentvolumeclaim") {
-        "kubectl describe pvc shows why the claim has no volume"
+        "run kubectl describe pvc to see why the claim has no volume"
     } else if says("persistentvolume's node affinity") || says("volume node affinity") {
-        "the volume is only on workers that this Pod cannot use, so allow one of them in spec.scheduling, which \
-         also applies to this Pod, or name another claim"
+        "the volume is only available on workers that this Pod cannot use, so allow one of them in \
+         spec.scheduling, which also applies to this Pod, or specify another claim"
     } else if says("insufficient") {
         "lower resources.requests in spec.backup or spec.restore, or add a worker"
     } else {

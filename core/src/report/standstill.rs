@@ -23,7 +23,7 @@ const SLOWEST_COPY: u64 = 2_000_000;
 pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
     standstill_s(health)?;
     let failure = failing_steps(health).filter(|failure| reason_of(failure).is_none()).min()?;
-    let message = format!("{} fails again and again: {}", failure.activity, failure.error);
+    let message = format!("{} keeps failing: {}", failure.activity, failure.error);
     Some(Problem::new(StatusReason::StepFails, message))
 }
 
@@ -33,7 +33,7 @@ pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
     let what = (lasted_s >= patience_s).then(|| standstill_cause(health)).flatten()?;
     Some(Problem::new(
         StatusReason::NoProgress,
-        format!("No progress for longer than it should take: {what}"),
+        format!("No progress for longer than expected: {what}"),
     ))
 }
 
@@ -94,7 +94,7 @@ fn describe_delay(health: &Health<'_, '_>) -> Option<String> {
 fn describe_repeated_step(health: &Health<'_, '_>) -> Option<String> {
     let activity =
         health.done.iter().find(|result| result.outcome == Outcome::Done)?.proposal.step.activity();
-    Some(format!("{activity} has no lasting effect; stop the tool or client that undoes it"))
+    Some(format!("{activity} has no lasting effect; stop the tool or client that is reverting it"))
 }
 
 /// Names the Pods of a shard, or of the cluster, that are not in service; else those of the shard.
@@ -111,23 +111,26 @@ fn concerned_pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
 
 fn stage_advice(stage: Stage) -> &'static str {
     match stage {
-        Stage::AddingPods => "read the events of the namespace",
+        Stage::AddingPods => "check the events in the namespace",
         Stage::JoiningNodes | Stage::Agreeing | Stage::Electing | Stage::HandingOver => {
-            "check that the Pods reach each other on port 16379; delete the Pod of a replica that stays behind"
+            "check that the Pods can reach each other on port 16379; delete the Pod of any replica that \
+             does not catch up"
         }
         Stage::Syncing => {
-            "check that the Pods reach each other on port 6379; delete the Pod of a replica that stays behind"
+            "check that the Pods can reach each other on port 6379; delete the Pod of any replica that does \
+             not catch up"
         }
         Stage::AssigningSlots | Stage::MovingSlots | Stage::DroppingKeys => {
-            "check that the Pods reach each other on port 6379, and that no other tool moves slots"
+            "check that the Pods can reach each other on port 6379, and that no other tool is moving slots"
         }
         Stage::LoadingCertificates | Stage::SwitchingTls => {
-            "check that the kubelets update the Secret in the Pods"
+            "check that the kubelets are updating the Secret in the Pods"
         }
         Stage::RemovingPods => "check the workers and the finalizers of the terminating Pods",
         Stage::SwitchingEndpoints => {
-            "read the events of the Services: a load balancer gets no address without a controller for its class"
+            "check the Service events: a load balancer only gets an address if a controller handles its \
+             class"
         }
-        Stage::Restoring => "read the log of the Pod that loads the data",
+        Stage::Restoring => "check the log of the Pod that is loading the data",
     }
 }

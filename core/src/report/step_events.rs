@@ -54,7 +54,7 @@ pub(super) fn formation_events(
     let is_new = previous.is_none_or(|p| !p.formed);
     let secrets = usize::from(is_new && steps().any(|s| *s == Step::Api(ApiStep::Apply(Object::Secret))));
     let all = [
-        (secrets, "InternalSecretsCreated", "Created the passwords of the system users".to_owned()),
+        (secrets, "InternalSecretsCreated", "Created the system user passwords".to_owned()),
         (met, "ClusterMeetBatch", format!("Introduced nodes to the cluster: {met}")),
         (primaries, "PrimariesCreated", format!("Assigned slots to new primaries: {primaries}")),
         (replicas, "ReplicasAttached", format!("Attached replicas to their primaries: {replicas}")),
@@ -89,14 +89,14 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
     let written = if new { "Created the" } else { "Updated the" };
     Some(match step {
         ApiStep::Apply(object) => (0, apply_reason(*object, new)?, written, format!("{object:?}")),
-        ApiStep::ApplyService { name, .. } => (0, "ServiceWritten", "Wrote the Services", name.clone()),
-        ApiStep::DeleteService { name } => (8, "ServiceDeleted", "Deleted the Services", name.clone()),
+        ApiStep::ApplyService { name, .. } => (0, "ServiceWritten", "Applied Services", name.clone()),
+        ApiStep::DeleteService { name } => (8, "ServiceDeleted", "Deleted Services", name.clone()),
         ApiStep::PublishCertificates(_) => {
             (0, "CertificatesGiven", "Published node certificates:", p.note.clone())
         }
         ApiStep::CreatePod { name, .. } => (1, "PodCreated", "Created", name.to_string()),
         ApiStep::RotatePasswords => {
-            (0, "PasswordsRenewed", "Updated the Secret of the system users:", p.note.clone())
+            (0, "PasswordsRenewed", "Updated the system users Secret:", p.note.clone())
         }
         ApiStep::DropPreviousPassword => {
             (6, "PasswordsSettled", "Completed password rotation:", p.note.clone())
@@ -110,12 +110,12 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEve
         ApiStep::StartTransfer(task) => match &task.work {
             Work::Backup { .. } => (9, "BackupStarted", "Started a backup:", p.note.clone()),
             Work::Verify { name, .. } => {
-                (9, "VerificationStarted", "Started to verify the backup", name.clone())
+                (9, "VerificationStarted", "Started verifying backup", name.clone())
             }
             // The condition says when it works.
             Work::Journal { .. } => return None,
             Work::Restore { .. } | Work::LoadFiles(_) | Work::Import(_) => {
-                (9, "RestoreStarted", "Started to load slots", task.slots.to_string())
+                (9, "RestoreStarted", "Started loading slots", task.slots.to_string())
             }
         },
         ApiStep::MarkFormed

@@ -24,12 +24,12 @@ fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerifi
         TransferResult::Verified(Verified { name, keys, damage: None, journal }) => {
             let journal = journal.map(|(segments, until)| {
                 format!(
-                    "; the {segments} segments of its journal are intact, and lead up to {}",
+                    "; its {segments} journal segments are intact and cover writes up to {}",
                     until.rfc_3339()
                 )
             });
             let message =
-                format!("Backup {name} is intact, and has {keys} keys{}", journal.unwrap_or_default());
+                format!("Backup {name} is intact and contains {keys} keys{}", journal.unwrap_or_default());
             (name, VerificationResult::Intact, message)
         }
         TransferResult::Verified(Verified { name, damage: Some(why), .. }) => {
@@ -39,7 +39,7 @@ fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerifi
         TransferResult::Failed(why) => (
             wanted.clone(),
             VerificationResult::Failed,
-            format!("Backup {wanted} could not be checked: {why}"),
+            format!("Backup {wanted} could not be verified: {why}"),
         ),
         TransferResult::BackedUp(_)
         | TransferResult::Loaded(_)

@@ -179,7 +179,7 @@ impl fmt::Display for TooLarge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "in the best slot layout, the keys of one shard need about {} MiB",
+            "even with the best slot layout, one shard's keys need about {} MiB",
             self.needed.div_ceil(MIB)
         )?;
         match self.large_value {

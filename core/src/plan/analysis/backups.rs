@@ -21,7 +21,7 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
         return Some((s.now, "the storage is new"));
     };
     if s.requests.backup.is_some() && s.requests.backup != last.request {
-        return Some((s.now, "the annotation valkey.io/backup requests it"));
+        return Some((s.now, "requested by the valkey.io/backup annotation"));
     }
     // Only a manifest can tell a later restore of the release.
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
@@ -33,7 +33,7 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     let planned = for_journal.into_iter().chain(planned).min()?;
     // Otherwise one wrong clock would stop the schedule until its time has come.
     Some(if last.started.since(s.now) > SKEW_MS {
-        (s.now, "the last one has a time in the future")
+        (s.now, "the last backup has a timestamp in the future")
     } else {
         planned
     })
@@ -51,7 +51,7 @@ fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'stat
 /// Returns when the schedule or a failure calls for the backup after this one, and why.
 pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref();
-    let again = last.run.repeated_at(desired.generation).map(|at| (at, "the last one has failed"));
+    let again = last.run.repeated_at(desired.generation).map(|at| (at, "the last backup failed"));
     let scheduled = schedule.and_then(|text| next_scheduled(text, last.started).ok());
     again.into_iter().chain(scheduled.map(|at| (at, "it is scheduled"))).min()
 }

@@ -44,12 +44,12 @@ pub(crate) fn is_confirmed_dead(v: &ClusterView<'_>, id: &NodeId) -> bool {
 fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
     let node = short_id(id);
     if let Some(m) = v.by_id(id) {
-        return Some(format!("node {node} runs in Pod {} and is responding", m.pod.name));
+        return Some(format!("node {node} is running in Pod {} and is responding", m.pod.name));
     }
     let at = v.peer_lists().address(id);
     if let Some(m) = at.and_then(|ip| silent_member_at(v, ip)) {
         if v.is_alive(m) {
-            return Some(format!("node {node} still runs in Pod {}", m.pod.name));
+            return Some(format!("node {node} is still running in Pod {}", m.pod.name));
         }
         let instead = give_up_advice(v, m, DATA_IS_GIVEN_UP);
         return Some(format!("Pod {} of node {node} still exists; {instead}", m.pod.name));
@@ -58,7 +58,7 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         Some(Observed::Reported(_)) => return Some(format!("node {node} is still responding")),
         Some(Observed::Unreachable(ProbeFailure::Refused | ProbeFailure::Timeout | ProbeFailure::Auth)) => {}
         Some(_) => return Some(format!("the address of node {node} is still responding")),
-        None if at.is_some() => return Some(format!("node {node} was not checked yet")),
+        None if at.is_some() => return Some(format!("node {node} has not been checked yet")),
         None => {}
     }
     if v.peer_lists().lines_about(id).any(Peer::is_reached) {
@@ -68,7 +68,7 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
 }
 
 /// The price of giving up a member that may be the last copy.
-pub(crate) const DATA_IS_GIVEN_UP: &str = " and give up the data that only it has";
+pub(crate) const DATA_IS_GIVEN_UP: &str = " and lose any data that only it holds";
 
 /// Returns how a user gives up a member that does not respond. `price` says what is lost by that.
 /// A worker that is Ready is never tainted for one server, which may only be paused.
@@ -78,8 +78,9 @@ pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, price: &s
     }
     let (pod, namespace) = (&member.pod.name, &v.snapshot.desired.key.namespace);
     format!(
-        "its worker is not lost, so first check the network to the Pod, and whether the server is paused or hangs; \
-         only if it cannot come back, end it{price}: kubectl delete pod {pod} -n {namespace}"
+        "its worker is not known to be down, so first check the network to the Pod and whether the server \
+         is paused or hung; only if it cannot recover, terminate it{price}: kubectl delete pod {pod} -n \
+         {namespace}"
     )
 }
 

@@ -76,14 +76,14 @@ pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstac
     }
     if is_too_old(v, external) {
         let message = format!(
-            "spec.networking.external: a port other than {CLIENT_PORT} needs Valkey 9.0 or newer on every \
-             node; set spec.image, or choose mode LoadBalancer, or SNI without port"
+            "spec.networking.external: a port other than {CLIENT_PORT} requires Valkey 9.0 or newer on \
+             every node; set spec.image, or choose mode LoadBalancer, or SNI without port"
         );
         return Some(Obstacle::Refused(BlockReason::ExternalRefused, message));
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
     if let Some(why) = &certificates.without_external_names {
-        let message = format!("{why}; until then clients are referred to the same names or addresses");
+        let message = format!("{why}; until then, clients are still redirected to the same names or addresses");
         return Some(Obstacle::Refused(BlockReason::CertificateRefused, message));
     }
     (certificates.wanted.is_err() || certificates.without_names.is_some()).then_some(Obstacle::Reported)
@@ -101,11 +101,11 @@ pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
     let (member, _) = v.responding().find(|(_, n)| may_have_open_user(n) && !requires_certificates(n))?;
     let name = &member.pod.name;
     Some(if user_problems(v).is_empty() {
-        Obstacle::Pending(format!("Outside access waits until {name} requires a password or a certificate"))
+        Obstacle::Pending(format!("External access is on hold until {name} requires a password or a certificate"))
     } else {
         let message = format!(
-            "spec.networking.external: {name} is open to everybody, because a user cannot be set; correct what the \
-             condition UsersReady names"
+            "spec.networking.external: {name} allows unauthenticated access because a user cannot be \
+             applied; fix the problem in the UsersReady condition"
         );
         Obstacle::Refused(BlockReason::ExternalRefused, message)
     })
@@ -127,13 +127,13 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
     let what = if let Some(m) = v.all_members().find(|m| may_run(m.pod) && m.node().is_none()) {
         format!("{} responds", m.pod.name)
     } else if !v.responding().all(|(_, node)| has_wanted_mode(node)) {
-        "the change of TLS is complete".to_owned()
+        "the TLS change is complete".to_owned()
     } else if !has_current_files {
-        "new Pods would start with the users and settings of the spec".to_owned()
+        "new Pods would start with the users and settings in the spec".to_owned()
     } else {
         return None;
     };
-    Some(Obstacle::Pending(format!("Outside access waits until {what}")))
+    Some(Obstacle::Pending(format!("External access is on hold until {what}")))
 }
 
 /// Whether the first nodes may get outside names. A port must not be announced while a node refers

@@ -97,11 +97,11 @@ pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked
             ("The layout in status.balance does not fit", "raise the memory limits, or delete keys")
         }
         (None, Some(_)) => (
-            "Without spec.balance the shards get even numbers of slots, which do not fit",
+            "Without spec.balance, slots are distributed evenly, and that layout does not fit",
             "set spec.balance again, raise the memory limits, or delete keys",
         ),
         (None, None) => (
-            "Even numbers of slots do not fit",
+            "An even slot distribution does not fit",
             "set spec.balance to {by: Memory, mode: Automatic}, raise the memory limits, or delete keys",
         ),
     };
@@ -116,13 +116,13 @@ fn refusal(
 ) -> Blocked {
     let sizes = &v.snapshot.valkey.sizes;
     let unmeasured = match sizes.incomplete_since {
-        Some(_) => " (the worst case: measuring the slots fails, and the log of the operator says why)",
+        Some(_) => " (worst case, because measuring the slots failed; see the operator's log)",
         None if v.responding().all(|(_, node)| sizes.latest.covers(node)) => "",
-        None => " (the worst case: the slots are not measured)",
+        None => " (worst case, because the slots have not been measured)",
     };
     let message = format!(
-        "{what}: shard {shard} needs {needed} bytes of free memory for the keys that would move to it{unmeasured}, and \
-         has {free} bytes under maxmemory; {remedy}"
+        "{what}: shard {shard} needs {needed} bytes of free memory for the keys that would move to \
+         it{unmeasured}, but has {free} bytes under maxmemory; {remedy}"
     );
     Blocked::new(BlockReason::WouldNotFit, None, message)
 }

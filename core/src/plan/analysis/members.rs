@@ -155,9 +155,9 @@ pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<
     }
     let is_outdated = s.recorded.formation_complete && s.is_outdated(m.pod);
     let reason = if is_outdated && slot_ownership::is_too_old(v, node) {
-        "it has an outdated spec and cannot read the keys that its shard will get"
+        "it has an outdated spec and cannot read the keys that its shard will receive"
     } else if is_outdated && slot_ownership::checked_moves(v).is_err_and(|short| short.shard == shard) {
-        "it has an outdated spec and no room for the keys that its shard will get"
+        "it has an outdated spec and too little memory for the keys that its shard will receive"
     } else if v.replacement_reason(m) == Some(Reason::Evacuate) && s.has_schedulable_worker() {
         // A shard without slots has no Ready Pod, so its disruption budget allows no eviction.
         "it is empty, and its worker is draining"
@@ -189,7 +189,7 @@ pub(crate) fn check_serving(
     }
     // A member that is already in service stays in service while a user changes.
     if !member.is_in_service() && !user_rules.has_all_users(node) {
-        return Err("users of the spec are missing");
+        return Err("it is missing users from the spec");
     }
     if member.is_stale() {
         return Err("it is stale");

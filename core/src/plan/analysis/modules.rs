@@ -32,7 +32,7 @@ pub(crate) fn is_indexing(m: &Member<'_>) -> bool {
 /// Returns what a hand-over in this shard waits for, if a replica is filling its search indexes.
 pub(crate) fn indexing_wait(v: &ClusterView<'_>, shard: Shard) -> Option<String> {
     let replica = v.synced_replicas(shard).iter().find(|m| is_indexing(m))?;
-    Some(format!("Waiting until {} has filled its search indexes", replica.pod.name))
+    Some(format!("Waiting for {} to build its search indexes", replica.pod.name))
 }
 
 /// Returns the problem of a new Pod that has failed while it lacked a module of its primary.
@@ -46,8 +46,8 @@ pub(crate) fn missing_module_problem(v: &ClusterView<'_>, failed: &Member<'_>) -
     let removed = paths.map(String::as_str).collect::<Vec<_>>().join(", ");
     let names = node.modules.names().collect::<Vec<_>>().join(", ");
     let message = format!(
-        "Shard {shard} gets no new copy: {} ended without {removed}, which {} has loaded (modules: {names}). The data needs \
-         it; put it back into spec.modules, or delete its data",
+        "Cannot add a replica to shard {shard}: {} exited without {removed}, which {} has loaded (modules: \
+         {names}). The data requires that module; add it back to spec.modules, or delete its data",
         failed.pod.name, primary.pod.name
     );
     (!removed.is_empty()).then(|| Blocked::new(BlockReason::ModuleMissing, Some(shard), message))

@@ -30,24 +30,24 @@ pub(crate) fn reason_against_all(v: &ClusterView<'_>) -> Option<&'static str> {
     let desired = &v.snapshot.desired;
     let mut staying = v.all_members().filter(|m| m.is_staying());
     if first_failing_shard(v).is_some() {
-        Some("a Pod of the same spec has failed")
+        Some("a Pod with the same spec has failed")
     } else if desired.shards().any(|shard| expected_members(v, shard).count() < desired.copies())
         || v.shards().any(|(shard, _)| v.staying(shard).any(|m| m.pod.is_unschedulable()))
     {
-        Some("a missing member may need its room")
+        Some("a missing member may need the capacity")
     } else if staying.any(|m| v.replacement_reason(m) == Some(Reason::Evacuate)) {
         Some("a worker is draining")
     } else {
-        desired.purge.then_some("all shards are replaced at once")
+        desired.purge.then_some("all shards are replaced at the same time")
     }
 }
 
 /// Returns why this prestarted Pod is of no use.
 pub(crate) fn reason_against(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&'static str> {
     if m.pod.is_unschedulable() {
-        return Some("no worker has room for it before its turn");
+        return Some("no worker has capacity for it before its turn");
     }
-    (v.snapshot.now.since(m.pod.created) > LONGEST_WAIT_MS).then_some("its turn has not come in time")
+    (v.snapshot.now.since(m.pod.created) > LONGEST_WAIT_MS).then_some("it timed out waiting for its turn")
 }
 
 /// Whether this prestarted Pod can join now. Its address must not be listed for a former node, as

@@ -37,9 +37,9 @@ const LONGEST_MS: i64 = 300_000;
 /// Returns how a Pod failed, as a part of a message.
 pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
     match m.pod.phase {
-        _ if m.pod.killed => "was killed soon after its start",
-        Phase::Finished { ran_ms: ..QUICK_MS, .. } => "ended right after its start",
-        _ => "ended before it was in service",
+        _ if m.pod.killed => "was killed shortly after starting",
+        Phase::Finished { ran_ms: ..QUICK_MS, .. } => "exited immediately after starting",
+        _ => "exited before it was in service",
     }
 }
 

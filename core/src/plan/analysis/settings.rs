@@ -72,9 +72,9 @@ pub(crate) fn setting_change(
         why.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     let advice = match corrected_spelling(value, shown, why, lower_memory_limit(v, member)) {
         _ if is_module_setting(key) && is_read_once(node, key, &v.snapshot.valkey.applied) => {
-            "give it to the module in the args of spec.modules".to_owned()
+            "pass it to the module through args in spec.modules".to_owned()
         }
-        Some(better) => format!("write {better}"),
+        Some(better) => format!("use {better}"),
         None => "correct it".to_owned(),
     };
     SettingChange::Refused(format!("Valkey {} rejects {key} {value:?}: {words}; {advice}", node.version))
@@ -100,8 +100,8 @@ fn maxmemory_refusal(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value:
     let limit = lower_memory_limit(v, member).filter(|_| key == MAXMEMORY)?;
     let most = setting_values::parse_bytes(value).filter(|most| *most > limit)?;
     Some(format!(
-        "maxmemory {value} ({most} bytes) is above the memory limit of the container, {} ({limit} bytes); lower it, raise \
-         spec.resources.limits.memory, or leave it out for 65 % of the limit",
+        "maxmemory {value} ({most} bytes) exceeds the container's memory limit, {} ({limit} bytes); lower \
+         it, raise spec.resources.limits.memory, or omit it to use 65% of the limit",
         quantity::format_binary(limit)
     ))
 }
@@ -245,8 +245,8 @@ pub(crate) fn databases_in_use(v: &ClusterView<'_>) -> Option<String> {
         in_use().max_by_key(|(databases, shard)| (*databases, std::cmp::Reverse(*shard)))?;
     (databases > wanted && kept.parse::<u32>().is_ok_and(|kept| kept > wanted)).then(|| {
         format!(
-            "{CLUSTER_DATABASES} {wanted} would lose keys: shard {shard} has some in database {}; it stays {kept} until they are deleted, \
-             or set it to {databases} or more",
+            "{CLUSTER_DATABASES} {wanted} would lose keys: shard {shard} has keys in database {}; the value \
+             stays at {kept} until you delete them or set it to {databases} or more",
             databases - 1
         )
     })

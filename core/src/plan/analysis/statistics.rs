@@ -29,7 +29,8 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
     match desired.config.get(SLOT_STATISTICS) {
         Some(value) if !is_same_value(SLOT_STATISTICS, "yes", value) => {
             return Some(format!(
-                "spec.config switches {SLOT_STATISTICS} off; remove it, or set spec.balance.by to Memory"
+                "spec.config disables {SLOT_STATISTICS}; remove that setting, or set spec.balance.by to \
+                 Memory"
             ));
         }
         Some(_) => {}
@@ -38,8 +39,8 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
                 versions().filter_map(|at| Some((at, statistics_crash_until(at)?))).min()
             {
                 return Some(format!(
-                    "The statistics of slots would crash Valkey {version} after a failover; set spec.image to {mended} or \
-                     newer, or spec.balance.by to Memory"
+                    "Slot statistics would crash Valkey {version} after a failover; set spec.image to \
+                     {mended} or newer, or spec.balance.by to Memory"
                 ));
             }
         }
@@ -47,8 +48,8 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
     let spins = by == Measure::Cpu && desired.has_io_threads() && versions().any(|at| at < ACTIVE_TIME_SINCE);
     spins.then(|| {
         format!(
-            "With io-threads, only Valkey {ACTIVE_TIME_SINCE} and newer tell how busy the main thread is; set \
-             spec.balance.by to Traffic"
+            "With io-threads, only Valkey {ACTIVE_TIME_SINCE} and newer report how busy the main thread is; \
+             set spec.balance.by to Traffic"
         )
     })
 }

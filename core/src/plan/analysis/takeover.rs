@@ -55,11 +55,11 @@ pub(crate) fn decide_takeover<'a>(
     }
     if s.now.since(since) < patience_ms(v, primary) {
         return Takeover::Later(
-            "waiting a moment, because it may have writes that are confirmed or migrated",
+            "waiting briefly because it may have confirmed or migrated writes",
         );
     }
     if !s.has_reached_api_since(since) {
-        return Takeover::Later("waiting for a renewal of the Lease");
+        return Takeover::Later("waiting for the Lease to be renewed");
     }
     Takeover::Now(evidence)
 }

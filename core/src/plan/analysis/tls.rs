@@ -105,14 +105,14 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
     let electing = past.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) < ELECTING_MS);
     let moving = v.responding().any(|(_, n)| n.is_moving_slots());
     if electing || moving || past.handing_over(v.snapshot.now).next().is_some() {
-        return Some("TLS change waits for slot migrations and failovers".to_owned());
+        return Some("TLS change is waiting for slot migrations and failovers".to_owned());
     }
     if to == TlsMode::Plain {
         return None;
     }
     let running = |m: &&Member<'_>| m.pod.phase == Phase::Running && m.pod.has_certificates;
     if let Some(m) = v.all_members().filter(running).find(|m| m.node().is_none()) {
-        return Some(format!("TLS change waits for {}: all nodes change together", m.pod.name));
+        return Some(format!("TLS change is waiting for {}: all nodes must switch together", m.pod.name));
     }
     if let Some(why) = certificate_obstacle(v) {
         return Some(why);
@@ -123,7 +123,7 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
         .desired
         .shards()
         .find(|s| v.primary(*s).is_none() || v.synced_replicas(*s).len() < wanted)?;
-    Some(format!("TLS change waits until all replicas of shard {short} are in sync"))
+    Some(format!("TLS change is waiting until all replicas of shard {short} are in sync"))
 }
 
 /// Milliseconds during which a shard without a primary is expected to elect one.
@@ -132,13 +132,13 @@ pub(crate) const ELECTING_MS: i64 = 30_000;
 pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {
     let bare = |m: &&Member<'_>| !m.pod.has_certificates && !matches!(m.pod.phase, Phase::Finished { .. });
     if let Some(m) = v.all_members().find(bare) {
-        return Some(format!("TLS change waits until {} has ended: it has no certificates", m.pod.name));
+        return Some(format!("TLS change is waiting for {} to terminate: it has no certificates", m.pod.name));
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
     let published = certificates.published.as_ref().map(|g| &g.current);
     if certificates.wanted.as_ref().ok() != published || published.is_none() {
-        return Some("TLS change waits until the nodes have the certificate of the spec".to_owned());
+        return Some("TLS change is waiting until the nodes have the certificate from the spec".to_owned());
     }
     let behind = nodes_with_old_certificates(v);
-    (behind > 0).then(|| format!("TLS change waits for {behind} nodes to load the certificates"))
+    (behind > 0).then(|| format!("TLS change is waiting for {behind} nodes to load the certificates"))
 }

@@ -34,9 +34,9 @@ pub(crate) fn explain_unconfirmed_failures(
         return None;
     }
     let names: Vec<&str> = unproven.iter().map(|a| short_id(a.id)).collect();
-    let (nodes, do_not) = if names.len() == 1 { ("node", "does not") } else { ("nodes", "do not") };
+    let (nodes, are) = if names.len() == 1 { ("node", "is") } else { ("nodes", "are") };
     Some(format!(
-        "Slots {} are unavailable: {nodes} {} {do_not} respond but may still be running, and {why}; {}",
+        "Slots {} are unavailable: {nodes} {} {are} not responding but may still be running, and {why}; {}",
         primary.slots,
         names.join(", "),
         manual_remedy(v, &unproven, price_of_declaring(primary))
@@ -46,9 +46,9 @@ pub(crate) fn explain_unconfirmed_failures(
 /// Returns the clause that says what a user gives up who declares the nodes dead.
 fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
     if primary.replicas.iter().all(|m| has_no_data(m) && m.link().is_some_and(|(_, link)| link.offset <= 1)) {
-        " and give up the data of these slots"
+        " and lose the data in these slots"
     } else if has_only_stale_copies(primary) {
-        " and give up the writes that the stale copy lacks"
+        " and lose the writes that the stale copy is missing"
     } else {
         ""
     }

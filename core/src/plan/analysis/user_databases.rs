@@ -47,8 +47,8 @@ pub(super) fn unenforceable_limits(v: &ClusterView<'_>) -> Vec<Blocked> {
         let allowed = user.databases.as_ref()?;
         let (_, node) = v.responding().find(|(_, node)| !can_enforce(desired, node, allowed))?;
         Some(format!(
-            "spec.users: Valkey {} cannot limit {name} to some databases, so the user may run no command there; set spec.image to \
-             {LIMIT_SINCE} or newer, or remove databases",
+            "spec.users: Valkey {} cannot restrict {name} to specific databases, so the user cannot run any \
+             commands there; set spec.image to {LIMIT_SINCE} or newer, or remove databases",
             node.version
         ))
     });

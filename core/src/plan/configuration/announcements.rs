@@ -33,11 +33,11 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     switch_endpoint_type(v, &names, &mut plan);
     let left = names.count_members_on_the_way(v);
     if left > 0 {
-        let side = if v.snapshot.desired.access.external.is_some() { "outside" } else { "inside" };
+        let side = if v.snapshot.desired.access.external.is_some() { "external" } else { "internal" };
         plan.wait(
             None,
             Stage::SwitchingEndpoints,
-            format!("Referring clients to {side} names: {left} nodes left"),
+            format!("Switching clients to {side} names: {left} nodes left"),
         );
     }
     plan
@@ -85,7 +85,7 @@ fn address_step(
 /// Makes nodes refer clients to host names or to addresses, and reports how many are left.
 fn switch_endpoint_type(v: &ClusterView<'_>, names: &WantedEndpoints<'_>, plan: &mut Plan) {
     let by_name = names.are_names();
-    let (to, noun) = if by_name { (BY_NAME, "host names") } else { (BY_ADDRESS, "addresses") };
+    let (to, noun) = if by_name { (BY_NAME, "hostnames") } else { (BY_ADDRESS, "addresses") };
     let left = host_names::count_members_to_switch(v);
     if left == 0 {
         return;
@@ -96,12 +96,12 @@ fn switch_endpoint_type(v: &ClusterView<'_>, names: &WantedEndpoints<'_>, plan: 
             if !by_name
                 || node.config.get(HOST_NAME).cloned() == names.of(v, member, node).map(|own| own.host)
             {
-                let why = format!("clients are to connect to {noun}");
+                let why = format!("clients should connect to {noun}");
                 plan.steps.extend(configure_step(v, member, node, [(ENDPOINT_TYPE, to.to_owned())], &why));
             }
         }
     }
-    let message = format!("Referring clients to {noun}: {left} nodes left");
+    let message = format!("Switching clients to {noun}: {left} nodes left");
     plan.wait(None, Stage::SwitchingEndpoints, message);
 }
 

@@ -20,14 +20,14 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
     if let (Some(published), true) = (&certificates.published, certificates.missing) {
         plan.steps.push(publish_step(
             published.clone(),
-            "the Secret with the node certificates is missing or outdated",
+            "the node certificates Secret is missing or outdated",
         ));
         return plan;
     }
     if let Some(why) = &certificates.without_names {
         plan.blocked.push(certificate_refusal(
             why,
-            "; until then clients are referred to the same names or addresses",
+            "; until then, clients are still redirected to the same names or addresses",
         ));
     }
     match (&certificates.wanted, &certificates.published) {
@@ -35,8 +35,8 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
             let is_plain =
                 v.all_members().next().is_some() && v.all_members().all(|m| !m.pod.has_certificates);
             let until = match (is_plain, published) {
-                (true, _) => "; until then the cluster goes on in plain text",
-                (false, Some(_)) => "; until then the nodes keep their current certificate",
+                (true, _) => "; until then, the cluster keeps running without TLS",
+                (false, Some(_)) => "; until then, the nodes keep their current certificate",
                 (false, None) => "",
             };
             plan.blocked.push(certificate_refusal(why, until));

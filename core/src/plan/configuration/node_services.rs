@@ -28,7 +28,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     let is_withdrawn = has_external_services(&v.snapshot.kubernetes)
         && wanted.as_ref().is_none_or(|wanted| !wanted.kind.is_external());
     if is_withdrawn {
-        let message = "Removing the Services for outside clients, once no node refers clients to them";
+        let message = "Removing the external Services once no node redirects clients to them";
         plan.wait(None, Stage::SwitchingEndpoints, message.to_owned());
         if !WantedEndpoints::new(v).are_settled(v) {
             return plan;
@@ -148,13 +148,13 @@ fn wait_for_addresses(v: &ClusterView<'_>, wanted: &WantedServices, plan: &mut P
     let name = service_name(&v.snapshot.desired.key.name, *first);
     let more = match lacking.count() {
         0 => String::new(),
-        count => format!(" and of {count} more"),
+        count => format!(" and {count} more"),
     };
     // A member that joins an exposed cluster is not complete without it.
     let is_awaited =
         |(m, node)| external::external_endpoint(v, node).is_none() && !external::is_reached(v, m);
     let stage = if v.responding().any(is_awaited) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
-    plan.wait(None, stage, format!("Waiting for an address of Service {name}{more}"));
+    plan.wait(None, stage, format!("Waiting for an address to be assigned to Service {name}{more}"));
 }
 
 /// Deletes the Services that are not wanted. A stable address stays, since a client may know no
@@ -169,7 +169,7 @@ fn remove_needless_services(v: &ClusterView<'_>, plan: &mut Plan) {
             write_service(v, *target, ServiceKind::ClusterIp, true, plan);
         } else {
             let step = ApiStep::DeleteService { name: service_name(&v.snapshot.desired.key.name, *target) };
-            plan.steps.push(Proposal::new(step, Reason::Settings, "no client needs it any more"));
+            plan.steps.push(Proposal::new(step, Reason::Settings, "clients no longer need it"));
         }
     }
 }

@@ -58,10 +58,10 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
             .map(|m| m.pod.name.as_str())
             .collect();
         if let Some(first) = unreachable.first() {
-            let message = format!("Password rotation waits for {first}, which is not responding");
+            let message = format!("Password rotation is waiting for {first}, which is not responding");
             plan.wait(None, Stage::Agreeing, message);
         } else if let Some(member) = starting {
-            let message = format!("Password rotation waits for {}, which has not started", member.pod.name);
+            let message = format!("Password rotation is waiting for {}, which has not started", member.pod.name);
             plan.wait(None, Stage::Agreeing, message);
         }
     }

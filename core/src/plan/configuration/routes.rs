@@ -112,7 +112,7 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
         let (why, note) = if claimed.contains(&address.index) || address.route.is_none() {
             (Reason::Settings, "a member needs an address")
         } else {
-            (Reason::Repair, "it has to lead to a node that serves")
+            (Reason::Repair, "it must point to a serving node")
         };
         plan.steps.push(route_step(v, address.target(), Some(route), why, note));
     }
@@ -253,22 +253,22 @@ fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
             || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
         let stage = if is_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
         let kind = if addresses::are_wanted(v) { "stable addresses" } else { "Pod addresses" };
-        plan.wait(None, stage, format!("Referring clients to {kind}: {} nodes left", on_the_way.len()));
+        plan.wait(None, stage, format!("Switching clients to {kind}: {} nodes left", on_the_way.len()));
     }
     if let Some(member) = overdue.first() {
         let cause = match addresses::wanted_for(v, member) {
             Some(_) if v.snapshot.kubernetes.outdated_objects.contains(&Object::Endpoints) => {
-                "the EndpointSlice for its host name is not written; allow the operator to write it"
+                "the EndpointSlice for its hostname has not been written; allow the operator to write it"
                     .to_owned()
             }
             Some(address) => format!(
-                "the operator does not reach it through Service {}; check kube-proxy and the NetworkPolicies",
+                "the operator cannot reach it through Service {}; check kube-proxy and the NetworkPolicies",
                 service_name(&v.snapshot.desired.key.name, address.target())
             ),
-            None => "its shard has no free Service; let the operator create one".to_owned(),
+            None => "its shard has no free Service; allow the operator to create one".to_owned(),
         };
         let message = format!(
-            "{} has no stable address, because {cause}, or set spec.networking.addresses to Pod",
+            "{} has no stable address because {cause}, or set spec.networking.addresses to Pod",
             member.pod.name
         );
         plan.block(BlockReason::AddressUnusable, None, message);

@@ -138,7 +138,7 @@ fn apply_managed_settings(
             only_empty: timeout < v.snapshot.desired.node_timeout_ms(),
         },
         if v.snapshot.recorded.formation_complete { Reason::Settings } else { Reason::Form },
-        if node.state_ok { "the node runs with different values" } else { "the node is being prepared" },
+        if node.state_ok { "the node is running with different values" } else { "the node is being prepared" },
     ));
 }
 
@@ -161,7 +161,7 @@ fn apply_memory_settings(
     plan.steps.push(Proposal::new(
         NodeStep::Configure { on, settings, only_empty: false },
         if v.snapshot.recorded.formation_complete { Reason::Settings } else { Reason::Form },
-        "they keep the node within the memory of its Pod",
+        "they keep the node within its Pod's memory limit",
     ));
 }
 
@@ -171,7 +171,7 @@ fn stale_data_step(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) 
     node.config.get(SERVE_STALE_DATA).filter(|shown| *shown != wanted)?;
     let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), wanted.to_owned())]);
     let step = NodeStep::Configure { on: member.target()?, settings, only_empty: false };
-    Some(Proposal::new(step, Reason::Capacity, "only a replica with data may answer reads"))
+    Some(Proposal::new(step, Reason::Capacity, "only a replica with data may serve reads"))
 }
 
 /// Returns the settings that the spec asks of a node: `spec.config`, and what `spec.balance` and a
@@ -192,7 +192,7 @@ fn spec_settings<'a>(
 fn asking_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
     match v.snapshot.desired.config.get(key) {
         given if key == ON_WRITE_ERROR && given.is_none_or(|given| given != value) => {
-            "a change of spec.modules"
+            "a change to spec.modules"
         }
         Some(_) => "spec.config",
         None => "spec.balance",
@@ -292,13 +292,13 @@ pub(crate) fn load_certificates(
         return;
     };
     let auth = v.snapshot.desired.template.tls.as_ref().map(|tls| secret::auth_clients(tls.client_auth));
-    let mut why = "the spec changed the rule for client certificates";
+    let mut why = "the client certificate policy in the spec changed";
     if !certificate_settings_to_set(v, node, &published.current).is_empty() {
         why = "new certificates were published";
         let of = secret::short_fingerprint(&published.current);
         if member.pod.notified_certificates.as_ref() != Some(&of) {
             let step = ApiStep::NotifyKubelet { pod: member.pod.reference(), of };
-            plan.steps.push(Proposal::new(step, Reason::Settings, "the kubelet updates the files sooner"));
+            plan.steps.push(Proposal::new(step, Reason::Settings, "prompt the kubelet to update the files sooner"));
         }
     } else if auth
         .is_none_or(|auth| valkey_config::is_in_effect(node, AUTH_CLIENTS, auth, &v.snapshot.valkey.applied))
@@ -333,8 +333,8 @@ fn apply_certificate_login(
     }
     if !is_known || valkey_config::stored_refusal(node, key, value, &v.snapshot.valkey.applied).is_some() {
         let message = format!(
-            "spec.networking.tls.clientAuth: Valkey {} has no certificateUser {value} (CN needs 9.0, URI needs 9.1); set \
-             another spec.image, or remove certificateUser",
+            "spec.networking.tls.clientAuth: Valkey {} does not support certificateUser {value} (CN \
+             requires 9.0, URI requires 9.1); change spec.image, or remove certificateUser",
             node.version
         );
         return Some(Blocked::new(BlockReason::SettingRefused, None, message));
@@ -346,7 +346,7 @@ fn apply_certificate_login(
             only_empty: false,
         },
         Reason::Settings,
-        "the spec changed the login by certificate",
+        "certificate authentication changed in the spec",
     ));
     None
 }

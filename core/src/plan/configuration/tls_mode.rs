@@ -42,9 +42,9 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
     } else {
         let on = members.iter().filter_map(|(m, _)| m.target()).collect();
         let note = match goal {
-            TlsMode::Tls => "the spec asks for TLS, and every member has certificates",
+            TlsMode::Tls => "the spec enables TLS, and every member has certificates",
             TlsMode::Plain if v.snapshot.desired.template.tls.is_some() => "a member has no certificates",
-            TlsMode::Plain => "the spec no longer asks for TLS",
+            TlsMode::Plain => "the spec no longer enables TLS",
         };
         plan.steps.push(Proposal::new(NodeStep::SwitchTlsMode { on, to: goal }, Reason::Settings, note));
         format!("Switching {} nodes to {goal}", members.len())
@@ -61,6 +61,6 @@ fn last_member_without_tls(v: &ClusterView<'_>) -> Option<Waiting> {
     let bare: Vec<_> = v.responding().filter(|(m, _)| !m.pod.has_certificates && !m.is_unused()).collect();
     let last = bare.iter().all(|(m, _)| m.is_stopping());
     let (m, _) = bare.first().filter(|_| last && usable && v.snapshot.desired.template.tls.is_some())?;
-    let message = format!("TLS change waits until {} has ended: it has no certificates", m.pod.name);
+    let message = format!("TLS change is waiting for {} to terminate: it has no certificates", m.pod.name);
     Some(Waiting { shard: None, stage: Stage::SwitchingTls, message })
 }

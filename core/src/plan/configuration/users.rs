@@ -64,7 +64,7 @@ fn apply_system_users<'a>(
         let own = wanted_system_user(accounts, node, shown, user, rotated.contains(user));
         let rules = known.entry(own).or_insert_with_key(SystemUser::rules);
         if !is_in_effect(&node.id, user, shown.get(user), rules, &v.snapshot.valkey.applied) {
-            set_user(member, user, rules.words.clone(), "system user of the operator", plan);
+            set_user(member, user, rules.words.clone(), "operator system user", plan);
         }
     }
 }
@@ -100,10 +100,10 @@ fn apply_transfer_users(
             let rights = transfer_rights(user, !v.snapshot.desired.template.modules.is_empty());
             let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), rights));
             if !is_in_effect(&node.id, user, shown.get(user), &rules, &v.snapshot.valkey.applied) {
-                set_user(member, user, rules.words, "system user of the operator", plan);
+                set_user(member, user, rules.words, "operator system user", plan);
             }
         } else if !may_be_new && shown.get(user).is_some_and(|line| is_on(line)) {
-            set_user(member, user, vec!["reset".to_owned()], "it is not needed any more", plan);
+            set_user(member, user, vec!["reset".to_owned()], "it is no longer needed", plan);
         }
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
         }
         if needs_spec_settings(v, node) {
             let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
-            let why = "its fence has closed, or the spec has other values";
+            let why = "its fence has tripped, or its settings differ from the spec";
             plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, Reason::Settings, why));
         }
     }

@@ -48,7 +48,7 @@ const ELECTION_MS: i64 = 10_000;
 const PATIENCE_MS: i64 = 5_000;
 
 /// Why a shard with replicas that reply is not served.
-const ONLY_STALE: &str = "only a stale copy is responding, which lacks writes";
+const ONLY_STALE: &str = "only a stale copy is responding, and it is missing writes";
 
 pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -67,7 +67,7 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
             Decision::Promote { on, by, offset } => {
                 if votes_refused_repeatedly(v, &primary)
                     && let Some(message) =
-                        explain_unconfirmed_failures(v, &primary, "its replica gets no votes")
+                        explain_unconfirmed_failures(v, &primary, "its replica is not receiving votes")
                 {
                     plan.blocked.push(Blocked::new(BlockReason::Unproven, primary.shard(), message));
                 }
@@ -190,7 +190,7 @@ fn decide_failover<'a>(
         return Decision::Wait("a replica is still connected to it");
     }
     if !primary.is_lost_by_a_peer(v, Some(&synced.node.id)) {
-        return Decision::Wait("waiting until another node loses the connection to it");
+        return Decision::Wait("waiting until another node loses its connection to it");
     }
     Decision::Promote { on, by: FailoverBasis::ConnectionRefused, offset }
 }
@@ -294,7 +294,7 @@ fn decide_silent_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> 
     let copy = silent_member_with_copy(v, primary)?;
     let way_out = declared_dead::give_up_advice(v, copy, declared_dead::DATA_IS_GIVEN_UP);
     Some(Decision::Blocked(format!(
-        "Slots {} are unavailable: {} does not respond, but may still have their keys; {way_out}",
+        "Slots {} are unavailable: {} is not responding but may still have their keys; {way_out}",
         primary.slots, copy.pod.name
     )))
 }
@@ -315,13 +315,13 @@ fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_
 fn failover_note(primary: &MissingPrimary<'_, '_>, by: FailoverBasis) -> String {
     let why = match by {
         FailoverBasis::ConnectionRefused => {
-            "unavailable: connection refused, and other nodes lost the connection, too".to_owned()
+            "unavailable: connection refused, and other nodes also lost their connections".to_owned()
         }
         FailoverBasis::MajoritySuspects => {
             "unavailable: no response, and a majority reports it as failing".to_owned()
         }
         FailoverBasis::HostUnreachable => {
-            "unavailable: its worker does not respond, and a majority has lost it, too".to_owned()
+            "unavailable: its worker is not responding, and a majority has also lost contact with it".to_owned()
         }
         FailoverBasis::WithoutMajority(evidence) => {
             format!("unavailable: too few primaries are left to vote, and {}", describe_stop(evidence))
@@ -338,18 +338,18 @@ fn failover_note(primary: &MissingPrimary<'_, '_>, by: FailoverBasis) -> String 
 
 fn describe_stop(evidence: StopEvidence) -> &'static str {
     match evidence {
-        StopEvidence::Fence => "its fence stops its writes",
-        StopEvidence::Minority => "it has stopped serving for lack of a majority",
+        StopEvidence::Fence => "its fence blocks writes",
+        StopEvidence::Minority => "it has stopped serving because it cannot reach a majority",
         StopEvidence::WorkerNotReady => "its worker is NotReady",
     }
 }
 
 fn describe_proof(proof: DeathEvidence) -> &'static str {
     match proof {
-        DeathEvidence::ContainerExited => "its container has ended",
+        DeathEvidence::ContainerExited => "its container has exited",
         DeathEvidence::WorkerRemoved => "its worker was removed",
         DeathEvidence::OutOfService => "its worker is tainted as out of service",
-        DeathEvidence::Refused => "connection refused, and other nodes lost the connection, too",
+        DeathEvidence::Refused => "connection refused, and other nodes also lost their connections",
         DeathEvidence::DeclaredByUser => "confirmed by annotation",
         DeathEvidence::GivenUp => "unreachable for spec.failoverPolicy.giveUpShardAfterSeconds",
     }
@@ -378,14 +378,14 @@ fn failover_witnesses(
 /// elected: only a user can know it.
 fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
     if primary.reachability == Reachability::Refused {
-        return Decision::Wait("waiting until another node loses the connection to it");
+        return Decision::Wait("waiting until another node loses its connection to it");
     }
     if primary.pod.is_some_and(|m| v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < PATIENCE_MS)
     {
         return Decision::Wait("no response");
     }
     let why = if primary.replicas.is_empty() {
-        "no copy of them is responding"
+        "none of their copies is responding"
     } else if has_only_stale_copies(primary) {
         ONLY_STALE
     } else if v.responding_owners().count() < election_quorum(v) {

@@ -128,7 +128,7 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
             None => plan.wait(
                 Some(shard),
                 Stage::AssigningSlots,
-                format!("Slots {slots} wait for a new member of shard {shard}"),
+                format!("Slots {slots} are waiting for a new member of shard {shard}"),
             ),
         }
     }
@@ -191,7 +191,7 @@ fn assign_to_smallest_shard(v: &ClusterView<'_>, slots: Slots) -> Option<Proposa
     Some(Proposal::new(
         NodeStep::ReassignLostSlots { on, slots },
         Reason::Repair,
-        "no node lists an owner of these slots",
+        "no node lists an owner for these slots",
     ))
 }
 
@@ -230,7 +230,7 @@ fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) ->
     }
     let way_out = declared_dead::give_up_advice(v, m, declared_dead::DATA_IS_GIVEN_UP);
     let message = format!(
-        "Slots {slots} are unavailable: {} does not respond but may still be running; {way_out}",
+        "Slots {slots} are unavailable: {} is not responding but may still be running; {way_out}",
         m.pod.name
     );
     Some(Blocked::new(BlockReason::Unproven, Some(m.pod.shard), message))

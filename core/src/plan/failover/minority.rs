@@ -23,9 +23,9 @@ pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
             if !has_majority_again(v, node) {
                 continue;
             }
-            (v.snapshot.desired.node_timeout_ms(), "it has a majority of the primaries again")
+            (v.snapshot.desired.node_timeout_ms(), "it can reach a majority of the primaries again")
         } else if is_needed && node.state_ok && may_keep_serving(v, &domains, member, node) {
-            (SUSPENDED_TIMEOUT_MS, "it is to serve while half of the primaries or more are lost")
+            (SUSPENDED_TIMEOUT_MS, "it must keep serving while at least half of the primaries are lost")
         } else {
             continue;
         };

@@ -30,7 +30,8 @@ pub(crate) fn hand_over_podless_primaries(v: &ClusterView<'_>) -> Plan {
         match podless_hand_over_step(v, primary, node) {
             Some(proposal) => plan.steps.push(proposal),
             None => plan.wait(primary.shard(), Stage::HandingOver, format!(
-                    "Primary {} (slots {}) has no Pod any more and keeps serving until a replica can take over",
+                    "Primary {} (slots {}) no longer has a Pod and will keep serving until a replica can \
+                     take over",
                     short_id(primary.id),
                     primary.slots
                 )),
@@ -51,5 +52,5 @@ fn podless_hand_over_step(
     let from =
         Target { pod, uid: PodUid::new(""), shard: on.shard, node: primary.id.clone(), ip: primary.address? };
     let step = NodeStep::HandOver { on, from };
-    Some(Proposal::new(step, Reason::Repair, "the Pod of the primary was deleted, and its process will end"))
+    Some(Proposal::new(step, Reason::Repair, "the primary's Pod was deleted, and its process will exit"))
 }

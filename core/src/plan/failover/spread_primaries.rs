@@ -33,11 +33,11 @@ pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
     } else if is_held_up && let Some((from, to)) = later_hand_over(v) {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
         let until = if awaits_clients {
-            "clients reach all replicas".to_owned()
+            "clients can reach all replicas".to_owned()
         } else {
             format!("replication to {to} resumes")
         };
-        let message = format!("Failover of shard {shard} from {from} to {to} waits until {until}");
+        let message = format!("Failover of shard {shard} from {from} to {to} is waiting until {until}");
         plan.wait(Some(shard), Stage::HandingOver, message);
     } else {
         plan.blocked.extend(uneven_spread_problem(v));
@@ -123,9 +123,10 @@ fn imbalance_problem(what: &str, field: &str, loads: &BTreeMap<&str, usize>) -> 
         return None;
     }
     let message = format!(
-        "Primaries are not balanced: {what} {most} has {many} and {what} {least} has {few}, spec.scheduling.{field}.spread.primaries is \
-         Required, and no replica is where it could take over; raise spec.replicas, spread the copies with \
-         {field}.spread.shard, or set spread.primaries to Preferred"
+        "Primaries are not balanced: {what} {most} has {many} and {what} {least} has {few}, \
+         spec.scheduling.{field}.spread.primaries is Required, and no replica is suitably placed to take \
+         over; raise spec.replicas, spread the copies with {field}.spread.shard, or set spread.primaries to \
+         Preferred"
     );
     Some(Blocked::new(BlockReason::PrimariesUneven, None, message))
 }

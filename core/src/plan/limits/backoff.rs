@@ -11,7 +11,7 @@ pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
         let Some((until, error)) = backoff.held_back(&proposal.step, now) else { return Verdict::Allow };
         let failure = StepFailure::new(&proposal.step, error);
         let seconds = (until.since(now) + 999) / 1000;
-        let message = format!("{failure} (tried again in {seconds} s)");
+        let message = format!("{failure} (retrying in {seconds} s)");
         Verdict::Block(Blocked {
             code: BlockReason::BackingOff,
             shard: None,

@@ -59,7 +59,7 @@ impl Budget {
         let others = self.other_disrupted_shards(shard, proposal.why);
         if others.len() >= self.max_disrupted && !self.may_exceed(shard, proposal) {
             let message = format!(
-                "Shard {shard} waits for {}: spec.maxDisruptedShards is {}",
+                "Shard {shard} is waiting for {}: spec.maxDisruptedShards is {}",
                 describe_shards(&others),
                 self.max_disrupted
             );

@@ -18,13 +18,13 @@ pub(super) fn allow_one_at_a_time(v: &ClusterView<'_>, review: &mut Review<'_>) 
         let Step::Node(NodeStep::HandOver { on, .. }) = &proposal.step else { return Verdict::Allow };
         let shard = on.shard;
         if let Some(other) = in_progress {
-            return wait(shard, format!("Failover of shard {shard} waits for shard {other}"));
+            return wait(shard, format!("Failover of shard {shard} is waiting for shard {other}"));
         }
         if was_just_forced {
-            return wait(shard, format!("Failover of shard {shard} waits for the current failover"));
+            return wait(shard, format!("Failover of shard {shard} is waiting for the current failover"));
         }
         if in_cooldown.contains(&shard) {
-            return wait(shard, format!("Failover of shard {shard} waits: its primary has just changed"));
+            return wait(shard, format!("Failover of shard {shard} is delayed: its primary has just changed"));
         }
         in_progress = Some(shard);
         Verdict::Allow

@@ -15,6 +15,6 @@ pub(super) fn wait_for_warning(v: &ClusterView<'_>, review: &mut Review<'_>) {
         return;
     }
     review.postpone_if(|proposal| proposal.why == Reason::Upgrade);
-    let message = "The upgrade waits until the status shows its known faults";
+    let message = "The upgrade is on hold until its known issues are reported in the status";
     review.plan.wait(None, Stage::AddingPods, message.to_owned());
 }

@@ -21,7 +21,7 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
             Phase::Finished { .. } if proofs.contains(&m.pod.uid) => {}
             Phase::Finished { .. } => {
                 let words = problem_suffix(m);
-                let note = format!("its container has ended{words}");
+                let note = format!("its container has exited{words}");
                 plan.steps.push(delete_step(m, DeletionPrecondition::NotRunning, &note));
             }
             Phase::Pending if v.snapshot.is_outdated(m.pod) => {
@@ -118,7 +118,7 @@ fn report_failure(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let is_replaced = has_all_members(v, shard) && replacement_backoff::replacement_of(v, m).is_some();
     if replacement_backoff::delays_next_pod(v, m) && !is_replaced {
         let seconds = replacement_backoff::pause_ms(v, m) / 1000;
-        let message = format!("{} will be replaced {} s after its end", m.pod.name, seconds);
+        let message = format!("{} will be replaced {} s after it exited", m.pod.name, seconds);
         plan.wait(Some(shard), Stage::AddingPods, message);
     }
 }

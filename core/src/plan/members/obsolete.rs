@@ -21,7 +21,7 @@ pub(crate) fn delete_obsolete_members(v: &ClusterView<'_>) -> Plan {
             let (only_if, note) = if holds_obsolete_data(v, m) {
                 (
                     DeletionPrecondition::Obsolete,
-                    "it owns no slots and replicates from no slot owner, and every slot has an owner",
+                    "it owns no slots and does not replicate a slot owner, and every slot has an owner",
                 )
             } else if is_orphaned(v, m) {
                 (DeletionPrecondition::Empty, "its primary is missing, and its shard has no slots yet")

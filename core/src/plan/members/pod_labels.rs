@@ -52,7 +52,7 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
             let (role, note) = if Some(&m.pod.uid) == leader {
                 (Some(RoleLabel::Primary), "primary of its shard")
             } else if is_deposed(v, m) {
-                (Some(RoleLabel::Deposed), "it was replaced as the primary while it did not reply")
+                (Some(RoleLabel::Deposed), "it was replaced as the primary while it was unresponsive")
             } else {
                 (None, "not the primary of its shard")
             };
@@ -86,7 +86,7 @@ pub(crate) fn set_spec_metadata(v: &ClusterView<'_>) -> Plan {
         let note = if m.pod.mislabelled {
             "its identifying labels were changed"
         } else {
-            "labels and annotations of the spec"
+            "labels and annotations from the spec"
         };
         plan.steps.push(Proposal::new(step, Reason::Report, note));
     }

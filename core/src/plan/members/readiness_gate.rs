@@ -55,14 +55,14 @@ impl<'a> ReadinessChecks<'_, 'a> {
         // A member that is already in service stays in service while its address changes.
         if member.pod.gate != Some(true) {
             if self.by_name && host_names::needs_switch(v, self.by_name, member, node) {
-                return Err("it does not refer clients to host names yet");
+                return Err("it does not redirect clients to hostnames yet");
             }
             if !reach::has_stable_address(v, member) {
                 return Err("it has no stable address yet");
             }
         }
         if external::ignores_ports(v, node.version) {
-            return Err("its version cannot refer clients to the outside ports");
+            return Err("its version cannot redirect clients to the external ports");
         }
         Ok(())
     }

@@ -36,13 +36,13 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
 fn remove_unwanted_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
     let left = v.staying(shard).count();
     if left > 0 {
-        let message = format!("Removing {left} Pods of empty shard {shard}");
+        let message = format!("Removing {left} Pods from empty shard {shard}");
         plan.wait(Some(shard), Stage::RemovingPods, message);
     }
     for member in v.staying(shard).filter(|m| holds_nothing(v, m)) {
         // Do not delete it as a retired replica, even if it is one: its primary may be missing, and
         // there is no copy to keep.
-        plan.steps.push(delete_step(member, deletion_precondition(member), "its shard is no longer wanted"));
+        plan.steps.push(delete_step(member, deletion_precondition(member), "its shard is being removed"));
     }
     remove_stray_replicas(v, shard, plan);
 }
@@ -133,14 +133,14 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
             plan.wait(
                 Some(shard),
                 Stage::Syncing,
-                format!("{} stays until its replacement is in sync", replica.pod.name),
+                format!("Keeping {} until its replacement is in sync", replica.pod.name),
             );
         }
         Removal::WouldLoseCopy { replica, others_in_sync: left } => plan.block(
             BlockReason::WouldLoseCopy,
             Some(shard),
             format!(
-                "{} stays: without it, shard {shard} has only {left} of {replicas} replicas in sync",
+                "Keeping {}: without it, shard {shard} would have only {left} of {replicas} replicas in sync",
                 replica.pod.name
             ),
         ),
@@ -148,7 +148,7 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
             Some(shard),
             Stage::Syncing,
             format!(
-                "{} stays until {pending} is in sync; otherwise all copies would be on one worker",
+                "Keeping {} until {pending} is in sync; otherwise all copies would be on one worker",
                 replica.pod.name
             ),
         ),

@@ -117,7 +117,7 @@ fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, of: &NodeId, pl
         plan.steps.extend(release_step(
             m,
             Some(only_if),
-            "terminating, and its shard is complete without it",
+            "terminating, and its shard is fully replicated without it",
         ));
     } else {
         plan.waiting.push(keeps_serving(m, Stage::Syncing, "until another copy is in sync"));
@@ -136,6 +136,6 @@ fn release_step(m: &Member<'_>, only_if: Option<DeletionPrecondition>, note: &st
 }
 
 fn keeps_serving(m: &Member<'_>, stage: Stage, until: &str) -> Waiting {
-    let message = format!("{} is terminating and keeps serving {until}", m.pod.name);
+    let message = format!("{} is terminating and will keep serving {until}", m.pod.name);
     Waiting { shard: Some(m.pod.shard), stage, message }
 }

@@ -177,7 +177,7 @@ fn add_replacement(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Pl
         plan.steps.push(step);
     } else {
         let message =
-            format!("The next Pod of shard {shard} waits until clients from outside could reach it");
+            format!("The next Pod for shard {shard} is on hold until external clients would be able to reach it");
         plan.wait(Some(shard), Stage::AddingPods, message);
     }
 }
@@ -201,7 +201,7 @@ fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut JoinTurn, plan:
         return;
     }
     let Some(on) = next.target() else { return };
-    let note = replacement_note(Reason::Upgrade, "it is the turn of the prestarted replacement");
+    let note = replacement_note(Reason::Upgrade, "the prestarted replacement is next");
     plan.steps.push(Proposal::new(NodeStep::EnableReplication { on }, Reason::Upgrade, note));
 }
 

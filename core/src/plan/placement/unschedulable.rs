@@ -36,15 +36,15 @@ pub(crate) fn no_worker_problem(
     let message = match (v.snapshot.has_schedulable_worker(), barriers.is_empty()) {
         (true, _) => no_match_message(v, shard, constraints, &barriers),
         (false, true) => format!(
-            "Shard {shard} waits for a worker: all are cordoned, tainted or not Ready; uncordon or add a worker (a member leaves only after \
-             its replacement is in sync)"
+            "Shard {shard} is waiting for a worker: all are cordoned, tainted or not Ready; uncordon or add \
+             a worker (a member is removed only after its replacement is in sync)"
         ),
         (false, false) => {
             let others = v.snapshot.kubernetes.workers.values().any(|w| w.excluded_by.is_none());
             let others = if others { "; the others are cordoned, tainted or not Ready" } else { "" };
             format!(
-                "Shard {shard} waits for a worker: {barriers}{others}; correct the spec, or add or label a worker that matches (a member leaves \
-                 only after its replacement is in sync)"
+                "Shard {shard} is waiting for a worker: {barriers}{others}; correct the spec, or add or \
+                 label a matching worker (a member is removed only after its replacement is in sync)"
             )
         }
     };
@@ -60,20 +60,20 @@ fn no_match_message(
 ) -> String {
     let (rules, more) = match &constraints.zone {
         Some(zone) => {
-            (format!("it is pinned to zone {zone}"), "that zone, or change spec.scheduling.zone.pinning")
+            (format!("it is pinned to zone {zone}"), "in that zone, or change spec.scheduling.zone.pinning")
         }
         None => (
             format!(
-                "spec.scheduling asks for {} Required",
+                "spec.scheduling sets {} to Required",
                 required_spread_fields(&v.snapshot.desired.template.scheduling).join(" and ")
             ),
-            "them, or set that to Preferred",
+            "that matches, or use Preferred",
         ),
     };
     let besides = if barriers.is_empty() { String::new() } else { format!("; {barriers}") };
     format!(
-        "Shard {shard} waits for a worker: no available one matches ({rules}{besides}); add or uncordon a worker for {more} (a member \
-         leaves only after its replacement is in sync)"
+        "Shard {shard} is waiting for a worker: no available worker matches ({rules}{besides}); add or \
+         uncordon a worker {more} (a member is removed only after its replacement is in sync)"
     )
 }
 
@@ -178,18 +178,20 @@ fn explain_violation(v: &ClusterView<'_>, rule: &Violation, shards: &BTreeSet<Sh
             let there: Vec<&Zone> = open.into_iter().collect();
             let there = if there.is_empty() { "no zone".to_owned() } else { names(&there) };
             format!(
-                "spec.scheduling.zone.pinning names {}, but the available workers are in {there}; correct the zones, or add a worker there \
-                 (members of {of} keep serving where they are)",
+                "spec.scheduling.zone.pinning lists {}, but the available workers are in {there}; correct \
+                 the zones, or add a worker there (members of {of} keep serving where they are)",
                 names(&missing)
             )
         }
         Violation::ZoneFull(zone) => format!(
-            "spec.scheduling.zone.pinning requires a member of {of} in {zone}, but no worker there has room for it; add a worker there, or \
-             correct the zones (the member keeps serving where it is)"
+            "spec.scheduling.zone.pinning requires a member of {of} in {zone}, but no worker there has \
+             capacity for it; add a worker there, or correct the zones (the member keeps serving where it \
+             is)"
         ),
         Violation::NotApart(field) => format!(
-            "spec.scheduling.{field} is Required, but copies of {of} are together, and no available worker may take one of them; add a \
-             worker, or set {field} to Preferred (the members keep serving where they are)"
+            "spec.scheduling.{field} is Required, but copies of {of} are co-located, and no available \
+             worker can take one of them; add a worker, or set {field} to Preferred (the members keep \
+             serving where they are)"
         ),
     };
     Blocked::new(BlockReason::NoWorker, None, message)

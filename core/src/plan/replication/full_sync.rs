@@ -28,7 +28,7 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
         if node.syncs.is_forked && guard.is_some_and(|guard| guard.slows_writers) && !has_just_migrated(node)
         {
             let message =
-                format!("Writes to shard {shard} are slowed, so that its copy fits into the memory limit");
+                format!("Writes to shard {shard} are throttled to keep its fork within the memory limit");
             let is_for_slots = node.runs_slot_migration() && node.syncs.receivers.is_empty();
             plan.wait(Some(shard), if is_for_slots { Stage::MovingSlots } else { Stage::Syncing }, message);
         }
@@ -89,12 +89,12 @@ fn repeated_failure(
     let cause = match past.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {
         Some(failure) => failure.to_string(),
         None if node.syncs.overflows > attempts.overflows => {
-            "clients write faster than replicas read, and the replica buffer overflows; write less, or raise \
-             spec.resources.limits.memory or the limit for replicas in client-output-buffer-limit"
+            "clients write faster than replicas read, and the replica buffer overflows; reduce the write \
+             rate, or raise spec.resources.limits.memory or the replica limit in client-output-buffer-limit"
                 .to_owned()
         }
-        None => "the connection ends before the replica is in sync; see the logs of both Pods".to_owned(),
+        None => "the connection drops before the replica is in sync; see the logs of both Pods".to_owned(),
     };
-    let message = format!("Full syncs from {} fail again and again: {cause}", source.pod.name);
+    let message = format!("Full syncs from {} keep failing: {cause}", source.pod.name);
     Some(Blocked::new(BlockReason::SyncFails, Some(shard), message))
 }

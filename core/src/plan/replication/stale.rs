@@ -38,14 +38,14 @@ fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Op
     let primary = v.by_id(primary_id)?;
     let why = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
         if node.modules.allow_sync_beside_keys() {
-            "it needs a full sync, and has no room for it beside its keys"
+            "it needs a full sync but has too little memory for one alongside its existing keys"
         } else {
-            "it needs a full sync, which its modules do not allow beside its keys"
+            "it needs a full sync, which its modules do not allow while it holds keys"
         }
     } else if may_skip_writes(node, primary.node()?) && !node.is_marked_stale() {
-        "it lacks a module of its primary, and may have skipped writes"
+        "it is missing one of its primary's modules and may have skipped writes"
     } else if m.is_stale() && !node.is_marked_stale() {
-        "it was deposed while it ran, and may have writes that its successor lacks"
+        "it was replaced as the primary while running and may have writes that the new primary is missing"
     } else {
         return None;
     };
@@ -75,14 +75,14 @@ fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
         }
         Some(_) if v.synced_replicas(shard).len() >= usize::from(wanted) => (
             DeletionPrecondition::Retired { others: wanted },
-            "it is stale, and its shard is complete without it",
+            "it is stale, and its shard is fully replicated without it",
         ),
         Some(_) if is_in_the_way(v, m) => (
             DeletionPrecondition::Retired { others: 0 },
-            "it is stale, and no worker has room for its replacement",
+            "it is stale, and no worker has capacity for its replacement",
         ),
         _ => {
-            let message = format!("{} is stale and stays until another copy is in sync", m.pod.name);
+            let message = format!("{} is stale but is kept until another copy is in sync", m.pod.name);
             return plan.wait(Some(shard), Stage::Syncing, message);
         }
     };

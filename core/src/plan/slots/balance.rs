@@ -20,10 +20,10 @@ pub(crate) fn record_layout(v: &ClusterView<'_>) -> Plan {
     }
     let new = |layout, purpose| BalanceRecord { layout, purpose, planned_at: s.now, reached_at: None };
     plan.balance_record = if awaits_layout(v) && are_owners_guessed(v) {
-        plan.wait(None, Stage::MovingSlots, "Slots stay while several primaries do not respond".to_owned());
+        plan.wait(None, Stage::MovingSlots, "Slot migration is on hold while several primaries are not responding".to_owned());
         None
     } else if awaits_layout(v) {
-        plan.wait(None, Stage::MovingSlots, "Measuring the load of the slots before they move".to_owned());
+        plan.wait(None, Stage::MovingSlots, "Measuring slot load before migrating".to_owned());
         layout_for_scaling(v).map(|layout| new(layout, LayoutPurpose::Scaling))
     } else if let Some(record) = shards::balance_record(v).filter(|record| record.reached_at.is_none()) {
         let reached = settled_owners(v).filter(|owners| owners.keys().eq(record.layout.keys()));

@@ -35,7 +35,7 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str
         return;
     }
     if let Some(why) = why_no_slots_move(v) {
-        plan.wait(None, Stage::MovingSlots, format!("No slots are migrated {why}"));
+        plan.wait(None, Stage::MovingSlots, format!("Slot migration is on hold {why}"));
         return;
     }
     let mut sources: BTreeMap<Shard, Vec<&SlotMove>> = BTreeMap::new();
@@ -89,7 +89,7 @@ fn migration_capacity(source: &Member<'_>, owner: &NodeReport) -> usize {
 /// Returns the member that takes the slots of a shard, or reports why the shard gets none yet.
 fn ready_target<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard, plan: &mut Plan) -> Option<&'v Member<'a>> {
     if let Some(why) = why_not_ready_for_slots(v, shard) {
-        let message = format!("Shard {shard} gets no slots yet: {why}");
+        let message = format!("Shard {shard} cannot receive slots yet: {why}");
         let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };
         if !plan.waiting.contains(&entry) {
             plan.waiting.push(entry);
@@ -115,21 +115,21 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     };
     for m in v.staying(shard) {
         if let Some(why) = members::reason_to_recreate(v, m) {
-            return Some(format!("{} is recreated first: {why}", m.pod.name));
+            return Some(format!("{} must be recreated first: {why}", m.pod.name));
         }
     }
     if !member.is_staying() || !node.replication_enabled || node.loading {
         return Some(format!("{} is not ready", member.pod.name));
     }
     if let Some(m) = v.staying(shard).find(|m| m.node().is_some() && !admits_clients(v, m)) {
-        return Some(format!("{} lacks users that the other members have", m.pod.name));
+        return Some(format!("{} is missing users that the other members have", m.pod.name));
     }
     let in_sync = v.staying(shard).filter(|m| is_in_sync_with(m, node)).count();
     if in_sync < usize::from(v.snapshot.desired.replicas) {
         return Some(format!("{in_sync} of {} replicas are in sync", v.snapshot.desired.replicas));
     }
     if awaits_reader(v, member) {
-        return Some(format!("the journal does not read {} yet", member.pod.name));
+        return Some(format!("the journal is not reading from {} yet", member.pod.name));
     }
     if !node.state_ok {
         return Some(format!("{} does not report the cluster as ok yet", member.pod.name));
@@ -138,11 +138,11 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
         return Some(format!("clients cannot reach {} yet", m.pod.name));
     }
     if !host_names::is_known_by_name(v, node) {
-        return Some(format!("not all nodes know the host name of {}", member.pod.name));
+        return Some(format!("not all nodes know the hostname of {}", member.pod.name));
     }
     let real = v.snapshot.desired.node_timeout_ms().to_string();
     if !valkey_config::is_in_effect(node, "cluster-node-timeout", &real, &v.snapshot.valkey.applied) {
-        return Some(format!("{} still runs with the node-timeout of an empty node", member.pod.name));
+        return Some(format!("{} still uses the node-timeout of an empty node", member.pod.name));
     }
     let members = v.staying(shard).filter_map(Member::node);
     let mut unlisted = members.filter(|n| !is_known_by_owners(v, n));

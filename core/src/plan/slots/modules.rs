@@ -19,14 +19,15 @@ pub(super) fn check_target(
     let lacking = |m: &Member<'_>| {
         let name = m.node()?.modules.first_missing(&owner.modules)?;
         let is_passing = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
-        Some((format!("{} lacks the module {name} of {}", m.pod.name, source.pod.name), is_passing))
+        Some((format!("{} is missing module {name}, which {} has loaded", m.pod.name, source.pod.name), is_passing))
     };
     let (has, needs) = (there.modules.search_indexes, owner.modules.search_indexes);
     let why = match v.staying(shard).find_map(lacking) {
         Some((why, true)) => why,
         Some((why, false)) => {
             let message = format!(
-                "Shard {shard} gets no slots: {why}, although both have the same spec. Set spec.image to a tag that does not change"
+                "Shard {shard} cannot receive slots: {why}, although both have the same spec. Set \
+                 spec.image to an immutable tag"
             );
             plan.block(BlockReason::ModuleMissing, Some(shard), message);
             return false;
@@ -37,7 +38,7 @@ pub(super) fn check_target(
         }
         None => format!("it has {has} of {needs} search indexes; create them on {}", target.pod.name),
     };
-    let message = format!("Shard {shard} gets no slots yet: {why}");
+    let message = format!("Shard {shard} cannot receive slots yet: {why}");
     let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };
     if !plan.waiting.contains(&entry) {
         plan.waiting.push(entry);

@@ -155,7 +155,7 @@ fn is_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
 
 fn no_room_problem(to: &Target) -> Blocked {
     let message = format!(
-        "Shard {} has no room for further slots under maxmemory; raise the memory limits, or delete keys",
+        "Shard {} has no capacity for more slots under maxmemory; raise the memory limits, or delete keys",
         to.shard
     );
     Blocked::new(BlockReason::WouldNotFit, Some(to.shard), message)
@@ -163,7 +163,8 @@ fn no_room_problem(to: &Target) -> Blocked {
 
 pub(super) fn waiting_for_newer_target(on: &Target, to: &Target) -> Waiting {
     let message = format!(
-        "Slots of {} stay until {} is replaced: versions older than {SLOT_MIGRATION_SINCE} cannot import keys of newer versions",
+        "Slots stay on {} until {} is replaced: versions older than {SLOT_MIGRATION_SINCE} cannot import \
+         keys from newer versions",
         on.pod, to.pod
     );
     Waiting { shard: Some(to.shard), stage: Stage::MovingSlots, message }
@@ -200,7 +201,7 @@ fn failed_migration_problem(
         |j: &&SlotMigration| j.incoming && j.state == MigrationState::Failed && j.slots == last.slots;
     let theirs = on_target.iter().find(is_same).map(|j| j.message.trim());
     let theirs = theirs.filter(|theirs| !theirs.is_empty() && *theirs != words);
-    let theirs = theirs.map(|theirs| format!(" (the target says: {theirs})")).unwrap_or_default();
+    let theirs = theirs.map(|theirs| format!(" (the target reports: {theirs})")).unwrap_or_default();
     let errors = format!("{words}{theirs}");
     let message = format!("Slot migration from {} to {} failed: {errors}", on.pod, to.pod);
     if times < REPEATED {
@@ -210,8 +211,8 @@ fn failed_migration_problem(
         "raise the memory limits, or delete keys".to_owned()
     } else {
         format!(
-            "allow connections from {} to the client port of {} (NetworkPolicy), and if their logs show a full buffer, \
-             raise the memory limits or write less until the slots have moved",
+            "allow connections from {} to the client port of {} (NetworkPolicy), and if their logs show a \
+             full buffer, raise the memory limits or reduce the write rate until the slots have moved",
             on.pod, to.pod
         )
     };

@@ -30,7 +30,7 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
         let can_finish = nodes.is_none_or(|(source, target)| can_import_from(target, source));
         if can_finish {
             let step = NodeStep::MigrateSlotsByKey { on: on.clone(), to: to.clone(), slots: slots.clone() };
-            plan.steps.push(Proposal::new(step, Reason::Scale, "partly migrated slots are completed first"));
+            plan.steps.push(Proposal::new(step, Reason::Scale, "partially migrated slots are completed first"));
         } else {
             plan.waiting.push(waiting_for_newer_target(&on, &to));
         }
@@ -90,7 +90,7 @@ fn may_lead_its_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// no node accepts slots from a replica.
 pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) {
     for (on, slots) in stale_slots(v) {
-        let note = "only its replicas still report these slots as partly migrated";
+        let note = "only its replicas still report these slots as partially migrated";
         plan.steps.push(Proposal::new(NodeStep::ClearMigrationState { on, slots }, Reason::Repair, note));
     }
 }

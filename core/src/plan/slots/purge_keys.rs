@@ -30,9 +30,9 @@ pub(crate) fn purge_keys(v: &ClusterView<'_>) -> Plan {
     let on = primaries.filter_map(|(m, _)| m.target()).collect();
     let note = match &v.snapshot.recorded.shape {
         Some(was) if was.shards != v.snapshot.desired.shards => {
-            format!("the spec asks for {} shards instead of {}", v.snapshot.desired.shards, was.shards)
+            format!("the spec requests {} shards instead of {}", v.snapshot.desired.shards, was.shards)
         }
-        _ => "the spec asks for new Pods".to_owned(),
+        _ => "the spec requires new Pods".to_owned(),
     };
     plan.waiting.push(wait(message.to_owned()));
     plan.steps.push(Proposal::new(ApiStep::PurgeKeys { on, shape: wanted_layout(v) }, Reason::Purge, note));

@@ -23,13 +23,13 @@ pub(crate) fn rebalance_slots(v: &ClusterView<'_>) -> Plan {
             plan.wait(
                 None,
                 Stage::MovingSlots,
-                "Measuring the sizes of the slots before they move".to_owned(),
+                "Measuring slot sizes before migrating".to_owned(),
             );
         }
         Ok(_) => {}
     }
     let (even, _): (Vec<_>, Vec<_>) =
         next_moves(v).into_iter().partition(|m| v.snapshot.desired.wants(m.from));
-    migrate::propose_moves(v, &even, "balance the slots over the shards", &mut plan);
+    migrate::propose_moves(v, &even, "balance slots across the shards", &mut plan);
     plan
 }

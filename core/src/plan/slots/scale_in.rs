@@ -20,6 +20,6 @@ pub(crate) fn empty_unwanted_shards(v: &ClusterView<'_>) -> Plan {
         .extend(scale_in_shortage(v).filter(|_| !awaits_sizes(v)).map(|short| scale_in_refusal(v, short)));
     let wanted = slot_ownership::next_moves(v);
     let (leaving, _): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|m| !v.snapshot.desired.wants(m.from));
-    migrate::propose_moves(v, &leaving, "its shard is no longer wanted", &mut plan);
+    migrate::propose_moves(v, &leaving, "its shard is being removed", &mut plan);
     plan
 }

@@ -53,10 +53,10 @@ pub(crate) fn guard_step(
     let budget = forks::member_budget(source, &v.snapshot.desired)?;
     let all_data = node.memory.map_or(0, |memory| memory.used);
     let (copy, occasion) = match purpose {
-        GuardPurpose::FullSync => (all_data, "a full sync begins"),
-        GuardPurpose::Migration(bytes) => (bytes, "a slot migration begins"),
+        GuardPurpose::FullSync => (all_data, "a full sync is starting"),
+        GuardPurpose::Migration(bytes) => (bytes, "a slot migration is starting"),
         GuardPurpose::Running => (all_data, "it has forked"),
-        GuardPurpose::Abandoned => (all_data, "an earlier guard has left its writers paused"),
+        GuardPurpose::Abandoned => (all_data, "a previous fork guard left writes paused"),
     };
     let limits = ForkLimits {
         memory: budget.limit,

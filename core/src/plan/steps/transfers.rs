@@ -109,7 +109,7 @@ pub(crate) fn stop_step(
     let at_once = worker.is_some_and(Worker::is_given_up);
     let note = match pod.result() {
         _ if pod.terminating && !at_once => None,
-        Some(_) if is_recorded(pod, run) => Some("the status has its result"),
+        Some(_) if is_recorded(pod, run) => Some("its result is recorded in the status"),
         result if at_once && (result.is_none() || pod.terminating) => Some("its worker is unreachable"),
         _ if pod.task.is_none() => Some("its task cannot be read"),
         _ => obsolete,

@@ -18,7 +18,7 @@ pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {
         let Some((member, primary)) = v.primary(shard) else { continue };
         let Some(replica) = members.iter().find(|m| is_taken_for_stale(v, m, primary)) else { continue };
         if let Some(on) = member.target().filter(|_| is_undisputed(v, primary)) {
-            let note = format!("other nodes ignore that {} is its replica", replica.pod.name);
+            let note = format!("other nodes do not recognise {} as its replica", replica.pod.name);
             plan.steps.push(Proposal::new(NodeStep::BumpEpoch { on }, Reason::Repair, note));
         }
     }

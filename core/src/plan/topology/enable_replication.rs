@@ -28,7 +28,7 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
                 BlockReason::AddressInUse,
                 Some(member.pod.shard),
                 format!(
-                    "{} waits: other nodes still list its IP address for the removed node {}",
+                    "{} is waiting: other nodes still list its IP address for the removed node {}",
                     member.pod.name,
                     short_id(other)
                 ),

@@ -28,7 +28,7 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
     for id in v.listed_ids_without_reply() {
         let obstacle = match reason_to_keep_listed(v, id) {
             None if plan.steps.len() < IDS_PER_PASS => None,
-            None => Some("other nodes are forgotten first".to_owned()),
+            None => Some("other nodes are being forgotten first".to_owned()),
             Some(what) => Some(what),
         };
         match obstacle {
@@ -36,7 +36,7 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
             _ if !is_listed(v, id) => {}
             None if is_tied_with_successor(v, id) => {
                 let (at, on) = (v.peer_lists().address(id), targets.of(v, id).to_vec());
-                let note = "its successor has the same epoch, so that others keep listing it with the slots";
+                let note = "its successor has the same epoch, so other nodes still list it as the slot owner";
                 let step = NodeStep::ForgetLostPrimary { id: (*id).clone(), at, on };
                 plan.steps.push(Proposal::new(step, Reason::Repair, note));
             }
@@ -96,14 +96,14 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
         return Some(format!("Pod {pod} at its address is not responding"));
     }
     match v.snapshot.valkey.podless_nodes.get(id) {
-        Some(crate::model::Observed::Reported(_)) => return Some("its process still responds".to_owned()),
+        Some(crate::model::Observed::Reported(_)) => return Some("its process is still responding".to_owned()),
         // Another server, which refuses the passwords of this cluster, has the address now.
         Some(crate::model::Observed::Unreachable(
             ProbeFailure::Refused | ProbeFailure::Timeout | ProbeFailure::Auth,
         )) => {}
-        Some(_) => return Some("its process has not ended".to_owned()),
+        Some(_) => return Some("its process has not exited".to_owned()),
         None if v.peer_lists().address(id).is_some() => {
-            return Some("its address was not checked yet".to_owned());
+            return Some("its address has not been checked yet".to_owned());
         }
         None => {}
     }
@@ -111,7 +111,7 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
         return Some("it owns slots until a replica is promoted".to_owned());
     }
     if let Some(owner) = last_copy_of(v, id) {
-        return Some(format!("it may hold the last copy of the slots of node {}", short_id(owner)));
+        return Some(format!("it may hold the last copy of the slots owned by node {}", short_id(owner)));
     }
     // A replacement that owns the slots is not introduced to nodes that list the dead owner, and
     // the replica of that owner cannot be attached to a replacement that it does not list. While

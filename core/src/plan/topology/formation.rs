@@ -28,7 +28,7 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
         let there = forming_nodes(v).count();
         let wanted = v.snapshot.desired.members();
         let message = match silent_stopping_member(v) {
-            Some(m) => format!("{} is terminating and may own slots, but does not respond", m.pod.name),
+            Some(m) => format!("{} is terminating and may own slots, but is not responding", m.pod.name),
             None => format!("{there} of {wanted} nodes are responding"),
         };
         plan.wait(None, Stage::AddingPods, message);
@@ -40,7 +40,7 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
     let podless = v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported);
     let free = podless.fold(unowned.clone(), |left, n| left.minus(n.slots()));
     if !v.snapshot.recorded.formation_started {
-        plan.steps.push(Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are assigned next"));
+        plan.steps.push(Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned"));
         return plan;
     }
     if !free.is_empty() {
@@ -60,7 +60,7 @@ fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blo
     let Observed::Unreachable(failure) = m.observed else { return None };
     let long = v.snapshot.now.since(m.pod.created) > PATIENCE_MS;
     (m.pod.phase == Phase::Running && long).then(|| Blocked::new(BlockReason::Unseen, Some(m.pod.shard), format!(
-            "{} is running but does not respond ({failure}): see its log, or delete the Pod to replace it",
+            "{} is running but not responding ({failure}): check its log, or delete the Pod to replace it",
             m.pod.name
         )))
 }
@@ -72,7 +72,8 @@ fn holder_of_keys(v: &ClusterView<'_>) -> Option<Blocked> {
             BlockReason::NotEmpty,
             Some(m.pod.shard),
             format!(
-                "{} already has {} keys, so no slots are assigned. Delete the Pod if the data can be dropped",
+                "{} already has {} keys, so slots cannot be assigned. Delete the Pod if the data can be \
+                 discarded",
                 m.pod.name, n.keys
             ),
         )

@@ -175,7 +175,8 @@ fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeR
     let others = || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !holds_nothing(v, other));
     let grown = v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && others();
     grown.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
-            "{} is isolated but has {} slots and {} keys, so it does not join the cluster; delete the Pod to replace it",
+            "{} is isolated but has {} slots and {} keys, so it cannot join the cluster; delete the Pod to \
+             replace it",
             m.pod.name,
             n.slots().len(),
             n.keys

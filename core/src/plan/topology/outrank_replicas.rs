@@ -11,7 +11,7 @@ pub(crate) fn outrank_cut_off_replicas(v: &ClusterView<'_>) -> Plan {
     let primaries = || v.shards().filter_map(|(shard, _)| v.primary(shard));
     if primaries().all(|(_, node)| is_undisputed(v, node)) {
         let on = primaries().filter_map(|(member, _)| member.target()).collect();
-        let note = "a node behind a cut may take a new epoch";
+        let note = "a node behind a network partition may claim a new epoch";
         plan.steps.push(Proposal::new(NodeStep::RaiseEpochs { on, above }, Reason::Repair, note));
     }
     plan

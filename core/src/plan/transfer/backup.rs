@@ -15,7 +15,7 @@ use crate::plan::analysis::transfers::has_other_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
-const NO_ROOM: &str = "a member may need its room";
+const NO_ROOM: &str = "a member may need the capacity";
 
 pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
     let step = match &v.snapshot.kubernetes.transfers.backup {
@@ -48,7 +48,7 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
         }
         // It would pass the damage off as a backup from before.
         Some(_) if pod.task.as_ref().is_some_and(|task| task.origin.mark != s.recorded.origin.mark) => {
-            Some("data was lost since it began")
+            Some("data was lost after it started")
         }
         Some(_) => more_important_work(v),
     };
@@ -69,7 +69,7 @@ fn start_verification(v: &ClusterView<'_>) -> Option<Proposal> {
         return None;
     }
     let name = request.split_whitespace().next().unwrap_or(LATEST).to_owned();
-    let (work, why) = (Work::Verify { storage: storage.clone(), name }, "an annotation requests it");
+    let (work, why) = (Work::Verify { storage: storage.clone(), name }, "requested by annotation");
     start_step(v, work, Slots::none(), fingerprint_of(&(storage, pod)), why)
 }
 

@@ -43,8 +43,8 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
         None if has_other_settings(pod, &journal_essentials(s, settings)) => {
             Some("its settings have changed")
         }
-        None if has_fallen_silent(v) => Some("it no longer replies"),
-        None if has_lost_its_way(v, pod) => Some("it does not find all primaries"),
+        None if has_fallen_silent(v) => Some("it has stopped responding"),
+        None if has_lost_its_way(v, pod) => Some("it cannot find all primaries"),
         None => None,
     }
 }

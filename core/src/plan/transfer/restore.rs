@@ -44,7 +44,7 @@ pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
 
 fn stop_loading(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    plan.steps.extend(stop_step(v, TransferKind::Restore, None, Some("nothing is to be loaded")));
+    plan.steps.extend(stop_step(v, TransferKind::Restore, None, Some("there is nothing to load")));
     if v.snapshot.recorded.restore.is_some() {
         plan.wait(None, Stage::Restoring, "Opening the shards".to_owned());
     }
@@ -90,12 +90,12 @@ fn step_for_existing_pod(
 
 fn why_obsolete(pod: &TransferPod, load: &WantedLoad<'_>) -> Option<&'static str> {
     if has_other_settings(pod, &load.settings) {
-        return Some("what is to be loaded has changed");
+        return Some("the data source has changed");
     }
     // Such a Pod may have taken a snapshot without the writes that come after it.
     let cannot_follow = pod.follow != Follow::On && !pod.checks_cut_over();
     if load.follow == Follow::On && cannot_follow {
-        return Some("it is to follow its source");
+        return Some("it must now follow its source");
     }
     None
 }
@@ -124,21 +124,21 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
         may_begin
     });
     plan.wait(None, Stage::MovingSlots, format!("Moving empty slots so that the data fits: {left} left"));
-    migrate::propose_moves(v, &moves, "the data that is to be loaded needs this layout", plan);
+    migrate::propose_moves(v, &moves, "the data to be loaded requires this layout", plan);
 }
 
 fn waiting_message(v: &ClusterView<'_>, record: &RestoreRecord, load: &WantedLoad<'_>) -> String {
     match (&load.work, record.reason) {
         (Work::Import(server), _) if load.follow == Follow::On => {
-            format!("Importing {}; the cluster is closed to users until the cut-over", server.address)
+            format!("Importing {}; the cluster is closed to clients until the cutover", server.address)
         }
         (Work::Import(server), _) => match cut_over_refusal(v) {
-            Some(why) => format!("Importing {}; the cut-over waits, because {why}", server.address),
-            None => format!("Importing {}; the cluster is closed to users", server.address),
+            Some(why) => format!("Importing {}; the cutover is on hold because {why}", server.address),
+            None => format!("Importing {}; the cluster is closed to clients", server.address),
         },
-        (Work::LoadFiles(_), _) => "Loading RDB files; the cluster is closed to users".to_owned(),
-        (_, RestoreReason::Create) => "Restoring a backup; the cluster is closed to users".to_owned(),
-        (_, RestoreReason::ShardLost) => "Refilling lost shards from the newest backup".to_owned(),
+        (Work::LoadFiles(_), _) => "Loading RDB files; the cluster is closed to clients".to_owned(),
+        (_, RestoreReason::Create) => "Restoring a backup; the cluster is closed to clients".to_owned(),
+        (_, RestoreReason::ShardLost) => "Refilling lost shards from the latest backup".to_owned(),
     }
 }
 
