@@ -14,7 +14,8 @@ use valkey_cluster_core::model::external::ExternalMode;
 
 use crate::network_policies::contains;
 
-const ADMIT_WORKERS: &str = "add an ipBlock with the addresses of the workers to spec.networking.allowedClients, or to another NetworkPolicy";
+const ADMIT_WORKERS: &str = "add an ipBlock with the worker node addresses to spec.networking.allowedClients \
+                             or another NetworkPolicy";
 
 /// Returns the advice for a spec. `clients` are the peers that may connect; `None` means all.
 pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Vec<Advice> {
@@ -31,7 +32,7 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
 pub fn unchecked_gateway(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Option<String> {
     let has_gateway = matches!(desired.access.external.as_ref()?.mode, ExternalMode::Sni(_));
     (has_gateway && clients.is_some())
-        .then(|| "whether allowedClients admits the Pods of the gateway, as outside clients need".to_owned())
+        .then(|| "whether allowedClients allows the gateway Pods, which external clients connect through".to_owned())
 }
 
 fn nobody_can_log_in(desired: &Desired) -> Option<Advice> {
@@ -55,7 +56,7 @@ fn user_is_useless(name: &str, user: &User) -> Option<Advice> {
     }
     if !has_rule(user, &["+", "allcommands"]) {
         return Some(Advice::new(
-            format!("the user {name} may run no command"),
+            format!("the user {name} is not allowed to run any commands"),
             "give it commands.allow and keys.readWrite in spec.users",
         ));
     }
@@ -63,7 +64,7 @@ fn user_is_useless(name: &str, user: &User) -> Option<Advice> {
         has_rule(user, &["allcommands", "+@all", "+@read", "+@write", "+@string", "+get", "+set"]);
     if is_for_data && !has_rule(user, &["~", "%", "allkeys", "&", "allchannels"]) {
         return Some(Advice::new(
-            format!("the user {name} may access no key, so its reads and writes fail with NOPERM"),
+            format!("the user {name} cannot access any keys, so its reads and writes fail with NOPERM"),
             "give it keys.readWrite or keys.readOnly in spec.users",
         ));
     }
@@ -82,7 +83,7 @@ fn outside_is_not_admitted(desired: &Desired, clients: &[NetworkPolicyPeer]) -> 
         return None;
     }
     Some(Advice::new(
-        "allowedClients admits only Pods, so a network that enforces NetworkPolicies drops the clients outside Kubernetes",
+        "allowedClients only allows Pods, so external clients are blocked if NetworkPolicies are enforced",
         ADMIT_WORKERS,
     ))
 }
@@ -105,8 +106,8 @@ pub fn workers_are_not_admitted(
         let Some(first) = own.first() else { continue };
         if !own.iter().any(|ip| blocks.iter().any(|block| contains(block, *ip))) {
             let problem = format!(
-                "no ipBlock in allowedClients contains {first} of the worker {}, and clients outside Kubernetes usually \
-                 arrive with the address of a worker, not with their own",
+                "no ipBlock in allowedClients contains {first} (worker {}), but external traffic usually has \
+                 a worker's source IP rather than the client's",
                 worker.name_any()
             );
             return Some(Advice::new(problem, ADMIT_WORKERS));
@@ -124,9 +125,10 @@ fn step_is_too_large(desired: &Desired) -> Option<Advice> {
         if step.is_some_and(|step| step > values) {
             return Some(Advice::new(
                 format!(
-                    "{field} in spec.backup.schedule matches once in every {period}, because a step starts again there"
+                    "{field} in spec.backup.schedule matches once every {period}, because cron steps do not \
+                     carry over"
                 ),
-                "for a longer interval, write a schedule such as \"@every 90m\"",
+                "for a longer interval, use a schedule such as \"@every 90m\"",
             ));
         }
     }

@@ -30,7 +30,7 @@ pub(crate) fn parse_cluster_name(text: &str) -> Result<String, String> {
     let is_ours = ["vkc", "valkeycluster", "valkeyclusters"].contains(&kind.trim_end_matches(".valkey.io"));
     is_ours
         .then(|| name.to_owned())
-        .ok_or_else(|| "write NAME or vkc/NAME, and the namespace with -n".to_owned())
+        .ok_or_else(|| "expected NAME or vkc/NAME; use -n for the namespace".to_owned())
 }
 
 /// Parses a state or the type of a condition.
@@ -38,7 +38,7 @@ pub(crate) fn parse_condition(text: &str) -> Result<String, String> {
     let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
     let known: Vec<&str> = CONDITIONS.into_iter().chain(notices.map(StatusReason::as_str)).collect();
     let found = known.iter().find(|name| name.eq_ignore_ascii_case(text));
-    found.map(|name| (*name).to_owned()).ok_or_else(|| format!("write one of {}", known.join(", ")))
+    found.map(|name| (*name).to_owned()).ok_or_else(|| format!("expected one of {}", known.join(", ")))
 }
 
 /// Parses the id of a node, in lowercase as nodes write it.
@@ -46,12 +46,12 @@ pub(crate) fn parse_node_id(text: &str) -> Result<String, String> {
     let is_id = text.len() == 40 && text.chars().all(|c| c.is_ascii_hexdigit());
     is_id
         .then(|| text.to_ascii_lowercase())
-        .ok_or_else(|| "write its 40 hexadecimal digits, as the status names them".to_owned())
+        .ok_or_else(|| "expected 40 hexadecimal digits, as shown in the status".to_owned())
 }
 
 /// Parses a duration as kubectl does, such as `500ms`, `1m30s` or `90`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let with_units = || Duration::try_from(text.parse::<SignedDuration>().ok()?).ok();
     let duration = text.parse().map(Duration::from_secs).ok().or_else(with_units);
-    duration.filter(|_| !text.contains(' ')).ok_or_else(|| "write it as 60s, 5m or 1h".to_owned())
+    duration.filter(|_| !text.contains(' ')).ok_or_else(|| "expected a duration such as 60s, 5m or 1h".to_owned())
 }

@@ -16,12 +16,12 @@ use crate::permissions::COMMANDS;
 /// The end of `--help`.
 const EXIT_CODES: &str = "\
 Exit codes:
-- 0: The command has done what you asked for.
-- 1: The time ran out, a check or a backup failed, a change was refused, or writes were lost.
-- 2: The command line, or a file that it names, is wrong.
+- 0: Success.
+- 1: The command timed out, a check or backup failed, a change was rejected, or writes were lost.
+- 2: Invalid arguments or input file.
 - 3: The cluster could not be read.";
 
-/// Shows what a Valkey cluster does and waits for, and what a change would cost.
+/// Inspect and manage Valkey clusters, and preview changes.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "kubectl valkey", bin_name = "kubectl valkey", version, after_help = EXIT_CODES)]
 pub struct Arguments {
@@ -36,193 +36,189 @@ pub struct Arguments {
 /// The commands.
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// Show what is wrong, what the operator does and waits for, and the members.
+    /// Show a cluster's problems, current operation and members.
     ///
-    /// The output also says what you have to do next, if anything. Only an active operator writes
-    /// the status. Without one, this command calls the status old, and `--until Ready` fails.
+    /// Also shows any action you need to take. If no operator is active, the status is marked stale and
+    /// `--until Ready` fails.
     Status(StatusArguments),
-    /// Show what a change or a new cluster would cost, before it is made.
+    /// Preview the impact of a change or a new cluster.
     ///
-    /// The output also lists what could not be checked. Without a change, the command shows what
-    /// the operator does now.
+    /// Also lists what could not be checked. If you specify no change, shows what the operator is doing
+    /// now.
     Plan(PlanArguments),
-    /// Check the operator, and try what clients, a repair and a drain need.
+    /// Check the operator, client access, and readiness for repairs and drains.
     ///
-    /// This command does not rely on the status. It reads the Deployment, the Lease and the rights
-    /// of the operator, and the endpoints of the Service. It reads the objects that the spec names,
-    /// and asks for one more Pod and for an eviction as dry runs. Like a client, it logs in, resolves
-    /// the announced names, connects and follows a redirect. On each primary, it deletes a key that does
-    /// not exist.
+    /// Rather than relying on the status, inspects the operator's Deployment, Lease and permissions,
+    /// the Service endpoints and the objects that the spec refers to. Dry-runs a Pod creation and an
+    /// eviction. Acting as a client, it logs in, resolves the announced hostnames, connects, follows a
+    /// redirect and deletes a nonexistent key on each primary.
     ///
-    /// It warns of a single copy, a missing memory limit and a missing password, and fails if
-    /// `spec.deletionProtection` lacks its policy. What your rights do not allow is listed as
+    /// Warns if there are no replicas, no memory limit or no password, and fails if the policy for
+    /// `spec.deletionProtection` is missing. Checks you do not have permission to run are listed as
     /// unchecked.
     Check {
-        /// The name of a ValkeyCluster. Without it, the command covers the whole namespace.
+        /// Cluster name. Defaults to all clusters in the namespace.
         #[arg(value_parser = parse_cluster_name)]
         name: Option<String>,
-        /// Cover the clusters of all namespaces.
+        /// Include all namespaces.
         #[arg(short = 'A', long, conflicts_with = "name")]
         all_namespaces: bool,
-        /// The format of the output.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Stop all changes by the operator, repairs too.
+    /// Pause reconciliation, including repairs.
     ///
-    /// This command sets `spec.paused`.
+    /// Sets `spec.paused`.
     Pause(RequestArguments),
-    /// Continue after a pause.
+    /// Resume reconciliation.
     ///
-    /// This command sets `spec.paused` to false, and removes the annotation
-    /// `valkey.io/pause-reconciliation`.
+    /// Sets `spec.paused` to false and removes the `valkey.io/pause-reconciliation` annotation.
     Resume(RequestArguments),
-    /// Replace all Pods, one shard after another.
+    /// Perform a rolling restart, shard by shard.
     ///
-    /// This command sets `spec.restartedAt`.
+    /// Sets `spec.restartedAt`, which replaces all Pods.
     Restart(RequestArguments),
-    /// Give the operator's own users new passwords.
+    /// Rotate the operator's internal passwords.
     ///
-    /// This command sets the annotation `valkey.io/rotate-passwords`. No connection breaks.
+    /// Sets the `valkey.io/rotate-passwords` annotation. No connections are dropped.
     RotatePasswords(RequestArguments),
-    /// Let another Pod become the primary of a shard.
+    /// Promote a replica in a planned failover.
     ///
-    /// This command sets the annotation `valkey.io/hand-over`, and `status.handOver` shows the
-    /// result.
+    /// Sets the `valkey.io/hand-over` annotation. The result appears in `status.handOver`.
     Failover {
-        /// The name of the ValkeyCluster.
+        /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
         name: String,
-        /// The Pod that becomes the primary, or the index of a shard in which any replica does.
+        /// Pod to promote, or a shard index to promote any of its replicas.
         target: String,
-        /// Keep the annotation afterwards. While it exists, the operator does not balance the
-        /// primary of this shard.
+        /// Keep the annotation, which excludes this shard from primary balancing.
         #[arg(long)]
         keep: bool,
         /// How long to wait.
         #[command(flatten)]
         wait: Wait,
     },
-    /// Declare nodes dead whose processes have stopped for good.
+    /// Declare permanently stopped nodes dead.
     ///
-    /// Use this command only if the worker is off or the server will not recover. A primary that
-    /// still runs would lose its newest writes, and the only copy of a shard all its data. The
-    /// command sets the annotation `valkey.io/gone`, and `status.gone` shows the result.
+    /// Use this only if the worker node is powered off or the server will not recover. A primary that
+    /// is still running would lose its latest writes, and a shard's only copy would lose all its data.
+    /// Sets the `valkey.io/gone` annotation. The result appears in `status.gone`.
     Gone {
-        /// The name of the ValkeyCluster.
+        /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
         name: String,
-        /// The ids of the nodes, as the status names them.
+        /// Node IDs, as shown in the status.
         #[arg(required = true, value_name = "NODE-ID", value_parser = parse_node_id)]
         nodes: Vec<String>,
         /// How long to wait.
         #[command(flatten)]
         wait: Wait,
     },
-    /// Make, list, verify, pin or release backups.
+    /// Create, list, verify, pin or release backups.
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// End the import of a running Valkey or Redis.
+    /// Finish an import from a running Valkey or Redis server.
     #[command(subcommand)]
     Import(ImportCommand),
-    /// Open valkey-cli in a Pod, with the right options for TLS and users.
+    /// Run valkey-cli in a Pod with the right TLS and login options.
     Cli(CliArguments),
-    /// Show the logs of all members, those of new Pods too.
+    /// Show logs from all members, including new Pods.
     Logs {
-        /// The name of the ValkeyCluster.
+        /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
         name: String,
-        /// Keep showing new lines.
+        /// Stream the logs.
         #[arg(short, long)]
         follow: bool,
-        /// Show only the members of this shard.
+        /// Show only this shard.
         #[arg(long)]
         shard: Option<u16>,
-        /// The number of last lines to show of each Pod.
+        /// Number of recent lines per Pod.
         #[arg(long, default_value_t = 20)]
         tail: i64,
-        /// Also show the lines of the operator about this cluster.
+        /// Include the operator's logs for this cluster.
         #[arg(long)]
         operator: bool,
     },
-    /// Show operations, processor time, memory, clients and lag of each member.
+    /// Show each member's throughput, CPU, memory, clients and lag.
     Top {
-        /// The name of the ValkeyCluster.
+        /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
         name: String,
-        /// Show the load of each shard, the hottest slots and the next round instead. This needs
+        /// Show shard load, the hottest slots and the next rebalancing round instead. Requires
         /// `spec.balance`.
         #[arg(long)]
         slots: bool,
     },
-    /// Write a support archive, without the data of Secrets.
+    /// Create a support bundle, excluding Secret data.
     Bundle {
-        /// The name of the ValkeyCluster.
+        /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
         name: String,
-        /// The path of the archive. The default is `NAME.tar`.
+        /// Archive path. Defaults to `NAME.tar`.
         #[arg(short, long, value_name = "PATH")]
         output: Option<PathBuf>,
     },
-    /// Write through every shard, and report lost writes and the longest gap.
+    /// Write to every shard and report lost writes and the longest gap.
     ///
-    /// The writes go through the API server, which adds to the gaps. The command does not work if
+    /// Writes go through the API server, which lengthens the gaps. Not supported if
     /// `spec.networking.tls.clientAuth` is `Required`.
     Probe(ProbeArguments),
-    /// Print the Role that a command needs.
+    /// Print the RBAC Role that a command requires.
     Rights {
-        /// The name of the command. Without it, the Role covers all commands.
+        /// Command name. Defaults to all commands.
         #[arg(value_parser = PossibleValuesParser::new(COMMANDS.iter().map(|c| c.command)))]
         command: Option<String>,
     },
-    /// Install the shell completion of `kubectl valkey`, beside this program.
+    /// Install shell completion alongside the plugin binary.
     Completion,
 }
 
 /// The commands of `backup`.
 #[derive(Subcommand, Clone, Debug)]
 pub enum BackupCommand {
-    /// Make a backup now, and print its name.
+    /// Take a backup now and print its name.
     ///
-    /// This command sets the annotation `valkey.io/backup`, and `status.backup` shows the result.
-    /// The cluster needs `spec.backup`. If a backup is running, another one follows it.
+    /// Requires `spec.backup`. Sets the `valkey.io/backup` annotation. The result appears in
+    /// `status.backup`. If a backup is already running, the new one is queued.
     Now(RequestArguments),
-    /// List the newest backups, and the times that can be restored.
+    /// List recent backups and recovery windows.
     ///
-    /// The list has the newest 20 backups and the held ones, as the storage had them after the last
-    /// successful backup. With a continuous backup, it also has the windows of the journal, and the time
-    /// before each `FLUSHALL` or `FLUSHDB` in them. This command also works without the right `patch`.
+    /// Shows the latest 20 backups and any held ones, as of the last successful backup. With continuous
+    /// backup, also shows the recovery windows and the point in time before each `FLUSHALL` or
+    /// `FLUSHDB` in them. Does not require the `patch` permission.
     List {
-        /// The name of the ValkeyCluster.
+        /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
         name: String,
-        /// The format of the output.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Read a whole backup and its journal, and check that every byte is as it was written.
+    /// Verify the integrity of a backup and its journal.
     ///
-    /// This command sets the annotation `valkey.io/verify-backup`, and `status.lastVerification` shows
-    /// the result. A Pod reads the backup without touching the nodes. The backup can be any in the
-    /// folder of `spec.backup`, or else in that of `spec.restore`.
+    /// A separate Pod reads every byte without touching the nodes. Works on any backup under the
+    /// `spec.backup` path, or the `spec.restore` path if there is none. Sets the
+    /// `valkey.io/verify-backup` annotation. The result appears in `status.lastVerification`.
     Verify {
         /// The cluster, and how long to wait.
         #[command(flatten)]
         request: RequestArguments,
-        /// The name of the backup.
+        /// Backup name.
         #[arg(default_value = "latest")]
         backup: String,
     },
     /// Keep a backup until it is unpinned.
     ///
-    /// This command adds the name to `spec.backup.keep.pinned`.
+    /// Adds the name to `spec.backup.keep.pinned`.
     Pin(BackupArguments),
     /// Let a pinned backup expire again.
     Unpin(BackupArguments),
-    /// Give up a held backup, such as the last one from before a loss.
+    /// Release a held backup, such as the last one before data loss.
     ///
-    /// This command adds the name to `spec.backup.keep.released`, and a new backup records that in the
-    /// storage. The released backup then expires like any other, and a restore of `latest` ignores it.
+    /// Adds the name to `spec.backup.keep.released`, and a new backup records this in the storage. The
+    /// released backup then expires normally and is ignored when restoring `latest`.
     Release {
         /// The cluster and the backup.
         #[command(flatten)]
@@ -236,27 +232,27 @@ pub enum BackupCommand {
 /// One backup of a cluster.
 #[derive(Args, Clone, Debug)]
 pub struct BackupArguments {
-    /// The name of the ValkeyCluster.
+    /// Cluster name.
     #[arg(value_parser = parse_cluster_name)]
     pub name: String,
-    /// The name of the backup, as `backup list` shows it.
+    /// Backup name, as shown by `backup list`.
     pub backup: String,
 }
 
 /// The commands of `import`.
 #[derive(Subcommand, Clone, Debug)]
 pub enum ImportCommand {
-    /// Apply the last writes of the source, and open the cluster to users.
+    /// Apply the source's final writes and open the cluster to clients.
     ///
-    /// Stop the writers of the source first. This command sets `spec.restore.server.follow` to false,
-    /// waits until the cluster is Ready, and prints how key counts and sampled values compare. If the
-    /// source is still being written to, has changed its role, is silent or has other data, the command
-    /// fails and the import keeps following.
+    /// Stop writing to the source first. Sets `spec.restore.server.follow` to false, waits until the
+    /// cluster is Ready, and prints a comparison of key counts and sampled values. If the source is
+    /// still receiving writes, has changed role, is unresponsive or has different data, the command
+    /// fails and the import keeps following it.
     Cut {
         /// The cluster, and how long to wait.
         #[command(flatten)]
         to: RequestArguments,
-        /// Open the cluster even if a check fails. Writes may then be left behind.
+        /// Cut over even if a check fails. Writes may be left behind.
         #[arg(long)]
         force: bool,
     },
@@ -277,22 +273,22 @@ pub enum Output {
 /// The arguments of `status`.
 #[derive(Args, Clone, Debug)]
 pub struct StatusArguments {
-    /// The name of a ValkeyCluster. Without it, the command covers the whole namespace.
+    /// Cluster name. Defaults to all clusters in the namespace.
     #[arg(value_parser = parse_cluster_name)]
     pub name: Option<String>,
-    /// Cover the clusters of all namespaces.
+    /// Include all namespaces.
     #[arg(short = 'A', long, conflicts_with = "name")]
     pub all_namespaces: bool,
-    /// Keep showing changes until you interrupt the command.
+    /// Watch for changes.
     #[arg(short, long)]
     pub watch: bool,
-    /// The format of the output.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t, conflicts_with = "watch")]
     pub output: Output,
     /// Wait for this state or condition, such as `Ready`.
     #[arg(long, value_name = "CONDITION", requires = "name", value_parser = parse_condition)]
     pub until: Option<String>,
-    /// The longest time that `--until` waits, such as `60s`, `5m` or `1h`.
+    /// Timeout for `--until`, such as `60s`, `5m` or `1h`.
     #[arg(long, value_parser = parse_duration, default_value = "10m")]
     pub timeout: Duration,
 }
@@ -300,18 +296,17 @@ pub struct StatusArguments {
 /// The arguments of `plan`.
 #[derive(Args, Clone, Debug)]
 pub struct PlanArguments {
-    /// The name of the ValkeyCluster. The default is the name in the manifest.
+    /// Cluster name. Defaults to the name in the manifest.
     #[arg(required_unless_present = "filename", value_parser = parse_cluster_name)]
     pub name: Option<String>,
-    /// A field of the spec and its new value, such as `shards=5`. The value is JSON or else a text,
-    /// and `null` removes the field. To set several fields, repeat the option or separate them by
-    /// commas.
+    /// Spec field to set, such as `shards=5`. The value is JSON or a plain string; `null` removes the
+    /// field. Can be repeated or comma-separated.
     #[arg(long, value_name = "PATH=VALUE")]
     pub set: Vec<Assignments>,
-    /// The file or directory with the manifest that you would apply, or `-` for standard input.
+    /// Manifest file or directory, or `-` for standard input.
     #[arg(short, long, value_name = "PATH")]
     pub filename: Option<PathBuf>,
-    /// The format of the output.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     pub output: Output,
 }
@@ -326,7 +321,7 @@ impl PlanArguments {
 /// A command that requests a change and waits for its end.
 #[derive(Args, Clone, Debug)]
 pub struct RequestArguments {
-    /// The name of the ValkeyCluster.
+    /// Cluster name.
     #[arg(value_parser = parse_cluster_name)]
     pub name: String,
     /// How long to wait.
@@ -337,10 +332,10 @@ pub struct RequestArguments {
 /// How long to wait for the end of a change.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Wait {
-    /// Return at once, instead of following the change to its end.
+    /// Do not wait for completion.
     #[arg(long)]
     pub no_wait: bool,
-    /// The longest time to wait, such as `60s`, `5m` or `1h`.
+    /// How long to wait, such as `60s`, `5m` or `1h`.
     #[arg(long, value_parser = parse_duration, default_value = "10m")]
     pub timeout: Duration,
 }
@@ -348,41 +343,41 @@ pub struct Wait {
 /// The arguments of `cli`.
 #[derive(Args, Clone, Debug)]
 pub struct CliArguments {
-    /// The name of the ValkeyCluster.
+    /// Cluster name.
     #[arg(value_parser = parse_cluster_name)]
     pub name: String,
-    /// Use the primary of this shard.
+    /// Use this shard's primary.
     #[arg(long, conflicts_with = "pod")]
     pub shard: Option<i32>,
     /// Use this Pod.
     #[arg(long)]
     pub pod: Option<String>,
-    /// Log in as this user. The password comes from `VALKEYCLI_AUTH`, or from the user's Secret.
+    /// Log in as this user, with the password from `VALKEYCLI_AUTH` or the user's Secret.
     #[arg(long)]
     pub user: Option<String>,
-    /// The arguments of valkey-cli. If there are options among them, write `--` first.
+    /// Arguments for valkey-cli. Put `--` first if they include options.
     pub arguments: Vec<String>,
 }
 
 /// The arguments of `probe`.
 #[derive(Args, Clone, Debug)]
 pub struct ProbeArguments {
-    /// The name of the ValkeyCluster.
+    /// Cluster name.
     #[arg(value_parser = parse_cluster_name)]
     pub name: String,
-    /// How long to write. With `--while`, this time begins when the command has ended.
+    /// How long to write. With `--while`, counted from when that command exits.
     #[arg(long = "for", value_parser = parse_duration, value_name = "DURATION", default_value = "5s")]
     pub duration: Duration,
-    /// The writes per second on each of the 12 keys.
+    /// Writes per second to each of the 12 keys.
     #[arg(long, default_value_t = 50.0)]
     pub rate: f64,
-    /// Log in as this user. The password comes from `VALKEYCLI_AUTH`, or from the user's Secret.
+    /// Log in as this user, with the password from `VALKEYCLI_AUTH` or the user's Secret.
     #[arg(long)]
     pub user: Option<String>,
-    /// The beginning of the keys, such as `app:`. Set it for a user that may write only some keys.
+    /// Key prefix, such as `app:`, for users restricted to certain keys.
     #[arg(long, default_value = "", value_name = "TEXT")]
     pub prefix: String,
-    /// Run this command while writing. It takes the rest of the line.
+    /// Command to run while writing. Takes all remaining arguments.
     #[arg(long = "while", value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     pub command: Vec<String>,
 }

@@ -91,7 +91,7 @@ pub async fn follow_client_path(
     let own_endpoint = format!("{own_ip}:{CLIENT_PORT}");
     if let Reach::Failed(why) = client.connect(&own_endpoint, None).await {
         let how = if desired.template.tls.is_some() { "with" } else { "without" };
-        let why = format!("{pod} does not answer {how} TLS at its own address: {why}");
+        let why = format!("{pod} does not respond {how} TLS at its own address: {why}");
         path.connections.insert(own_endpoint, Reach::NotTried(why));
         return Some(path);
     }
@@ -256,7 +256,7 @@ pub fn classify_login(printed: &Printed, has_keys: bool) -> LoginTrial {
         return if has_keys { LoginTrial::WithoutTopology } else { LoginTrial::Accepted(BTreeMap::new()) };
     }
     let Ok(Value::Array(ranges)) = serde_json::from_str(&printed.replies) else {
-        return LoginTrial::NotTried(format!("the node says: {}", first_line(printed)));
+        return LoginTrial::NotTried(format!("the node replied: {}", first_line(printed)));
     };
     let primary = |range: &Value| {
         let endpoint = format!("{}:{}", range.pointer("/2/0")?.as_str()?, range.pointer("/2/1")?.as_u64()?);

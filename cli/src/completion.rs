@@ -89,6 +89,6 @@ pub fn install_link() -> Result<()> {
     if link.symlink_metadata().is_err() {
         make_link(&program, &link).with_context(|| link.display().to_string())?;
     }
-    print_line(&format!("{} completes kubectl valkey, where the shell completes kubectl", link.display()));
+    print_line(&format!("installed {}; kubectl valkey completion works in any shell with kubectl completion", link.display()));
     Ok(())
 }

@@ -201,11 +201,12 @@ impl Connection {
     pub fn explain_error(&self, error: &kube::Error, permission: &str) -> anyhow::Error {
         match error {
             kube::Error::Api(status) if lacks_permission(status) => anyhow!(
-                "not allowed in namespace {}: needs {permission} (kubectl valkey rights prints the Role)",
+                "access denied in namespace {}: requires permission to {permission} (kubectl valkey rights \
+                 prints the Role)",
                 self.namespace
             ),
             kube::Error::Api(status) if status.code == 404 && !status.is_not_found() => {
-                anyhow!("there is no kind ValkeyCluster here: install the operator first")
+                anyhow!("the ValkeyCluster CRD is not installed: install the operator first")
             }
             _ => anyhow!(describe_error(error, permission)),
         }
@@ -238,7 +239,7 @@ impl Connection {
 pub fn check_name(kind: &str, name: &str) -> Result<(), Failure> {
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
         return Err(Failure::Usage(format!(
-            "\"{name}\" is no name of a {kind}; write lower-case letters, digits and '-'"
+            "\"{name}\" is not a valid {kind} name; use lowercase letters, digits and '-'"
         )));
     }
     Ok(())
@@ -255,7 +256,7 @@ pub fn lacks_permission(status: &Status) -> bool {
 /// message.
 pub fn describe_error(error: &kube::Error, permission: &str) -> String {
     match error {
-        kube::Error::Api(status) if lacks_permission(status) => format!("needs {permission}"),
+        kube::Error::Api(status) if lacks_permission(status) => format!("requires permission to {permission}"),
         kube::Error::Api(status) => status.message.trim().to_owned(),
         other => {
             let causes = std::iter::successors(Some(other as &dyn std::error::Error), |error| error.source());

@@ -30,7 +30,7 @@ pub fn egress_obstacle(policies: &[NetworkPolicy], needed: &NeededPod) -> Option
     let host = host.as_deref().unwrap_or("the storage");
     Some(Advice::new(
         format!("the NetworkPolicy {} has no egress rule for port {port} of {host}", names.join(", ")),
-        "allow that in spec.networking.egress.transfers, or in a NetworkPolicy for the Pods with the label \
+        "allow it in spec.networking.egress.transfers, or in a NetworkPolicy for Pods labelled \
          valkey.io/transfer-of",
     ))
 }

@@ -60,7 +60,7 @@ pub async fn wait_for_exit(
         let Some(status) = status.await else {
             // kube does not end the output if the connection breaks.
             tokio::time::sleep(LAST_OUTPUT).await;
-            bail!("the connection to the Pod has ended without a result; the command may have run");
+            bail!("the connection to the Pod closed without a result; the command may have run");
         };
         Ok(status)
     };
@@ -68,7 +68,7 @@ pub async fn wait_for_exit(
     match (status.status.as_deref(), status.reason.as_deref()) {
         (Some("Success"), _) => Ok(true),
         (_, Some("NonZeroExitCode")) => Ok(false),
-        _ => bail!("no command can be run in the Pod: {}", status.message.unwrap_or_default()),
+        _ => bail!("cannot exec into the Pod: {}", status.message.unwrap_or_default()),
     }
 }
 
@@ -129,13 +129,13 @@ impl std::error::Error for NoReply {}
 
 impl From<kube::Error> for NoReply {
     fn from(error: kube::Error) -> Self {
-        let permission = "create, get pods/exec";
+        let permission = "create and get pods/exec";
         match error {
             kube::Error::UpgradeConnection(UpgradeConnectionError::ProtocolSwitch(code)) => {
                 match code.as_u16() {
-                    403 => Self::Denied(format!("needs {permission}")),
+                    403 => Self::Denied(format!("requires permission to {permission}")),
                     404 => Self::Failed("its Pod does not exist".to_owned()),
-                    _ => Self::Failed(format!("no command can be run in its Pod ({code})")),
+                    _ => Self::Failed(format!("cannot exec into its Pod ({code})")),
                 }
             }
             kube::Error::Api(ref status) if status.is_forbidden() => {
@@ -228,12 +228,12 @@ impl Nodes {
             let error = reply.lines().next().unwrap_or_default();
             let why = match (self.is_restricted, &self.login.user) {
                 (true, Some(_)) => {
-                    "; the user default is restricted, and that of the exporter may only read metrics"
+                    "; the default user is restricted, and the exporter user can only read metrics"
                 }
-                (true, None) => "; with get secrets, the plugin logs in",
+                (true, None) => "; logging in requires permission to get secrets",
                 (false, _) => "",
             };
-            bail!("{pod} refuses the command ({error}){why}");
+            bail!("{pod} rejected the command ({error}){why}");
         }
         Ok(reply)
     }

@@ -9,49 +9,48 @@ use crate::arg_values::parse_duration;
 
 /// Selects the Kubernetes cluster and the namespace, as in kubectl.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Options as in kubectl")]
+#[command(next_help_heading = "Standard kubectl options")]
 pub struct KubeSelection {
-    /// The namespace. The default is that of the context.
+    /// Namespace. Defaults to the context's namespace.
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
-    /// The context of the kubeconfig to use.
+    /// Kubeconfig context to use.
     #[arg(long, global = true)]
     pub context: Option<String>,
-    /// The path of the kubeconfig. The default is the list in `KUBECONFIG`, or else `~/.kube/config`.
+    /// Kubeconfig path. Defaults to `KUBECONFIG`, then `~/.kube/config`.
     #[arg(long, global = true, value_name = "PATH")]
     pub kubeconfig: Option<PathBuf>,
-    /// The cluster of the kubeconfig to use, instead of that of the context.
+    /// Kubeconfig cluster to use.
     #[arg(long, global = true)]
     pub cluster: Option<String>,
-    /// The user of the kubeconfig to use, instead of that of the context. In `cli` and `probe`,
-    /// this option names a user of Valkey.
+    /// Kubeconfig user to use. For `cli` and `probe`, the Valkey user instead.
     #[arg(long, global = true)]
     pub user: Option<String>,
-    /// The address of the API server.
+    /// API server address.
     #[arg(short, long, global = true, value_name = "URL")]
     pub server: Option<String>,
-    /// The file with the certificate authority of the API server.
+    /// CA certificate file for the API server.
     #[arg(long, global = true, value_name = "PATH")]
     pub certificate_authority: Option<String>,
-    /// Accept any certificate of the API server. Others can then read and change the requests.
+    /// Do not verify the API server's certificate. Others could then read and modify requests.
     #[arg(long, global = true, conflicts_with = "certificate_authority")]
     #[arg(action = ArgAction::Set, num_args = 0..=1, require_equals = true, value_name = "BOOL")]
     #[arg(default_value_t = false, default_missing_value = "true")]
     pub insecure_skip_tls_verify: bool,
-    /// The bearer token for the API server.
+    /// Bearer token for the API server.
     #[arg(long, global = true)]
     pub token: Option<String>,
-    /// The user to impersonate.
+    /// User to impersonate.
     #[arg(long = "as", global = true, value_name = "USER")]
     pub as_user: Option<String>,
-    /// A group to impersonate. You can repeat this option.
+    /// Group to impersonate. Can be repeated.
     #[arg(long, global = true, value_name = "GROUP", requires = "as_user")]
     pub as_group: Vec<String>,
-    /// The UID to impersonate.
+    /// UID to impersonate.
     #[arg(long, global = true, value_name = "UID", requires = "as_user")]
     pub as_uid: Option<String>,
-    /// The longest time to wait until the API server begins a reply, such as `500ms` or `5s`. With
-    /// 0, there is no limit.
+    /// How long to wait for the API server to start responding, such as `500ms` or `5s`. 0 means no
+    /// timeout.
     #[arg(long, global = true, value_name = "DURATION", value_parser = parse_duration, default_value = "0")]
     pub request_timeout: Duration,
 }

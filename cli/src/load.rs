@@ -25,7 +25,7 @@ const ANSWER: Duration = Duration::from_secs(10);
 /// The most bytes that are read of a reply. A page has less than 2 MB.
 const LONGEST: usize = 16 << 20;
 /// The permission that a port-forward needs.
-const FORWARD: &str = "create, get pods/portforward in the namespace of the operator";
+const FORWARD: &str = "create and get pods/portforward in the operator's namespace";
 /// How an operator begins its answer for a page that it does not have.
 const NO_SUCH_PAGE: &[u8] = b"not found";
 /// The reason of the condition `Unbalanced` if the load cannot be measured.
@@ -48,15 +48,15 @@ impl Unread {
     /// Returns the reason, with what to do.
     fn sentence(self) -> String {
         match self {
-            Self::Denied => format!("needs {FORWARD}; kubectl valkey rights top lists all rights"),
+            Self::Denied => format!("requires permission to {FORWARD}; see kubectl valkey rights top"),
             Self::OlderOperator => {
                 "the operator is too old to measure it, or is just starting; upgrade it, or try again"
                     .to_owned()
             }
-            Self::Failed(why) => format!("{why}; kubectl valkey check shows whether the operator works"),
+            Self::Failed(why) => format!("{why}; run kubectl valkey check to diagnose the operator"),
             Self::NotMeasured => {
-                "the operator has not measured it yet, which takes two looks at all primaries; \
-                                  try again in a minute, and if this lasts, run kubectl valkey check"
+                "the operator has not measured it yet, which takes two samples from every primary; try again \
+                 in a minute, and if this persists, run kubectl valkey check"
                     .to_owned()
             }
         }
@@ -80,8 +80,9 @@ pub async fn read_load(connection: &Connection, cluster: &ValkeyCluster) -> Know
 pub fn why_not_measured(cluster: &ValkeyCluster) -> Option<String> {
     if cluster.spec.balance.is_none() {
         return Some(format!(
-            "the operator measures it only with spec.balance; to measure it without moving a slot, run: kubectl patch \
-             vkc {} -n {} --type=merge -p '{{\"spec\": {{\"balance\": {{\"by\": \"CPU\", \"mode\": \"Report\"}}}}}}'",
+            "the operator only measures it if spec.balance is set; to measure it without moving slots, run: \
+             kubectl patch vkc {} -n {} --type=merge -p '{{\"spec\": {{\"balance\": {{\"by\": \"CPU\", \
+             \"mode\": \"Report\"}}}}}}'",
             cluster.name_any(),
             cluster.namespace().unwrap_or_default()
         ));
@@ -102,7 +103,7 @@ pub fn best_answer(answers: Vec<Result<LoadFacts, Unread>>) -> Known<LoadFacts> 
 }
 
 async fn ask_pod(pods: &Api<Pod>, name: &str, path: &str) -> Result<LoadFacts, Unread> {
-    let failed = |why: &str| Unread::Failed(format!("the Pod {name} of the operator cannot be asked: {why}"));
+    let failed = |why: &str| Unread::Failed(format!("cannot query the operator Pod {name}: {why}"));
     let port = u16::try_from(HTTP_PORT).unwrap_or_default();
     let exchange = async {
         let mut forwarder = pods.portforward(name, &[port]).await.map_err(|error| match error {
@@ -116,7 +117,7 @@ async fn ask_pod(pods: &Api<Pod>, name: &str, path: &str) -> Result<LoadFacts, U
             other => other,
         })
     };
-    tokio::time::timeout(ANSWER, exchange).await.unwrap_or_else(|_| Err(failed("it does not answer")))
+    tokio::time::timeout(ANSWER, exchange).await.unwrap_or_else(|_| Err(failed("it is not responding")))
 }
 
 /// Requests the page with the load by HTTP. It does not wait for the end of the stream, which a
@@ -131,11 +132,11 @@ pub async fn fetch_page(
     let (code, body) = request_page(stream, path).await.map_err(|why| Unread::Failed(format!("{why:#}")))?;
     match code {
         StatusCode::OK => serde_json::from_slice(&body).map_err(|why| {
-            Unread::Failed(format!("its page is unreadable ({why}); use the plugin of its version"))
+            Unread::Failed(format!("its response is unreadable ({why}); use the matching plugin version"))
         }),
         StatusCode::NOT_FOUND if body.starts_with(NO_SUCH_PAGE) => Err(Unread::OlderOperator),
         StatusCode::NOT_FOUND => Err(Unread::NotMeasured),
-        code => Err(Unread::Failed(format!("it answers with the code {}", code.as_u16()))),
+        code => Err(Unread::Failed(format!("it returned HTTP status {}", code.as_u16()))),
     }
 }
 

@@ -101,7 +101,7 @@ pub fn missing_login(cluster: &ValkeyCluster) -> Option<String> {
     } else {
         format!("--user {}", names.join(" or --user "))
     };
-    Some(format!("this cluster needs a login; add {choice}"))
+    Some(format!("this cluster requires authentication; add {choice}"))
 }
 
 /// Returns the password of a user: that of the environment, or the first one in the user's Secret.
@@ -123,7 +123,7 @@ pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, use
     let cache = NamespaceCache::new(connection);
     match read_password(&cache, &secret, key, "get secrets (kubectl valkey rights prints the Role)").await {
         Ok(password) => Ok(password),
-        Err(why) => bail!("the password of {user} cannot be read: {why}; you can also set VALKEYCLI_AUTH"),
+        Err(why) => bail!("the password for {user} cannot be read: {why}; you can also set VALKEYCLI_AUTH"),
     }
 }
 

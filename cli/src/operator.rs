@@ -36,7 +36,7 @@ impl Presence {
     /// Reads it for the selected namespace.
     pub async fn read(connection: &Connection) -> Self {
         let deployments =
-            known(list_deployments(connection.client.clone()).await, "list deployments of all namespaces");
+            known(list_deployments(connection.client.clone()).await, "list deployments in all namespaces");
         let home = operator_namespace(deployments.as_deref().unwrap_or_default(), &connection.namespace);
         let lease =
             Api::<Lease>::namespaced(connection.client.clone(), &home).get_opt(labels::OPERATOR).await;
@@ -75,10 +75,10 @@ impl Presence {
 pub fn lease_holder(lease: Option<&LeaseSpec>, now: Timestamp) -> Result<&str, String> {
     let holder = lease.and_then(|lease| lease.holder_identity.as_deref()).filter(|holder| !holder.is_empty());
     let renewed = lease.and_then(|lease| lease.renew_time.as_ref());
-    let (holder, renewed) = holder.zip(renewed).ok_or("the Lease of the operator has no holder")?;
+    let (holder, renewed) = holder.zip(renewed).ok_or("the operator's Lease has no holder")?;
     let seconds = lease.and_then(|lease| lease.lease_duration_seconds).unwrap_or(USUAL_LEASE_S);
     if now.as_second() - renewed.0.as_second() > i64::from(seconds) {
-        return Err(format!("the Lease of the operator was renewed {} ago", format_age(renewed.0, now)));
+        return Err(format!("the operator's Lease was last renewed {} ago", format_age(renewed.0, now)));
     }
     Ok(holder)
 }
@@ -157,6 +157,6 @@ pub async fn list_pods(connection: &Connection) -> Result<(Api<Pod>, Vec<String>
     let list = pods.list(&ListParams::default().labels(&pod_selector())).await;
     let list =
         list.map_err(|error| anyhow!(describe_error(&error, &format!("list pods in namespace {home}"))))?;
-    ensure!(!list.items.is_empty(), "there is no Pod of the operator in namespace {home}");
+    ensure!(!list.items.is_empty(), "there is no operator Pod in namespace {home}");
     Ok((pods, list.items.iter().map(kube::ResourceExt::name_any).collect()))
 }

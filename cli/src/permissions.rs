@@ -43,48 +43,49 @@ const fn required_permissions(command: &'static str, required: &'static [Permiss
 pub const COMMANDS: &[CommandPermissions] = &[
     CommandPermissions {
         optional: &[(LIST, "without a name")],
-        outside: "to see whether an operator is active: list deployments, get leases in the namespace of the operator",
+        outside: "to see whether an operator is active: list deployments, get leases in the operator's \
+                  namespace",
         ..required_permissions("status", &[READ])
     },
     CommandPermissions {
         optional: &[
-            ((OURS, CLUSTERS, &["create", "patch"]), "the API server checks the change (dry run)"),
-            (NEW_POD, "one more Pod (dry run)"),
-            (EXEC, "bytes that move, and names of settings"),
-            (SECRETS, "the Secrets that the spec names, and a login if the user default is restricted"),
-            (CLAIMS, "the volume for backups"),
-            (REFERRED, "the other objects that the spec names"),
-            (("", "resourcequotas", &["list"]), "room for the Pods and Services"),
+            ((OURS, CLUSTERS, &["create", "patch"]), "server-side validation (dry run)"),
+            (NEW_POD, "a replacement Pod (dry run)"),
+            (EXEC, "the amount of data to move, and setting names"),
+            (SECRETS, "referenced Secrets, and logging in if the default user is restricted"),
+            (CLAIMS, "the backup volume"),
+            (REFERRED, "other referenced objects"),
+            (("", "resourcequotas", &["list"]), "quota for the Pods and Services"),
             (NEW_SERVICE, "a Service (dry run)"),
             (
                 (POLICIES, "networkpolicies", &["create", "list"]),
                 "the NetworkPolicy (dry run), and egress to the storage",
             ),
-            (ENDPOINTS, "endpoints of Services"),
+            (ENDPOINTS, "Service endpoints"),
             (PODS, "Pods"),
         ],
-        outside: "list nodes, and with spec.balance those of top --slots",
+        outside: "list nodes and, with spec.balance, the permissions for top --slots",
         ..required_permissions("plan", &[READ])
     },
     CommandPermissions {
         optional: &[
             (LIST, "without a name"),
             (PODS, "Pods"),
-            (ENDPOINTS, "endpoints of Services"),
-            (NEW_POD, "one more Pod (dry run)"),
+            (ENDPOINTS, "Service endpoints"),
+            (NEW_POD, "a replacement Pod (dry run)"),
             (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
-            (SECRETS, "the Secrets that the spec names, and the logins of its users"),
-            (CLAIMS, "the volume for backups"),
-            (REFERRED, "the other objects that the spec names"),
-            (SERVICES, "missing Services, and the addresses of load balancers"),
+            (SECRETS, "referenced Secrets, and user logins"),
+            (CLAIMS, "the backup volume"),
+            (REFERRED, "other referenced objects"),
+            (SERVICES, "missing Services, and load balancer addresses"),
             (NEW_SERVICE, "a Service (dry run)"),
-            ((POLICIES, "networkpolicies", &["list"]), "which clients are admitted"),
-            (EXEC, "the path of a client, writes and use of memory"),
+            ((POLICIES, "networkpolicies", &["list"]), "which clients are allowed"),
+            (EXEC, "client connectivity, writes and memory usage"),
         ],
         outside: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \
-                  get leases and list pods in the namespace of the operator, and with \
-                  spec.deletionProtection list validatingadmissionpolicybindings; for a namespaceSelector in \
-                  allowedClients, list namespaces and pods",
+                  get leases and list pods in the operator's namespace; with spec.deletionProtection, list \
+                  validatingadmissionpolicybindings; for a namespaceSelector in allowedClients, list \
+                  namespaces and pods",
         ..required_permissions("check", &[READ])
     },
     required_permissions("pause", &[CHANGE]),
@@ -96,27 +97,26 @@ pub const COMMANDS: &[CommandPermissions] = &[
     required_permissions("backup", &[CHANGE]),
     required_permissions("import", &[CHANGE]),
     CommandPermissions {
-        optional: &[(SECRETS, "password of --user")],
+        optional: &[(SECRETS, "password for --user")],
         ..required_permissions("cli", &[READ, EXEC])
     },
     CommandPermissions {
-        outside: "with --operator: list deployments, list pods and get pods/log in the namespace of the \
-                  operator",
+        outside: "with --operator: list deployments, list pods and get pods/log in the operator's namespace",
         ..required_permissions("logs", &[READ, PODS, LOGS])
     },
     CommandPermissions {
-        optional: &[(SECRETS, "if the user default is restricted")],
-        outside: "with --slots, for the figures of the operator's whole window: list deployments, and in the namespace of the operator list pods and \
-                  create, get pods/portforward",
+        optional: &[(SECRETS, "if the default user is restricted")],
+        outside: "with --slots, to cover the operator's full measurement window: list deployments; in the \
+                  operator's namespace, list pods, and create and get pods/portforward",
         ..required_permissions("top", &[READ, PODS, EXEC])
     },
     CommandPermissions {
         optional: &[(PODS, "Pods"), (LOGS, "logs"), (EVENTS, "events"), (EXEC, "INFO and CLUSTER NODES")],
-        outside: "those of check and logs",
+        outside: "the permissions for check and logs",
         ..required_permissions("bundle", &[READ])
     },
     CommandPermissions {
-        optional: &[(SECRETS, "password of --user")],
+        optional: &[(SECRETS, "password for --user")],
         ..required_permissions("probe", &[READ, PODS, FORWARD, SERVICES])
     },
 ];

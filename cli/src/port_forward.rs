@@ -35,7 +35,7 @@ async fn open_port_forward(pods: &Api<Pod>, services: &Api<Service>, addr: Socke
         None => pod_behind(services, addr.ip()).await?,
     };
     let mut forwarder = pods.portforward(&name, &[addr.port()]).await.context("port-forward")?;
-    let mut far = forwarder.take_stream(addr.port()).context("a port-forward without a stream")?;
+    let mut far = forwarder.take_stream(addr.port()).context("the port-forward has no stream")?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let near = TcpStream::connect(listener.local_addr()?).await?;
     let (mut passed, peer) = listener.accept().await?;

@@ -45,7 +45,7 @@ pub async fn sample_slots(connection: &Connection, cluster: &ValkeyCluster) -> R
         topology.filter_map(|t| Some((Shard(t.shard.try_into().ok()?), &t.primary.as_ref()?.pod)));
     let sample = |(shard, pod)| sample_primary(nodes, shard, String::as_str(pod));
     let slots = try_join_all(primaries.map(sample)).await?.concat();
-    ensure!(!slots.is_empty(), "the status names no primary with slots");
+    ensure!(!slots.is_empty(), "the status lists no primary with slots");
     Ok(slots)
 }
 
@@ -57,7 +57,8 @@ async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<Sl
     let elapsed = began.elapsed();
     let after = nodes.ask(pod, &command).await?;
     load_between(shard, (&before, &after), elapsed).with_context(|| {
-        format!("{pod} refuses CLUSTER SLOT-STATS; if the user default is restricted, the plugin needs get secrets")
+        format!("{pod} rejected CLUSTER SLOT-STATS; if the default user is restricted, the plugin \
+             requires permission to get secrets")
     })
 }
 

@@ -120,7 +120,7 @@ pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -
         Ok(_) if nodes.is_restricted() => {
             return (
                 None,
-                WriteTrial::NotTried("needs get secrets, since the user default is restricted".to_owned()),
+                WriteTrial::NotTried("requires permission to get secrets, because the default user is restricted".to_owned()),
             );
         }
         other => return (None, classify_write_reply(&other)),
@@ -151,7 +151,7 @@ async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u1
             other => return classify_write_reply(&other.map(|printed| printed.replies)),
         }
     }
-    WriteTrial::NotTried("no user whose password can be read may delete a test key".to_owned())
+    WriteTrial::NotTried("no user with a readable password is allowed to delete a test key".to_owned())
 }
 
 fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {

@@ -93,7 +93,7 @@ impl CredentialPlugin {
 /// commands for Valkey.
 async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
     let program =
-        exec.command.as_deref().context("the credential plugin of the kubeconfig has no command")?;
+        exec.command.as_deref().context("the kubeconfig's credential plugin has no command")?;
     let is_interactive =
         exec.interactive_mode != Some(ExecInteractiveMode::Never) && std::io::stdin().is_terminal();
     let request = json!({ "apiVersion": exec.api_version, "kind": "ExecCredential",
@@ -111,11 +111,11 @@ async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
     let plugin =
         started.with_context(|| format!("the credential plugin {program} cannot be started{hint}"))?;
     let output = plugin.wait_with_output().await?;
-    ensure!(output.status.success(), "the credential plugin {program} has failed ({})", output.status);
+    ensure!(output.status.success(), "the credential plugin {program} failed ({})", output.status);
     // The error of the parser would show a part of the credential.
     let printed = serde_saphyr::from_slice::<ExecCredential>(&output.stdout).ok();
     Ok(printed
-        .with_context(|| format!("the credential plugin {program} has printed no ExecCredential"))?
+        .with_context(|| format!("the credential plugin {program} did not return an ExecCredential"))?
         .status)
 }
 

@@ -38,7 +38,7 @@ pub(super) fn read_config(selection: &KubeSelection) -> Result<Config> {
     let loaded = ExecAuthCluster::try_from(&cluster)?;
     if let Some(pem) = &loaded.certificate_authority_data {
         let roots = CertificateDer::pem_slice_iter(pem).map(|root| root.map(|root| root.to_vec()));
-        config.root_cert = Some(roots.collect::<Result<_, _>>().context("the certificate authority")?);
+        config.root_cert = Some(roots.collect::<Result<_, _>>().context("invalid certificate authority")?);
         config.root_cert_file = None;
     }
     if let Some(plugin) = user.exec.as_mut().filter(|plugin| plugin.provide_cluster_info) {
@@ -99,7 +99,7 @@ fn selected_cluster(file: &Kubeconfig, context: &Context, selection: &KubeSelect
         cluster = found.with_context(|| lack_of("cluster", name))?.cluster.clone().unwrap_or_default();
         ensure!(
             server.or(non_empty(cluster.server.as_ref())).is_some(),
-            "the cluster {name} of the kubeconfig has no server: add one, or set --server"
+            "the cluster {name} in the kubeconfig has no server: add one, or set --server"
         );
     }
     if let Some(server) = server {
@@ -138,18 +138,19 @@ fn selected_user(file: &Kubeconfig, context: &Context, selection: &KubeSelection
 }
 
 fn lack_of(kind: &str, name: &str) -> String {
-    format!("the kubeconfig has no {kind} {name}: kubectl config get-{kind}s lists those that it has")
+    format!("the kubeconfig has no {kind} {name}: list the available ones with kubectl config get-{kind}s")
 }
 
 fn parse_server(text: &str) -> Result<Uri> {
     let url = text.parse().ok().filter(|url: &Uri| matches!(url.scheme_str(), Some("https" | "http")));
-    url.with_context(|| format!("the server {text} is no URL: write https://HOST:PORT"))
+    url.with_context(|| format!("the server {text} is not a valid URL: use https://HOST:PORT"))
 }
 
 /// Returns the configuration that the service account of this Pod gives.
 fn config_of_pod() -> Result<Config> {
     let mut config = Config::incluster().ok().context(
-        "no Kubernetes cluster is selected: set KUBECONFIG or --kubeconfig, and a current context or --context",
+        "no Kubernetes cluster is selected: set KUBECONFIG or --kubeconfig, \
+         and a current context or --context",
     )?;
     config.default_namespace = variable("POD_NAMESPACE").unwrap_or(config.default_namespace);
     Ok(config)

@@ -38,7 +38,7 @@ pub(super) fn check_backups(
             all.push(unchecked_storage(&found.cluster, &newest.name));
             all.extend(check_changed_secrets(found, newest.finished_at.0));
         } else if failure_of_backups(status).is_none() && status.restore.is_none() {
-            let next = "see what the first one waits for: kubectl valkey status";
+            let next = "see what the first backup is waiting for: kubectl valkey status";
             all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
         }
     }
@@ -56,7 +56,7 @@ pub(super) fn check_backups(
                 Finding::new(
                     &name,
                     Level::Warning,
-                    "a lost shard would start empty, although its writes are stored",
+                    "a lost shard would start empty, even though its writes are backed up",
                 )
                 .with_next_step("set spec.backup.onShardLoss to Refill"),
             );
@@ -78,7 +78,7 @@ fn check_next_backup(found: &ClusterFacts, reported: Option<&str>) -> Vec<Findin
         }
     }
     if all.is_empty() && reported.is_none() && !found.backup_needs.is_empty() {
-        let text = "the objects that the next backup needs exist, and its Pod is admitted";
+        let text = "the objects required for the next backup exist, and its Pod can be created";
         all.push(Finding::new(&name, Level::Ok, text));
     }
     all
@@ -87,7 +87,7 @@ fn check_next_backup(found: &ClusterFacts, reported: Option<&str>) -> Vec<Findin
 /// The status says only that the backup was complete when it was made.
 fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
     let (name, place) = (cluster.name_any(), cluster_arguments(cluster));
-    Finding::new(&name, Level::Unchecked, "whether the storage still answers, and still has that backup")
+    Finding::new(&name, Level::Unchecked, "whether the storage is reachable and still has that backup")
         .with_next_step(format!("kubectl valkey backup verify {place} {backup}"))
 }
 
@@ -98,14 +98,15 @@ fn check_changed_secrets(found: &ClusterFacts, last_backup: Timestamp) -> Vec<Fi
     let mut all = Vec::new();
     for (secret, written) in found.backup_secrets.iter().filter(|(_, written)| **written >= last_backup) {
         let text = format!(
-            "the Secret {secret} was written at {}, and no backup has succeeded with it since",
+            "the Secret {secret} was updated at {}, and no backup has succeeded with it since",
             format_time(*written)
         );
         let mut next = format!("test it: kubectl valkey backup now {place}");
         if encryption.is_some_and(|encryption| encryption.secret_name == *secret) {
             next.insert_str(
                 0,
-                "keep any former key in it under another name, since older backups need that; then ",
+                "keep any previous key in the Secret under another name, because older backups \
+                 need it; then ",
             );
         }
         all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
@@ -127,7 +128,7 @@ pub(super) fn check_missing_backup(name: &str, desired: &Desired) -> Option<Find
             Level::Warning,
             "there are no backups: if all Pods of a shard are lost, so is its data",
         )
-        .with_next_step("set spec.backup, or for a cache, a maxmemory-policy that evicts keys in spec.config")
+        .with_next_step("set spec.backup or, for a cache, an evicting maxmemory-policy in spec.config")
     })
 }
 

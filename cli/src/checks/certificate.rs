@@ -54,7 +54,7 @@ fn check_service_name(desired: &Desired, names: &[String]) -> Option<Finding> {
         return None;
     }
     let text =
-        format!("the certificate is not valid for {short}, so clients that verify this name refuse it");
+        format!("the certificate is not valid for {short}, so clients that verify this name reject it");
     let next = format!("issue it with the DNS names {short} and {full}");
     Some(Finding::new(&desired.key.name, Level::Warning, text).with_next_step(next))
 }

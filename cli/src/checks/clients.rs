@@ -33,7 +33,8 @@ pub(super) fn check_admission(
     all.extend(policies.clients.iter().flat_map(|clients| check_peers(desired, clients)));
     if !is_ready && desired.egress.is_none() && !policies.egress_policies.is_empty() {
         let text = format!(
-            "the NetworkPolicy {} restricts the egress of the members, which have to reach each other",
+            "the NetworkPolicy {} restricts egress from the Valkey Pods, which must be able to reach each \
+             other",
             policies.egress_policies.join(", ")
         );
         all.push(
@@ -57,7 +58,8 @@ pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
             Ok(false) => all.push(
                 Finding::new(name, Level::Warning, format!("no Pod matches {peer} in spec.networking.allowedClients"))
                     .with_next_step(
-                        "compare it with the labels of your application; Pods of another namespace need a namespaceSelector",
+                        "compare it with your application's labels; Pods in another namespace need a \
+                         namespaceSelector",
                     ),
             ),
             Err(why) => all.push(Finding::new(name, Level::Unchecked, format!("whether a Pod matches {peer}: {why}"))),
@@ -68,9 +70,9 @@ pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
             Finding::new(
                 name,
                 Level::Warning,
-                "the NetworkPolicies of the namespace admit no application that exists",
+                "the namespace's NetworkPolicies do not allow any existing application to connect",
             )
-            .with_next_step("list the Pods of your application in spec.networking.allowedClients"),
+            .with_next_step("add your application's Pods to spec.networking.allowedClients"),
         );
     }
     all
@@ -88,8 +90,8 @@ pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
         }
     }
     if failed.is_empty() {
-        let redirect = if path.redirected_to.is_some() { ", and follows a redirect" } else { "" };
-        let text = format!("a client reaches {}{redirect}", format_count(path.connections.len(), "endpoint"));
+        let redirect = if path.redirected_to.is_some() { " and follow a redirect" } else { "" };
+        let text = format!("a client can reach {}{redirect}", format_count(path.connections.len(), "endpoint"));
         all.push(Finding::new(&desired.key.name, Level::Ok, text));
     }
     for (reach, is_external, endpoints) in failed {
@@ -109,14 +111,15 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
                     .with_next_step("add cluster|slots, cluster|shards and cluster|nodes to its commands.allow in spec.users"),
             ),
             LoginTrial::Refused => all.push(
-                Finding::new(name, Level::Failure, format!("{} refuses the password in the Secret of the user {user}", path.pod))
-                    .with_next_step("an active operator sets it within seconds, unless the cluster is paused or the user has an invalid rule"),
+                Finding::new(name, Level::Failure, format!("{} rejects the password in the Secret for user {user}", path.pod))
+                    .with_next_step("an active operator applies it within seconds, unless the cluster is paused \
+                         or the user has an invalid rule"),
             ),
-            LoginTrial::NotTried(why) => all.push(Finding::new(name, Level::Unchecked, format!("login of {user}: {why}"))),
+            LoginTrial::NotTried(why) => all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}"))),
         }
     }
     if !accepted.is_empty() {
-        all.push(Finding::new(name, Level::Ok, format!("a client logs in as {}", accepted.join(", "))));
+        all.push(Finding::new(name, Level::Ok, format!("a client can log in as {}", accepted.join(", "))));
     }
     all
 }
@@ -136,46 +139,50 @@ fn check_connections(
     match reach {
         Reach::Unresolved => {
             let next = if is_external { external_records(desired) } else { inside_records(desired, endpoints) };
-            Finding::new(name, Level::Failure, format!("the host name of {which} does not resolve in the Pod {pod}")).with_next_step(next)
+            Finding::new(name, Level::Failure, format!("the hostname of {which} does not resolve in the Pod {pod}")).with_next_step(next)
         }
         // A firewall or a rule for egress may stop this Pod and no real client.
         Reach::Failed(why) if is_external => {
-            Finding::new(name, Level::Warning, format!("the Pod {pod} cannot connect to the outside name {which}: {why}"))
-                .with_next_step("check where its DNS record points, the gateway or load balancer, loadBalancerSourceRanges and allowedClients")
+            Finding::new(name, Level::Warning, format!("the Pod {pod} cannot connect to the external endpoint {which}: {why}"))
+                .with_next_step("check where its DNS record points, the gateway or load balancer, \
+                 loadBalancerSourceRanges and allowedClients")
         }
         Reach::Failed(why) => Finding::new(name, Level::Failure, format!("a client in the Pod {pod} cannot connect to {which}: {why}"))
             .with_next_step(format!(
-                "check the NetworkPolicies, kube-proxy, and the traffic policy and endpoints of the Services: kubectl get endpointslices -n {namespace}"
+                "check the NetworkPolicies, kube-proxy, and the traffic policy and endpoints of the Services: \
+                 kubectl get endpointslices -n {namespace}"
             )),
-        Reach::OtherNode => Finding::new(name, Level::Warning, format!("{which} leads to another node than the one that announces it"))
+        Reach::OtherNode => Finding::new(name, Level::Warning, format!("{which} does not route to the node that announces it"))
             .with_next_step(format!(
-                "that passes during a failover; if it lasts, compare the selectors of the Services: kubectl get services -o wide -n {namespace}"
+                "this is normal during a failover; if it persists, check the Service selectors: kubectl get \
+                 services -o wide -n {namespace}"
             )),
-        Reach::NotTried(why) => Finding::new(name, Level::Unchecked, format!("the connection of a client: {why}")),
-        Reach::Replied => Finding::new(name, Level::Ok, format!("a client reaches {which}")),
+        Reach::NotTried(why) => Finding::new(name, Level::Unchecked, format!("client connectivity: {why}")),
+        Reach::Replied => Finding::new(name, Level::Ok, format!("a client can reach {which}")),
     }
 }
 
 fn external_records(desired: &Desired) -> String {
     let Some(external) = &desired.access.external else { return String::new() };
     let records = match external.mode {
-        ExternalMode::Sni(_) => format!("a DNS record from *.{} to the gateway", external.domain),
-        ExternalMode::NodePort => format!("a DNS record from *.{} to the workers", external.domain),
+        ExternalMode::Sni(_) => format!("a DNS record pointing *.{} to the gateway", external.domain),
+        ExternalMode::NodePort => format!("a DNS record pointing *.{} to the workers", external.domain),
         ExternalMode::LoadBalancer => "a DNS record for each load balancer, or run external-dns".to_owned(),
     };
     format!(
-        "create {records}, or correct spec.networking.external.domain; clients inside Kubernetes get these names too"
+        "create {records}, or fix spec.networking.external.domain; clients inside Kubernetes get these names \
+         too"
     )
 }
 
 /// The name of the Service is resolved with the search path of the Pod, whatever the spec says.
 fn inside_records(desired: &Desired, unresolved: &[&str]) -> String {
     if unresolved.iter().any(|endpoint| endpoint.contains(".svc:")) {
-        return "check that the Service exists, that the DNS of the Kubernetes cluster runs, and that the Pods may reach it"
+        return "check that the Service exists, and that cluster DNS is running and reachable from the Pods"
             .to_owned();
     }
     format!(
-        "set spec.networking.clusterDomain, which is {}, to the domain in /etc/resolv.conf of a Pod",
+        "set spec.networking.clusterDomain (currently {}) to the domain in a Pod's /etc/resolv.conf",
         desired.access.cluster_domain
     )
 }

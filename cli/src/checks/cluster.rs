@@ -47,7 +47,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         let text = "the operator has not reported on this cluster";
         return vec![
             Finding::new(&name, Level::Failure, text)
-                .with_next_step("check the log and the namespaces of the operator"),
+                .with_next_step("check the operator's log and which namespaces it watches"),
         ];
     };
     let mut all = check_state(found, status);
@@ -60,7 +60,7 @@ pub fn check_cluster(found: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     match &found.pods {
         Ok(pods) => all.extend(check_members(&found.cluster, status, pods)),
         Err(why) => {
-            all.push(Finding::new(&name, Level::Unchecked, format!("Pods, and the path of a client: {why}")));
+            all.push(Finding::new(&name, Level::Unchecked, format!("Pods and client connectivity: {why}")));
         }
     }
     all.extend(check_needs(found));
@@ -95,9 +95,9 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
     let (cluster, name) = (&found.cluster, found.cluster.name_any());
     let state = status.state.map(|state| state.to_string()).unwrap_or_default();
     if let Some(why) = &found.inactive {
-        let text = format!("its status ({state}) is old, and nothing is repaired: {why}");
+        let text = format!("the status ({state}) is stale and nothing is being repaired: {why}");
         return vec![Finding::new(&name, Level::Failure, text).with_next_step(
-            "repair the operator first: kubectl valkey check lists its problems under operator",
+            "fix the operator first: see the operator section of kubectl valkey check",
         )];
     }
     let found = problem_conditions(status).map(|condition| {
@@ -114,29 +114,29 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
     let mut all: Vec<Finding> = found.collect();
     if pause_condition(status).is_some() {
         let next = remedy_for(cluster, StatusReason::Paused.as_str()).unwrap_or_default();
-        let backups = if cluster.spec.backup.is_some() { ", and no backup is made" } else { "" };
+        let backups = if cluster.spec.backup.is_some() { ", and no backups are taken" } else { "" };
         let text = format!("the cluster is paused: nothing is repaired{backups}");
         all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
     }
     if cluster.metadata.generation > status.observed_generation {
         let next = format!(
-            "if this lasts, look for a refused write of the status: kubectl valkey logs {} --operator",
+            "if this persists, look for a rejected status update: kubectl valkey logs {} --operator",
             cluster_arguments(cluster)
         );
         all.push(
-            Finding::new(&name, Level::Warning, "the status does not describe the newest spec yet")
+            Finding::new(&name, Level::Warning, "the status does not reflect the latest spec yet")
                 .with_next_step(next),
         );
     }
     match status.state {
         Some(State::Ready) if all.is_empty() => {
-            all.push(Finding::new(&name, Level::Ok, "Ready, without a problem"));
+            all.push(Finding::new(&name, Level::Ok, "Ready, no problems reported"));
         }
         // Another finding says why the shards are closed.
         Some(State::Initializing)
             if status.restore.as_ref().is_some_and(|restore| restore.progress.is_some()) => {}
         Some(State::Initializing | State::Reconciling) if status.reason != StatusReason::Paused.as_str() => {
-            let next = format!("follow it: kubectl valkey status {} -w", cluster_arguments(cluster));
+            let next = format!("watch the progress: kubectl valkey status {} -w", cluster_arguments(cluster));
             all.push(
                 Finding::new(&name, Level::Warning, format!("{state}: {}", status.message))
                     .with_next_step(next),
@@ -154,16 +154,16 @@ fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: T
         None
     } else if status.restore.is_some() {
         Some(
-            "let the operator load these slots again, after correcting any failure of that restore"
+            "wait for the operator to reload these slots, and fix any restore errors"
                 .to_owned(),
         )
     } else if refill.is_some_and(|restore| restore.warning.is_none()) {
-        Some("repeat the writes that are newer than the restored data, and consider more replicas".to_owned())
+        Some("redo any writes newer than the restored data, and consider adding replicas".to_owned())
     } else {
         remedy_for(cluster, &loss.reason)
     };
     let level = if next.is_some() { Level::Warning } else { Level::Ok };
-    let text = format!("last loss of data: {}", describe_loss(loss, now));
+    let text = format!("last data loss: {}", describe_loss(loss, now));
     Some(Finding::new(&cluster.name_any(), level, text).with_next_step(next.unwrap_or_default()))
 }
 
@@ -194,7 +194,7 @@ fn check_copies_while_paused(
         return None;
     }
     let text = format!(
-        "a replica of shard {} is missing or not in sync, and the pause prevents its repair",
+        "a replica of shard {} is missing or not in sync, and cannot be repaired while the cluster is paused",
         shards.join(", ")
     );
     let next = format!("kubectl valkey resume {}", cluster_arguments(cluster));
@@ -213,14 +213,15 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
             WriteTrial::Refused(words) if words.contains("NOPERM") && is_closed(status, primary.shard) => None,
             WriteTrial::Refused(words) => {
                 let next = reason_of_error_reply(words).and_then(|reason| remedy_for(&found.cluster, reason.as_str()));
-                let compare = "compare the users and settings of the node with the spec; an active operator restores them unless the cluster is paused";
-                Some(failure(format!("{who} refuses writes: {words}")).with_next_step(next.unwrap_or_else(|| compare.to_owned())))
+                let compare = "compare the node's users and settings with the spec; an active operator \
+                     restores them unless the cluster is paused";
+                Some(failure(format!("{who} rejects writes: {words}")).with_next_step(next.unwrap_or_else(|| compare.to_owned())))
             }
             WriteTrial::Paused => Some(
-                failure(format!("writes hang on {who}: it is paused")).with_next_step(format!("end the pause: {cli} -- client unpause")),
+                failure(format!("writes hang on {who}: it is paused")).with_next_step(format!("unpause it: {cli} -- client unpause")),
             ),
             WriteTrial::Silent(why) => Some(
-                failure(format!("{who} cannot be asked: {why}")).with_next_step(format!("read its log: kubectl valkey logs {place}")),
+                failure(format!("cannot query {who}: {why}")).with_next_step(format!("read its log: kubectl valkey logs {place}")),
             ),
             WriteTrial::NotTried(why) => Some(Finding::new(&name, Level::Unchecked, format!("writes: {why}"))),
         }
@@ -256,7 +257,7 @@ fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[
         Finding::new(
             &name,
             Level::Warning,
-            format!("the status lists Pods that are gone: {}", gone.join(", ")),
+            format!("the status lists Pods that no longer exist: {}", gone.join(", ")),
         )
         .with_next_step("an active operator replaces them unless the cluster is paused")
     });
@@ -269,20 +270,21 @@ fn check_eviction(cluster: &ValkeyCluster, trial: &EvictionTrial) -> Finding {
         EvictionTrial::WaitsForOwnBudget(_) if cluster.spec.replicas == 0 => {
             Finding::new(name, Level::Ok, "the only copy of a shard cannot be evicted: a drain waits for its replacement")
         }
-        EvictionTrial::Allowed => Finding::new(name, Level::Ok, "a member can be evicted, as a drain needs it"),
+        EvictionTrial::Allowed => Finding::new(name, Level::Ok, "a Pod can be evicted during a drain"),
         // Kubernetes counts a member as Ready some seconds after the operator.
         EvictionTrial::WaitsForOwnBudget(why) => {
-            Finding::new(name, Level::Warning, format!("a drain would wait for the budget of the cluster: {why}"))
-                .with_next_step("wait until Kubernetes counts all Pods as Ready; if one stays unready, repair its containers")
+            Finding::new(name, Level::Warning, format!("a drain would wait for the cluster's PodDisruptionBudget: {why}"))
+                .with_next_step("wait until all Pods are Ready; if one stays unready, fix its containers")
         }
-        EvictionTrial::Refused(why) => Finding::new(name, Level::Warning, format!("a drain cannot evict a member: {why}"))
-            .with_next_step("delete other disruption budgets that select the Pods, or exempt them from the policy that refuses evictions"),
+        EvictionTrial::Refused(why) => Finding::new(name, Level::Warning, format!("a drain cannot evict a Pod: {why}"))
+            .with_next_step("delete other PodDisruptionBudgets that select the Pods, or exempt the Pods from the \
+                 policy that denies evictions"),
         EvictionTrial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),
     }
 }
 
 fn single_copy_warning(name: &str) -> Finding {
-    Finding::new(name, Level::Warning, "each shard has one copy: the loss of a Pod is the loss of its keys")
+    Finding::new(name, Level::Warning, "each shard has one copy: losing a Pod loses its keys")
         .with_next_step("set spec.replicas to 1 or more")
 }
 
@@ -300,16 +302,16 @@ fn check_memory(found: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
     let full = found.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
     let full: Vec<&str> = full.map(|primary| primary.pod.as_str()).collect();
     let used = if !full.is_empty() {
-        let text = format!("{FULL_PERCENT} % of maxmemory or more are in use on {}", full.join(", "));
+        let text = format!("at least {FULL_PERCENT} % of maxmemory is in use on {}", full.join(", "));
         Some(Finding::new(&name, Level::Warning, text).with_next_step("add memory or shards"))
     } else if found.primaries.iter().any(|primary| primary.memory.is_none()) {
         Some(Finding::new(
             &name,
             Level::Unchecked,
-            "use of memory: needs pods/exec, and a reply from every primary",
+            "memory usage: requires the pods/exec permission and a reply from every primary",
         ))
     } else {
-        unlimited.is_none().then(|| Finding::new(&name, Level::Ok, "memory is free on all primaries"))
+        unlimited.is_none().then(|| Finding::new(&name, Level::Ok, "all primaries have free memory"))
     };
     unlimited.into_iter().chain(used).collect()
 }
@@ -367,7 +369,7 @@ fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[N
     names.dedup();
     let names: Vec<&str> = names.into_iter().map(String::as_str).collect();
     (!names.is_empty()).then(|| {
-        let text = format!("members are on cordoned workers: {}", names.join(", "));
+        let text = format!("Pods are on cordoned workers: {}", names.join(", "));
         Finding::new(name, Level::Warning, text)
             .with_next_step("wait until they have moved, or uncordon the workers")
     })
@@ -377,7 +379,7 @@ fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[N
 /// the field has no effect.
 fn check_protection(name: &str, is_protected: &Known<bool>) -> Finding {
     match is_protected {
-        Ok(true) => Finding::new(name, Level::Ok, "the policy against deletion is installed"),
+        Ok(true) => Finding::new(name, Level::Ok, "the deletion protection policy is installed"),
         Ok(false) => Finding::new(
             name,
             Level::Failure,
@@ -387,6 +389,6 @@ fn check_protection(name: &str, is_protected: &Known<bool>) -> Finding {
             "on Kubernetes 1.30 or newer, set the chart value deletionProtection, or run: kubectl apply \
                      --server-side -f manifests/deletion-protection.yaml",
         ),
-        Err(why) => Finding::new(name, Level::Unchecked, format!("protection against deletion: {why}")),
+        Err(why) => Finding::new(name, Level::Unchecked, format!("deletion protection: {why}")),
     }
 }

@@ -211,7 +211,7 @@ pub async fn read_cluster_facts(
         certificate,
         is_protected,
         primaries: Vec::new(),
-        new_pod: Trial::NotTried("the spec cannot be used".to_owned()),
+        new_pod: Trial::NotTried("the spec is invalid".to_owned()),
         member_needs: Vec::new(),
         backup_needs: Vec::new(),
         backup_secrets: BTreeMap::new(),
@@ -289,7 +289,7 @@ async fn read_certificate(cache: &NamespaceCache, name: &str) -> Result<Certific
 fn parse_certificate(secret: &Secret) -> Result<Certificate, String> {
     let now = Moment(Timestamp::now().as_millisecond());
     let (store, trust) = certificates::read_wanted_certificates(secret, None, now)?;
-    let end = store.earliest_expiry(&trust).ok_or("the certificate has no end")?;
+    let end = store.earliest_expiry(&trust).ok_or("the certificate has no expiry date")?;
     let expires = Timestamp::from_millisecond(end.0).map_err(|error| error.to_string())?;
     Ok(Certificate { expires, names: certificates::names_of_leaf(&store, &trust.leaf).to_vec() })
 }

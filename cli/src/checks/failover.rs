@@ -13,14 +13,15 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
     let mut all = Vec::new();
     if let Some(worker) = worker_with_half_of_the_primaries(status).filter(|_| desired.replicas > 0) {
         let text = format!(
-            "half of the primaries or more are on {worker}: if it is lost, an operator on another worker promotes \
-             their replicas"
+            "at least half of the primaries are on {worker}: if it is lost, an operator on another worker \
+             promotes their replicas"
         );
         all.push(Finding::new(name, Level::Ok, text));
     }
     if let Some(ms) = desired.failover.give_up_after_ms.filter(|_| is_store_without_backup(desired)) {
         let text = format!(
-            "it evicts no keys and has no backup, but gives up a shard that cannot be reached for {} s",
+            "the cluster has no key eviction and no backups, but gives up a shard that cannot be reached for \
+             {} s",
             ms / 1000
         );
         let next = "remove spec.failoverPolicy.giveUpShardAfterSeconds, unless this is a cache";

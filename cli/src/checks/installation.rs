@@ -46,7 +46,7 @@ pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> 
     }];
     let running = match deployments {
         Ok(deployments) => check_deployments(found, deployments, &install),
-        Err(why) => unchecked_finding("Deployment of the operator", why),
+        Err(why) => unchecked_finding("operator Deployment", why),
     };
     let runs = running.level != Level::Failure;
     all.push(running);
@@ -60,18 +60,18 @@ pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> 
     all.extend((runs && denied.is_empty()).then(|| check_leader(found, now)));
     all.push(match &found.missing_permissions {
         Ok(_) => check_permissions(denied, &install),
-        Err(why) => unchecked_finding("rights of the operator", why),
+        Err(why) => unchecked_finding("operator permissions", why),
     });
     all
 }
 
 fn check_permissions(denied: &[String], install: &str) -> Finding {
     if denied.is_empty() {
-        return operator_finding(Level::Ok, "the operator has all rights");
+        return operator_finding(Level::Ok, "the operator has all required permissions");
     }
     let (listed, rest) = denied.split_at(denied.len().min(LISTED));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-    operator_finding(Level::Failure, format!("the operator lacks rights: {}{more}", listed.join(", ")))
+    operator_finding(Level::Failure, format!("the operator is missing permissions: {}{more}", listed.join(", ")))
         .with_next_step(install)
 }
 
@@ -86,12 +86,13 @@ fn check_leader(found: &Installation, now: Timestamp) -> Finding {
         Ok(holder) if exists(holder) => {
             return operator_finding(Level::Ok, format!("{holder} is the leader"));
         }
-        Ok(holder) => format!("{holder} holds the Lease, and is no Pod of the operator"),
+        Ok(holder) => format!("{holder} holds the Lease but is not an operator Pod"),
         Err(why) => why,
     };
     let (home, selector) = (found.operator.operator_namespace(), operator::pod_selector());
     operator_finding(Level::Failure, format!("no leader: {why}")).with_next_step(format!(
-        "read the log: kubectl logs -n {home} -l {selector}\nif it says Unauthorized, replace the Pods: kubectl delete \
+        "read the log: kubectl logs -n {home} -l {selector}\nif it says Unauthorized, \
+         replace the Pods: kubectl delete \
          pods -n {home} -l {selector}"
     ))
 }
@@ -100,7 +101,7 @@ fn check_leader(found: &Installation, now: Timestamp) -> Finding {
 /// installed. Another way would add a second operator, or conflict with the first.
 fn install_advice(found: &Installation) -> String {
     let Presence { namespace, deployments: Ok(deployments), .. } = &found.operator else {
-        return "update the operator as it was installed, by helm upgrade or kubectl apply".to_owned();
+        return "update the operator the way you installed it, with helm upgrade or kubectl apply".to_owned();
     };
     // Helm keeps the CRD when it uninstalls the operator.
     let kept = found.definition.as_ref().ok().and_then(Option::as_ref);
@@ -114,25 +115,26 @@ fn install_advice(found: &Installation) -> String {
         }
         (None, _) if !deployments.is_empty() => {
             format!(
-                "add {namespace} to the namespaces of an operator, or install one as {NAMESPACED_MANIFESTS} says"
+                "add {namespace} to an operator's watched namespaces, or install one as described at \
+                 {NAMESPACED_MANIFESTS}"
             )
         }
         (None, Some([Some(release), Some(home)])) => {
-            format!("install the operator again: helm install {release} {CHART} -n {home} --create-namespace")
+            format!("reinstall the operator: helm install {release} {CHART} -n {home} --create-namespace")
         }
         (Some(operator), _) if operator::managed_namespaces(operator).is_some() => {
-            format!("update the operator as {NAMESPACED_MANIFESTS} says")
+            format!("update the operator as described at {NAMESPACED_MANIFESTS}")
         }
-        _ => "apply the manifests of the operator: kubectl apply --server-side -k manifests".to_owned(),
+        _ => "apply the operator manifests: kubectl apply --server-side -k manifests".to_owned(),
     }
 }
 
 fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding {
     let Some(found) = found else {
-        return operator_finding(Level::Failure, "there is no kind ValkeyCluster").with_next_step(install);
+        return operator_finding(Level::Failure, "the ValkeyCluster CRD is not installed").with_next_step(install);
     };
     if !crd::is_ours(found) {
-        let text = "the kind ValkeyCluster belongs to another operator";
+        let text = "the ValkeyCluster CRD belongs to another operator";
         return operator_finding(Level::Failure, text).with_next_step("do not install this operator over it");
     }
     let schema = |crd: &CustomResourceDefinition| {
@@ -145,7 +147,7 @@ fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding
     match missing_fields(&schema(found), &schema(&crd())).as_slice() {
         [] => operator_finding(Level::Ok, "the CustomResourceDefinition has all fields"),
         fields => {
-            let text = format!("the CustomResourceDefinition is too old: it lacks {}", fields.join(", "));
+            let text = format!("the CustomResourceDefinition is too old: it is missing {}", fields.join(", "));
             operator_finding(Level::Failure, text).with_next_step(install)
         }
     }
@@ -189,7 +191,7 @@ fn check_deployments(found: &Installation, deployments: &[Deployment], install: 
         (several, _) => {
             let names: Vec<String> = several.iter().map(|d| operator::qualified_name(d)).collect();
             let text = format!("{} operators manage the same clusters: {}", names.len(), names.join(", "));
-            operator_finding(Level::Failure, text).with_next_step("delete the Deployment of one of them")
+            operator_finding(Level::Failure, text).with_next_step("delete one of the Deployments")
         }
     }
 }
@@ -205,7 +207,7 @@ fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<
     }
     let mut conditions = deployment.status.iter().flat_map(|status| status.conditions.iter().flatten());
     if let Some(refusal) = conditions.find(|c| c.type_ == "ReplicaFailure" && c.status == "True") {
-        let next = "create the priority class of the operator, raise the quota of its namespace, or exempt it from the policy";
+        let next = "create the operator's PriorityClass, raise its namespace quota, or exempt it from the policy";
         return Some((refusal.message.clone().unwrap_or_default(), next.to_owned()));
     }
     found.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &home))
@@ -216,7 +218,7 @@ fn pod_obstacle(pod: &Pod, home: &str) -> Option<(String, String)> {
     let mut conditions = status.conditions.iter().flatten();
     if let Some(pending) = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False") {
         let next =
-            "add a worker, or correct the nodeSelector, affinity, tolerations or resources of the operator";
+            "add a worker, or fix the operator's nodeSelector, affinity, tolerations or resources";
         return Some((format!("it is unschedulable: {}", pending.message.as_deref()?), next.to_owned()));
     }
     let container = status.container_statuses.iter().flatten().find(|container| !container.ready)?;
@@ -230,20 +232,20 @@ fn container_obstacle(container: &ContainerStatus, pod: &str, home: &str) -> Opt
         let why = format!("{}: {}", waiting.reason.as_deref()?, waiting.message.as_deref()?);
         return Some((
             why,
-            "correct the image or the pull secret of the operator, or create the object that its Pod waits for".to_owned(),
+            "fix the operator's image or pull secret, or create the object its Pod is waiting for".to_owned(),
         ));
     };
     Some(if ended.reason.as_deref() == Some("OOMKilled") {
         (
-            "it was killed for its memory (OOMKilled)".to_owned(),
-            "raise the memory limit of the operator".to_owned(),
+            "it ran out of memory (OOMKilled)".to_owned(),
+            "raise the operator's memory limit".to_owned(),
         )
     } else if ended.exit_code == i32::from(TOKEN_REFUSED) {
         let next = format!("replace the Pods: kubectl delete pods -n {home} -l {}", operator::pod_selector());
-        ("the API server refuses its token".to_owned(), next)
+        ("the API server rejects its token".to_owned(), next)
     } else {
         (
-            format!("it has ended with exit code {}", ended.exit_code),
+            format!("it terminated with exit code {}", ended.exit_code),
             format!("kubectl logs {pod} -n {home} --previous"),
         )
     })

@@ -31,11 +31,11 @@ pub(super) fn check_loading(cluster: &ValkeyCluster, restore: &RestoreStatus) ->
             format!("shard {} is closed to clients until it is refilled from a backup", shards.join(", "))
         }
         RestoreCause::Create if server.is_some_and(|server| server.follow) => format!(
-            "the shards are closed to clients while the import follows, until: kubectl valkey import cut {name} -n \
-             {namespace}"
+            "the shards are closed to clients while the import follows the source; to cut over: kubectl \
+             valkey import cut {name} -n {namespace}"
         ),
         RestoreCause::Create => {
-            "the shards are closed to clients until the data of spec.restore is loaded".to_owned()
+            "the shards are closed to clients until the data from spec.restore is loaded".to_owned()
         }
     };
     let mut all = vec![Finding::new(&name, Level::Ok, text)];
@@ -45,10 +45,10 @@ pub(super) fn check_loading(cluster: &ValkeyCluster, restore: &RestoreStatus) ->
 
 fn check_import(name: &str, import: &ImportStatus) -> Vec<Finding> {
     let mut all = Vec::new();
-    let next = "correct that at the source; the import then goes on by itself";
+    let next = "fix this on the source; the import then resumes automatically";
     if let Some(why) = &import.cut_over_refused {
         all.push(
-            Finding::new(name, Level::Failure, format!("the cut-over is refused: {why}"))
+            Finding::new(name, Level::Failure, format!("the cutover is blocked: {why}"))
                 .with_next_step(next),
         );
     } else if let Some(problem) = &import.source_problem {

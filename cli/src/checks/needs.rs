@@ -12,7 +12,7 @@ pub(super) fn check_needs(found: &ClusterFacts) -> Vec<Finding> {
     let name = &found.cluster.name_any();
     let mut all = vec![check_new_pod(name, &found.new_pod)];
     all.extend(
-        found.member_needs.iter().filter_map(|trial| check_reference(name, "needed for the members", trial)),
+        found.member_needs.iter().filter_map(|trial| check_reference(name, "needed for the Valkey Pods", trial)),
     );
     all.extend(
         found
@@ -25,16 +25,17 @@ pub(super) fn check_needs(found: &ClusterFacts) -> Vec<Finding> {
 
 fn check_new_pod(name: &str, trial: &Trial) -> Finding {
     match trial {
-        Trial::Allowed => Finding::new(name, Level::Ok, "one more Pod is admitted, as a repair needs it"),
+        Trial::Allowed => Finding::new(name, Level::Ok, "a replacement Pod can be created"),
         Trial::Refused(why) | Trial::Doubtful(why) => Finding::new(
             name,
             Level::Warning,
-            format!("the next repair, upgrade or drain cannot create its Pod: {why}"),
+            format!("the next repair, rolling update or drain cannot create its Pod: {why}"),
         )
         .with_next_step(
-            "raise the quota or LimitRange, create what is missing, or adapt the spec to the policy that refuses the Pod",
+            "raise the quota or LimitRange, create what is missing, or make the spec comply with the policy \
+             that rejects the Pod",
         ),
-        Trial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("one more Pod: {why}")),
+        Trial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("replacement Pod: {why}")),
     }
 }
 

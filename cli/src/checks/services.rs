@@ -48,13 +48,14 @@ fn check_endpoints(found: &ClusterFacts) -> Finding {
     let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
     let service = labels::common_name(&name);
     match &found.endpoints {
-        Ok(0) => Finding::new(&name, Level::Failure, format!("the Service {service} has no endpoint on port 6379: no new client connects"))
+        Ok(0) => Finding::new(&name, Level::Failure, format!("the Service {service} has no endpoint on port 6379: new clients cannot connect"))
             .with_next_step(format!(
-                "an active operator restores the Service unless the cluster is paused; compare its selector and its ports with the Pods: \
+                "an active operator restores the Service unless the cluster is paused; \
+                 compare its selector and its ports with the Pods: \
                  kubectl describe service {service} -n {namespace}"
             )),
         Ok(ready) => Finding::new(&name, Level::Ok, format!("the Service {service} has {}", format_count(*ready, "endpoint"))),
-        Err(why) => Finding::new(&name, Level::Unchecked, format!("endpoints of the Service: {why}")),
+        Err(why) => Finding::new(&name, Level::Unchecked, format!("Service endpoints: {why}")),
     }
 }
 
@@ -64,7 +65,7 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
     let asked = cluster.spec.networking.as_ref().and_then(|networking| networking.addresses);
     match (asked, status.addresses) {
         (Some(AddressesSpec::Pod), _) => {
-            Finding::new(&name, Level::Ok, "clients are given the addresses of Pods, as the spec asks")
+            Finding::new(&name, Level::Ok, "clients are given Pod addresses, as set in the spec")
         }
         (Some(AddressesSpec::Service), _) | (None, Some(AddressesSpec::Service)) => {
             Finding::new(&name, Level::Ok, "clients are given stable addresses")
@@ -72,9 +73,10 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
         (None, Some(AddressesSpec::Pod) | None) => Finding::new(
             &name,
             Level::Warning,
-            "clients are given the addresses of Pods: with default settings, many lose the cluster in a rolling update",
+            "clients are given Pod addresses: with default settings, many fail to reconnect after a rolling \
+             update",
         )
-        .with_next_step("set spec.networking.addresses to Service, which replaces no Pod"),
+        .with_next_step("set spec.networking.addresses to Service; this does not replace any Pods"),
     }
 }
 
@@ -85,7 +87,7 @@ fn check_missing(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<F
         Trial::Refused(why) if problem_conditions(status).any(|c| c.message.contains(why)) => return None,
         Trial::Refused(why) => (format!("cannot be created: {why}"), StatusReason::ApplyFailed),
         _ if pause_condition(status).is_some() => {
-            ("is not created while the cluster is paused".to_owned(), StatusReason::Paused)
+            ("will not be created while the cluster is paused".to_owned(), StatusReason::Paused)
         }
         _ => return None,
     };
@@ -104,7 +106,8 @@ fn check_traffic_policies(name: &str, services: &[Service]) -> Option<Finding> {
         count => format!(" and {count} more"),
     };
     let text = format!(
-        "{field} is Local in the Service {}{more}, which drops connections on every worker but that of its Pod",
+        "{field} is Local in the Service {}{more}, which drops connections on every worker except the one \
+         running its Pod",
         first.name_any()
     );
     let next =
@@ -139,7 +142,7 @@ fn check_balancers(name: &str, services: &[Service], now: Timestamp) -> Option<F
     let class = oldest.spec.as_ref().and_then(|spec| spec.load_balancer_class.as_ref());
     let class = class.map_or("without a class".to_owned(), |class| format!("of the class {class}"));
     let next = format!(
-        "check that a controller serves load balancers {class}, or choose the mode SNI or NodePort; see kubectl \
+        "check that a controller handles load balancers {class}, or use SNI or NodePort mode; see kubectl \
          describe service {} -n {}",
         oldest.name_any(),
         oldest.namespace().unwrap_or_default()

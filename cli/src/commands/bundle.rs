@@ -76,7 +76,7 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     archive.add("missing.txt", Ok(missing))?;
     archive.files.finish()?;
     print_line(&format!(
-        "{}: read it before you pass it on; missing.txt lists what could not be read",
+        "{}: review it before sharing; missing.txt lists what could not be read",
         path.display()
     ));
     Ok(true)

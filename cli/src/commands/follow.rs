@@ -82,7 +82,7 @@ pub async fn follow_until(
 pub fn note_timeout(connection: &Connection, name: &str, what: &str) {
     let namespace = &connection.namespace;
     print_note(format_args!(
-        "not reached in time: {what}; to find the cause: kubectl valkey check {name} -n {namespace}"
+        "timed out waiting for {what}; to find the cause: kubectl valkey check {name} -n {namespace}"
     ));
 }
 

@@ -17,7 +17,7 @@ use crate::render::import::{READINESS_REMEDY, describe_readiness};
 use crate::terminal::{print_line, print_note, print_sentence};
 
 const STILL_REQUESTED: &str =
-    "the cut-over happens as soon as it can, unless you set spec.restore.server.follow to true";
+    "the cutover will happen as soon as possible, unless you set spec.restore.server.follow to true";
 
 /// How a cut-over has ended.
 enum End {
@@ -32,7 +32,7 @@ enum End {
 pub async fn cut_over(connection: &Connection, to: &RequestArguments, force: bool) -> Result<bool> {
     let cluster = connection.cluster(&to.name).await?;
     if let Some(why) = why_nothing_follows(&cluster, force) {
-        return Err(Failure::Refused(format!("no import follows in {}: {why}", to.name)).into());
+        return Err(Failure::Refused(format!("{} has no import to cut over: {why}", to.name)).into());
     }
     refuse_if_paused(&cluster)?;
     let lag = cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes);
@@ -42,7 +42,7 @@ pub async fn cut_over(connection: &Connection, to: &RequestArguments, force: boo
             return Err(refusal(problem, &import.readiness));
         }
         if lag.is_none() {
-            print_note("the copy is not complete yet, so the cut-over waits for it");
+            print_note("the cutover will wait for the full sync to complete");
         }
     }
     let began = Instant::now();
@@ -92,7 +92,7 @@ async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: boo
         });
         Some(true)
     };
-    if !follow_until(connection, name, "the cluster is Ready", limit, has_ended).await? {
+    if !follow_until(connection, name, "the cluster to become Ready", limit, has_ended).await? {
         return Ok(None);
     }
     if !matches!(end, Some(End::Refused(_))) {
@@ -101,7 +101,7 @@ async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: boo
     patch_cluster(connection, name, follow_patch(true, false)).await?;
     let is_called_off =
         |cluster: &ValkeyCluster| (is_current(cluster) && refused_import(cluster).is_none()).then_some(true);
-    follow_until(connection, name, "the import follows again", limit, is_called_off).await?;
+    follow_until(connection, name, "the import to resume", limit, is_called_off).await?;
     // The checks may have passed just before.
     match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
         Some(status) => Ok(status.last_restore.map(|last| End::Opened(Box::new(last)))),
@@ -112,11 +112,12 @@ async fn wait_for_end(connection: &Connection, to: &RequestArguments, force: boo
 /// Returns the error for an import whose status has no report.
 fn cannot_check(is_following: bool) -> anyhow::Error {
     let why = if is_following {
-        "the import was started by an earlier release, which cannot check the cut-over; make sure that all writers have \
-         stopped and add --force, or upgrade the operator and delete the Pod of the import to copy again with checks"
+        "the import was started by an earlier release, which cannot verify the cutover; make sure that all \
+         writers have stopped and add --force, or upgrade the operator and delete the import Pod to start \
+         over with verification"
     } else {
-        "the import has not begun to copy, so the cut-over could not be checked; wait until kubectl valkey status shows \
-         Following"
+        "the import has not started copying, so the cutover cannot be verified; wait until kubectl valkey \
+         status shows Following"
     };
     Failure::Refused(why.to_owned()).into()
 }
@@ -124,8 +125,8 @@ fn cannot_check(is_following: bool) -> anyhow::Error {
 fn refusal(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
     print_readiness(readiness);
     Failure::Refused(format!(
-        "the cut-over is refused, and the import keeps following: {why}. Then run this command again, or add --force \
-         to accept that writes may be left behind"
+        "the cutover is blocked, and the import keeps following the source: {why}. Then run this command \
+         again, or add --force to accept that writes may be left behind"
     ))
     .into()
 }
@@ -146,12 +147,12 @@ fn report_opening(name: &str, last: LastRestore, seconds: f64, force: bool) -> R
     print_readiness(&last.readiness.unwrap_or_default());
     let Some(warning) = last.warning else {
         print_sentence(&format!(
-            "the cut-over from {} took {seconds:.1} s; clients can use {name} now",
+            "the cutover from {} took {seconds:.1} s; clients can use {name} now",
             last.source
         ));
         return Ok(true);
     };
-    let why = format!("the cluster is open after {seconds:.1} s, but keys may be missing: {warning}");
+    let why = format!("the cluster opened after {seconds:.1} s, but keys may be missing: {warning}");
     if !force {
         return Err(Failure::Refused(why).into());
     }
@@ -169,13 +170,13 @@ fn why_nothing_follows(cluster: &ValkeyCluster, force: bool) -> Option<String> {
     let is_ignored = status.conditions.iter().any(|c| c.type_ == "RestoreIgnored" && c.status == "True");
     if is_ignored || (status.last_restore.is_some() && !is_loading) {
         return Some(
-            "it is open to users already, and spec.restore counts only for a new cluster".to_owned(),
+            "it is already open to clients, and spec.restore only applies to a new cluster".to_owned(),
         );
     }
     (!server.follow && !force).then(|| {
         format!(
-            "spec.restore.server.follow is false already; to wait for the end: kubectl valkey status {} -n {} \
-             --until Ready",
+            "spec.restore.server.follow is already false; to wait for completion: kubectl valkey status {} \
+             -n {} --until Ready",
             cluster.name_any(),
             cluster.namespace().unwrap_or_default()
         )

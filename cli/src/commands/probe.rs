@@ -42,10 +42,10 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     options.timeout += SLACK;
     options.key_prefix.clone_from(&arguments.prefix);
     options.counts_start = false;
-    let writes = WriteChecker::start(options).await.context("no write is possible")?;
+    let writes = WriteChecker::start(options).await.context("cannot write to the cluster")?;
     if let Err(error) = writes.wait_started().await {
         let advice = if error.to_string().contains("NOPERM") {
-            "; --prefix sets the beginning of the keys"
+            "; use --prefix to set the key prefix"
         } else {
             ""
         };
@@ -67,7 +67,7 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
 
 /// Runs the command of `--while` while writes are acknowledged, and waits until they are again.
 async fn run_while_writing(writes: &WriteCheckerHandle, arguments: &ProbeArguments) -> Result<()> {
-    print_note(format_args!("writing to {} keys through every shard", writes.lanes().len()));
+    print_note(format_args!("writing to {} keys across all shards", writes.lanes().len()));
     let mut succeeded = true;
     if let Some((program, words)) = program_and_arguments(&arguments.command).split_first() {
         let status = Command::new(program).args(words).status().await;
@@ -75,7 +75,7 @@ async fn run_while_writing(writes: &WriteCheckerHandle, arguments: &ProbeArgumen
     }
     tokio::time::sleep(arguments.duration).await;
     writes.wait_flowing().await?;
-    ensure!(succeeded, "the command of --while failed");
+    ensure!(succeeded, "the --while command failed");
     Ok(())
 }
 

@@ -65,7 +65,7 @@ pub async fn set_paused(connection: &Connection, to: &RequestArguments, paused: 
     let reached = |cluster: &ValkeyCluster| {
         (is_current(cluster) && has_condition(cluster, "Paused") == paused).then_some(true)
     };
-    let what = if paused { "the operator has paused" } else { "the operator has resumed" };
+    let what = if paused { "the operator to pause" } else { "the operator to resume" };
     follow_request(connection, &to.name, what, to.wait, reached).await
 }
 
@@ -82,7 +82,7 @@ pub async fn restart_pods(connection: &Connection, to: &RequestArguments) -> Res
     .await?;
     let reached =
         |cluster: &ValkeyCluster| (has_condition(cluster, "Ready") && !is_changing(cluster)).then_some(true);
-    follow_request(connection, &to.name, "all Pods are replaced", to.wait, reached).await
+    follow_request(connection, &to.name, "all Pods to be replaced", to.wait, reached).await
 }
 
 async fn follow_request(
@@ -119,7 +119,7 @@ pub async fn rotate_passwords(connection: &Connection, to: &RequestArguments) ->
         }
         sleep(EVENTS_AGAIN).await;
     }
-    note_timeout(connection, &to.name, "all nodes use the new passwords");
+    note_timeout(connection, &to.name, "all nodes to use the new passwords");
     Ok(false)
 }
 
@@ -157,13 +157,14 @@ pub async fn request_failover(
     let cluster = connection.cluster(name).await?;
     if cluster.spec.shards > 1 {
         print_note(
-            "afterwards the operator balances the primaries over the workers, so those of other shards may change, too",
+            "the operator rebalances primaries across workers afterwards, so other shards may change primary \
+             too",
         );
     }
     if is_repeated(&cluster, target) {
         patch_cluster(connection, name, annotation_patch(HAND_OVER, None)).await?;
         let forgotten = |cluster: &ValkeyCluster| requested_hand_over(cluster).is_none().then_some(true);
-        if !follow_until(connection, name, "the former request is forgotten", Some(wait.timeout), forgotten)
+        if !follow_until(connection, name, "the previous request to clear", Some(wait.timeout), forgotten)
             .await?
         {
             return Ok(false);
@@ -178,7 +179,7 @@ pub async fn request_failover(
             HandOverState::Refused => Some(false),
         }
     };
-    let done = follow_request(connection, name, "another Pod is the primary", wait, reached).await?;
+    let done = follow_request(connection, name, "the failover to complete", wait, reached).await?;
     if !keep && !wait.no_wait {
         patch_cluster(connection, name, annotation_patch(HAND_OVER, None)).await?;
     }
@@ -208,7 +209,7 @@ pub async fn declare_nodes_dead(
         Some(states?.iter().all(|state| *state == GoneState::Believed))
     };
     let is_accepted =
-        follow_request(connection, name, "the operator has judged the nodes", wait, reached).await?;
+        follow_request(connection, name, "the operator to check the nodes", wait, reached).await?;
     if !is_accepted {
         let judged = connection.cluster(name).await?.status.map(|status| status.gone).unwrap_or_default();
         let is_refused =

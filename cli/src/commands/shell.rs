@@ -91,7 +91,7 @@ async fn start_valkey_cli(
     });
     let pods = Connection { client, ..connection.clone() }.pods();
     let started = pods.exec(pod, in_pod::valkey_cli_command(words), &in_pod::attach_params(tty)).await;
-    let process = started.map_err(|error| connection.explain_error(&error, "create, get pods/exec"))?;
+    let process = started.map_err(|error| connection.explain_error(&error, "create and get pods/exec"))?;
     let can_close_input = protocol.borrow().as_ref().is_some_and(|name| name != PROTOCOL_4);
     Ok((process, can_close_input))
 }
@@ -112,7 +112,7 @@ fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<Strin
     match wanted.find_map(|t| t.primary.as_ref()) {
         Some(primary) => Ok(primary.pod.clone()),
         None => bail!(
-            "no such shard has a primary: see kubectl valkey status {} -n {}",
+            "no matching shard has a primary: see kubectl valkey status {} -n {}",
             arguments.name,
             cluster.metadata.namespace.as_deref().unwrap_or_default()
         ),

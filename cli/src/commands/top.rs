@@ -70,11 +70,11 @@ pub async fn show_slots(connection: &Connection, name: &str) -> Result<bool> {
         print_line(&lines.join("\n"));
     }
     if why_not_measured(&cluster).is_some() {
-        bail!("the load of {name} is not known: {why}");
+        bail!("the load on {name} is unknown: {why}");
     }
     match sample_slots(connection, &cluster).await {
         Ok(slots) => print_line(&render_sample(&cluster, &slots, &style).join("\n")),
-        Err(error) => bail!("the load of {name} is not known: {error:#}; from the operator: {why}"),
+        Err(error) => bail!("the load on {name} is unknown: {error:#}; from the operator: {why}"),
     }
     Ok(true)
 }

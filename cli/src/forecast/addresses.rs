@@ -22,7 +22,7 @@ pub(super) fn in_change(old: &ValkeyCluster, before: &Desired, after: &Desired) 
             "all addresses change once: afterwards, restart applications that never refresh the topology"
                 .to_owned()
         }),
-        loses_primary.then(|| "clients without cluster mode lose the Service of the primary".to_owned()),
+        loses_primary.then(|| "clients without cluster mode lose the primary Service".to_owned()),
     ];
     all.into_iter().flatten().collect()
 }
@@ -32,7 +32,7 @@ fn count_services(desired: &Desired) -> usize {
 }
 
 fn needed_services(desired: &Desired) -> String {
-    format!("stable addresses take {} Services, which a quota has to allow", count_services(desired))
+    format!("stable addresses use {} Services, which count against any quota", count_services(desired))
 }
 
 #[cfg(test)]
@@ -58,10 +58,10 @@ mod tests {
         let with = |addresses| json!({"shards": 3, "replicas": 1, "networking": {"addresses": addresses}});
         assert_eq!(notes("Pod", &spec(3), &spec(4)), "");
         assert_eq!(notes("Service", &with("Service"), &spec(3)), "");
-        assert!(notes("Service", &spec(3), &spec(4)).starts_with("stable addresses take 12 Services"));
+        assert!(notes("Service", &spec(3), &spec(4)).starts_with("stable addresses use 12 Services"));
         let switched = notes("Pod", &spec(3), &with("Service"));
         assert!(switched.contains("9 Services") && switched.contains("all addresses change once"));
         assert!(notes("Service", &spec(3), &with("Pod")).starts_with("all addresses change once"));
-        assert!(notes("Pod", &spec(1), &spec(2)).contains("lose the Service of the primary"));
+        assert!(notes("Pod", &spec(1), &spec(2)).contains("lose the primary Service"));
     }
 }

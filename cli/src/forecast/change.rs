@@ -14,12 +14,12 @@ impl std::str::FromStr for Assignment {
 
     /// Parses `path=value`. The value is JSON, or else a text; `null` removes the field.
     fn from_str(text: &str) -> Result<Self, String> {
-        let (path, value) = text.split_once('=').ok_or("write it as path=value, such as shards=5")?;
+        let (path, value) = text.split_once('=').ok_or("expected path=value, such as shards=5")?;
         let path = path.trim().trim_start_matches("spec.");
         let path: Vec<String> = path.replace("\\.", "\0").split('.').map(|p| p.replace('\0', ".")).collect();
         if path.iter().any(String::is_empty) {
             return Err(
-                "the path is incomplete: write it as in the spec, such as config.maxmemory=1gb".into()
+                "the path is incomplete: use a spec field, such as config.maxmemory=1gb".into()
             );
         }
         let value = serde_json::from_str(value).unwrap_or_else(|_| Value::from(value));

@@ -7,10 +7,10 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
     let (was, is) = (before.map(|desired| desired.failover).unwrap_or_default(), after.failover);
     let mut notes = Vec::new();
     if is.is_safe && !was.is_safe {
-        notes.push("after the loss of a worker, its shards wait until their primaries are fenced".to_owned());
+        notes.push("if a worker is lost, failover waits until its primaries are fenced".to_owned());
     }
     if was.is_safe && !is.is_safe {
-        notes.push("after a network cut, two nodes can accept writes for one slot for up to 3 s".to_owned());
+        notes.push("in a network partition, two nodes can accept writes for one slot for up to 3 s".to_owned());
     }
     if let Some(ms) = is.give_up_after_ms.filter(|_| is.give_up_after_ms != was.give_up_after_ms) {
         notes.push(format!(

@@ -38,6 +38,6 @@ fn unknown_fields_below(path: &str, value: &Value, schema: &JSONSchemaProps) -> 
 fn unknown_field_message(path: &str, name: &str, known: &[String]) -> String {
     let advice = nearest_names(name, known)
         .first()
-        .map_or("remove it".to_owned(), |near| format!("the nearest is {near}"));
+        .map_or("remove it".to_owned(), |near| format!("did you mean {near}?"));
     format!("unknown field {path}.{name}; {advice}")
 }

@@ -22,8 +22,8 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
     let mut notes = Vec::new();
     if was.is_none_or(|(_, former)| former != interval_s) {
         notes.push(format!(
-            "a Pod stores the writes every {interval_s} s: about {} requests to the storage in a month of writes, and more with \
-             WAITAOF",
+            "a Pod backs up writes every {interval_s} s: about {} storage requests per month of continuous \
+             writes, and more with WAITAOF",
             MONTH_S / interval_s.max(1)
         ));
     }
@@ -34,7 +34,8 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
     }
     if !backup.refills && was.is_none_or(|(former, _)| former.refills) {
         notes.push(
-            "a lost shard starts empty although its writes are stored, because onShardLoss is StartEmpty"
+            "a lost shard starts empty even though its writes are backed up, because onShardLoss is \
+             StartEmpty"
                 .to_owned(),
         );
     }

@@ -26,7 +26,7 @@ const TOP_FIELDS: [&str; 5] = ["apiVersion", "kind", "metadata", "spec", "status
 pub fn parse_documents(bytes: &[u8]) -> Result<Vec<Value>> {
     // As in kubectl, a byte of another encoding becomes U+FFFD, which does no harm in a comment.
     let (text, ..) = UTF_8.decode(bytes);
-    ensure!(!text.contains('\0'), "it is no text in UTF-8 or UTF-16; save it as UTF-8");
+    ensure!(!text.contains('\0'), "not UTF-8 or UTF-16 text; save it as UTF-8");
     let mut documents = parse_text(&text)?;
     documents.iter_mut().for_each(make_whole_numbers);
     Ok(documents)
@@ -56,7 +56,7 @@ fn parse_text(text: &str) -> Result<Vec<Value>> {
         with_snippet: false,
     };
     serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| {
-        anyhow!("it is no valid YAML: {}", error.render_with_formatter(&UserMessageFormatter))
+        anyhow!("invalid YAML: {}", error.render_with_formatter(&UserMessageFormatter))
     })
 }
 
@@ -68,7 +68,7 @@ pub fn refusals_of_kubectl(manifest: &Value) -> Vec<String> {
     }
     for (field, _) in manifest.as_object().into_iter().flatten() {
         if !TOP_FIELDS.contains(&field.as_str()) {
-            all.push(format!("unknown field {field}; remove it, or indent it below spec"));
+            all.push(format!("unknown field {field}; remove it, or indent it under spec"));
         }
     }
     all.extend(manifest.get("metadata").into_iter().flat_map(unknown_metadata));
@@ -77,7 +77,7 @@ pub fn refusals_of_kubectl(manifest: &Value) -> Vec<String> {
         for (key, value) in
             entries.into_iter().flatten().filter(|(_, value)| !value.is_string() && !value.is_null())
         {
-            all.push(format!("metadata.{map}.{key} cannot be {value}; write a text in double quotes"));
+            all.push(format!("metadata.{map}.{key} cannot be {value}; expected a double-quoted string"));
         }
     }
     all.extend(manifest.get("spec").into_iter().flat_map(wrong_types::explain_wrong_types));
@@ -91,7 +91,7 @@ fn unknown_metadata(given: &Value) -> Vec<String> {
     let mut all = Vec::new();
     for (field, value) in given.as_object().into_iter().flatten() {
         if !value.is_null() && known.get(field).is_none() {
-            all.push(format!("unknown field metadata.{field}; correct its name or its indentation"));
+            all.push(format!("unknown field metadata.{field}; check its spelling and indentation"));
         }
     }
     all
@@ -113,14 +113,14 @@ pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option
     let only = match objects.iter().filter(is_wanted).collect::<Vec<_>>().as_slice() {
         [only] => **only,
         [] => bail!("there is no such ValkeyCluster; the file has {}", describe_objects(&objects)),
-        _ => bail!("there are several ValkeyClusters: name one"),
+        _ => bail!("there are several ValkeyClusters: specify one by name"),
     };
     if let (Some(own), Some(given)) = (text_at(only, "/metadata/namespace"), namespace) {
         ensure!(own == given, "the ValkeyCluster is for namespace {own}, not {given}");
     }
     ensure!(
         documents.iter().all(|document| document.is_null() || text_at(document, "/kind").is_some()),
-        "one of its documents has no kind, so kubectl refuses it; look for a stray line with ---"
+        "one of its documents has no kind, so kubectl rejects it; look for a stray --- line"
     );
     Ok(only.clone())
 }
@@ -147,5 +147,5 @@ fn describe_objects(objects: &[&Value]) -> String {
         ))
     };
     let found: Vec<String> = objects.iter().filter_map(describe).take(LISTED).collect();
-    if found.is_empty() { "no object of Kubernetes".to_owned() } else { found.join(", ") }
+    if found.is_empty() { "no Kubernetes objects".to_owned() } else { found.join(", ") }
 }

@@ -29,7 +29,7 @@ use crate::render::text::format_bytes;
 use slots::{Measured, forecast_slots};
 
 /// The risk of a cluster without replicas.
-const ONE_COPY: &str = "without replicas, the loss of a Pod is the loss of its keys";
+const ONE_COPY: &str = "without replicas, losing a Pod loses its keys";
 
 /// What a change would cost.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -163,13 +163,13 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
         (differs(|a, b| a.template.image == b.template.image), "whether the image can be pulled"),
         (
             differs(|a, b| a.config == b.config) && !after.config.is_empty(),
-            "whether Valkey accepts the values of spec.config",
+            "whether Valkey accepts the values in spec.config",
         ),
         (
             differs(|a, b| a.users == b.users) && !after.users.is_empty(),
-            "whether Valkey accepts the rules of the users",
+            "whether Valkey accepts the users' ACL rules",
         ),
-        (creates_pods, "whether the workers have room for all new Pods"),
+        (creates_pods, "whether the workers have capacity for all new Pods"),
     ];
     let gateway = unchecked_gateway(after, clients_of_spec(after))
         .filter(|_| differs(|a, b| a.access == b.access && a.allowed_clients == b.allowed_clients));
@@ -252,9 +252,9 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     }
     if is_in_round(old) {
         notes
-            .push("a round of spec.balance is moving slots: the numbers are those of this moment".to_owned());
+            .push("spec.balance is currently moving slots, so these numbers may change".to_owned());
     } else if is_changing(old) {
-        notes.push("another change is under way: the numbers are those after it".to_owned());
+        notes.push("another change is in progress: these numbers assume it has finished".to_owned());
     }
     notes
 }
@@ -265,9 +265,9 @@ fn external_note(before: &Desired, after: &Desired) -> Option<String> {
     let now = way(after);
     (way(before) != now).then(|| match now {
         Some((_, domain)) => {
-            format!("all clients, also those inside Kubernetes, must be able to reach *.{domain}")
+            format!("all clients, including those inside Kubernetes, must be able to reach *.{domain}")
         }
-        None => "clients outside Kubernetes lose their access".to_owned(),
+        None => "external clients lose access".to_owned(),
     })
 }
 

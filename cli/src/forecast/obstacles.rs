@@ -49,11 +49,11 @@ fn maxmemory_obstacle(desired: &Desired) -> Option<String> {
     let Some(bytes) = setting_values::parse_bytes(value) else {
         let better = corrected_spelling(value, "0", "memory", limit)
             .unwrap_or_else(|| "a size such as 512mb".to_owned());
-        return Some(format!("config.maxmemory {value} is no size for Valkey; write {better}"));
+        return Some(format!("config.maxmemory {value} is not a valid Valkey size; use {better}"));
     };
     let limit = limit.filter(|limit| bytes > *limit)?;
     Some(format!(
-        "config.maxmemory {value} is above the memory limit, {}; lower it",
+        "config.maxmemory {value} is above the memory limit of {}; lower it",
         quantity::format_binary(limit)
     ))
 }
@@ -75,7 +75,7 @@ pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
     let workers: Vec<Worker> = linux.map(|node| worker::worker_from_node(node, &desired.template)).collect();
     let allowed: Vec<&Worker> = workers.iter().filter(|worker| worker.excluded_by.is_none()).collect();
     if allowed.is_empty() {
-        return Some(format!("no worker may take a member: {}", workers.first()?.excluded_by.as_ref()?));
+        return Some(format!("Pods cannot be scheduled on any worker: {}", workers.first()?.excluded_by.as_ref()?));
     }
     let fitting: Vec<&Worker> = allowed.into_iter().filter(|worker| worker.capacity != Some(0)).collect();
     if fitting.is_empty() {
@@ -97,8 +97,8 @@ pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
         ];
         let (rule, _, needed) = needs.into_iter().find(|(_, mode, needed)| *mode == SpreadMode::Required && there < *needed)?;
         Some(format!(
-            "scheduling.{field}.spread.{rule} is Required and needs {needed} {unit}, but {there} can take members; add \
-             {unit}, or set it to Preferred"
+            "scheduling.{field}.spread.{rule} is Required and needs {needed} {unit}, but only {there} can \
+             run the Pods; add {unit}, or set it to Preferred"
         ))
     })
 }

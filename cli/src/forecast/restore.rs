@@ -6,18 +6,18 @@ use valkey_cluster_core::api::transfer_status::RestoreCause;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::transfer::Follow;
 
-const CLOSED: &str = "clients are refused until the data of spec.restore is loaded";
-const FOLLOWS: &str = "clients are refused until the import is ended by kubectl valkey import cut";
+const CLOSED: &str = "clients are rejected until the data from spec.restore is loaded";
+const FOLLOWS: &str = "clients are rejected until you finish the import with kubectl valkey import cut";
 const BEGINS_AGAIN: &str = "spec.restore has changed: the shards are emptied, and the data is loaded again";
 const CUTS_OVER: &str =
-    "the import ends, and the cluster opens, once the source is idle and has the same data";
-const FORCES: &str = "the import ends even if the checks of the cut-over fail, so writes may be left behind";
-const STOPS: &str = "the loading stops, and the cluster opens with only the keys that it has";
-const UNREAD: &str = "whether the data of spec.restore can be read, and whether it fits in some slot layout";
-const NEW_LAYOUT: &str = "shards are waiting for their data: their slot layout is chosen by its size, \
-                          so other slots may move, or only after the shards are open";
-const UNLOADED: &str = "whether the data that is not loaded yet fits";
-const IGNORED: &str = "spec.restore has no effect: it counts only when a cluster is created";
+    "the import finishes and the cluster opens once the source is idle and the data matches";
+const FORCES: &str = "the import finishes even if the cutover checks fail, so writes may be left behind";
+const STOPS: &str = "loading stops, and the cluster opens with only the keys loaded so far";
+const UNREAD: &str = "whether the data from spec.restore is readable and fits in any slot layout";
+const NEW_LAYOUT: &str = "shards are waiting for their data: the slot layout depends on its size, so \
+                          different slots may move, possibly only after the shards open";
+const UNLOADED: &str = "whether the data still to be loaded fits";
+const IGNORED: &str = "spec.restore has no effect: it only applies when a cluster is created";
 
 /// What the loading of data adds to a forecast.
 #[derive(Default)]

@@ -96,13 +96,13 @@ pub(super) fn forecast_slots(
     let shortage = shortage_of(moves);
     let note = match by_load.filter(|_| weighted.is_some()) {
         Some(facts) => {
-            Some(format!("the slots are chosen by their {}, which may change until then", facts.load.by))
+            Some(format!("slots are chosen by their {}, which may change before they move", facts.load.by))
         }
         None => (ends_balance && before.shards == after.shards && !moves.is_empty())
-            .then(|| "without spec.balance, the shards get even numbers of slots again".to_owned()),
+            .then(|| "without spec.balance, slots are spread evenly across the shards again".to_owned()),
     };
     let evicts = room.may_evict() && shortage.is_none() && !moves.is_empty() && !drops_keys;
-    let eviction = evicts.then(|| "the cache is full with this number of shards, and evicts keys".to_owned());
+    let eviction = evicts.then(|| "with this many shards, the cache will be full and evict keys".to_owned());
     let whole_source = |m: &SlotMove| sizes.get(&m.from).map_or(0, |source| source.data);
     let depends_on_sizes =
         slot_bytes.is_none() && !drops_keys && room.shortage(moves, whole_source).is_some();
@@ -113,7 +113,7 @@ pub(super) fn forecast_slots(
         shortage,
         notes: note.into_iter().chain(eviction).collect(),
         unchecked: unknown_load
-            .map(|why| format!("the load, so the numbers are those for even numbers of slots: {why}"))
+            .map(|why| format!("the load, so these numbers assume evenly spread slots: {why}"))
             .or_else(|| (depends_on_sizes && shortage.is_none()).then(|| UNEVEN_SLOTS.to_owned())),
     }
 }

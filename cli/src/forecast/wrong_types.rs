@@ -17,8 +17,8 @@ impl Mismatch {
     fn describe(self) -> String {
         let Self { path, found, expected } = self;
         match found {
-            Some(value) => format!("{path} cannot be {value}; write {expected}"),
-            None => format!("{path} is missing; write {expected}"),
+            Some(value) => format!("{path} cannot be {value}; expected {expected}"),
+            None => format!("{path} is missing; expected {expected}"),
         }
     }
 }
@@ -98,9 +98,9 @@ fn expected_value(schema: &Value) -> String {
         schema["properties"].as_object().into_iter().flatten().map(|(name, _)| &**name).collect();
     match (schema["type"].as_str(), schema["minimum"].as_f64().zip(schema["maximum"].as_f64())) {
         _ if !words.is_empty() => format!("one of {}", words.join(", ")),
-        (Some("integer"), Some((least, most))) => format!("a whole number from {least} to {most}"),
-        (Some("integer"), None) => "a whole number".to_owned(),
-        (Some("string"), _) => "a text in double quotes".to_owned(),
+        (Some("integer"), Some((least, most))) => format!("an integer from {least} to {most}"),
+        (Some("integer"), None) => "an integer".to_owned(),
+        (Some("string"), _) => "a double-quoted string".to_owned(),
         (Some("boolean"), _) => "true or false".to_owned(),
         (Some("array"), _) => "a list, in JSON as [...]".to_owned(),
         (Some(_), _) => match fields.as_slice() {
@@ -108,7 +108,7 @@ fn expected_value(schema: &Value) -> String {
             [only] => format!("an object with the field {only}"),
             _ => "an object with the fields that kubectl explain lists".to_owned(),
         },
-        (None, _) if fields.is_empty() => "a whole number, or a text in double quotes".to_owned(),
+        (None, _) if fields.is_empty() => "an integer or a double-quoted string".to_owned(),
         (None, _) => expected_value(field_schema(schema, "mode")),
     }
 }

@@ -166,12 +166,13 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial<
     match try_to_create(connection, under_another_name(needed.pod.clone())).await {
         Trial::Allowed => Trial::Allowed,
         Trial::Refused(why) | Trial::Doubtful(why) => Trial::Refused(Advice::new(
-            format!("the Pod of the {what} is not admitted: {why}"),
+            format!("the {what} Pod cannot be created: {why}"),
             format!(
-                "raise that quota or relax that policy, or adapt {field}.resources or {field}.serviceAccountName"
+                "raise the quota, relax the policy, or adjust {field}.resources or \
+                 {field}.serviceAccountName"
             ),
         )),
-        Trial::NotTried(why) => Trial::NotTried(format!("whether the Pod of the {what} is admitted: {why}")),
+        Trial::NotTried(why) => Trial::NotTried(format!("whether the {what} Pod can be created: {why}")),
     }
 }
 
@@ -195,8 +196,8 @@ pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<
 fn without_quota(trial: Trial, what: &str) -> Trial {
     match trial {
         Trial::Refused(why) if why.contains("exceeded quota") => Trial::Allowed,
-        Trial::Refused(why) => Trial::Refused(format!("{what} is not admitted: {why}")),
-        Trial::NotTried(why) => Trial::NotTried(format!("whether {what} is admitted: {why}")),
+        Trial::Refused(why) => Trial::Refused(format!("{what} cannot be created: {why}")),
+        Trial::NotTried(why) => Trial::NotTried(format!("whether {what} can be created: {why}")),
         other => other,
     }
 }

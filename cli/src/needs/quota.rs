@@ -53,12 +53,13 @@ pub fn judge_quotas(
             if peak > free {
                 let [peak, free] = [peak, free].map(|amount| format_amount(resource, amount));
                 verdict.refused.push(format!(
-                    "the ResourceQuota {name} has room for {free} more of {resource}, and this needs {peak}; raise it"
+                    "the ResourceQuota {name} has {free} left for {resource}, but this requires {peak}; \
+                     raise it"
                 ));
             } else if growth > 0 && growth + member > free {
                 verdict.notes.push(format!(
-                    "the ResourceQuota {name} will have no room in {resource} for one more Pod, which every rolling \
-                     update and drain needs"
+                    "the ResourceQuota {name} will not have enough {resource} left for the replacement Pod \
+                     that every rolling update and drain needs"
                 ));
             }
         }

@@ -97,13 +97,13 @@ fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial<Advice> {
     if claim.metadata.deletion_timestamp.is_some() {
         return Trial::Refused(Advice::new(
             format!("the PersistentVolumeClaim {name} is being deleted"),
-            "copy its files, and name another one",
+            "copy its files and use another claim",
         ));
     }
     match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
         Some("Lost") => Trial::Refused(Advice::new(
             format!("the PersistentVolumeClaim {name} has lost its volume"),
-            "restore that, or name another claim",
+            "restore the volume, or use another claim",
         )),
         // A storage class may wait for the first Pod.
         Some("Pending") => {
@@ -112,7 +112,7 @@ fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial<Advice> {
                 class.map_or("no StorageClass".to_owned(), |class| format!("the StorageClass {class:?}"));
             Trial::Doubtful(Advice::new(
                 format!("the PersistentVolumeClaim {name} has {class}, and no volume yet"),
-                "if that lasts, create it again with a class that kubectl get storageclass lists",
+                "if this persists, recreate it with a class listed by kubectl get storageclass",
             ))
         }
         _ => Trial::Allowed,

@@ -35,7 +35,7 @@ pub(super) async fn try_source_service(connection: &Connection, needed: &NeededP
     if !has_port(&spec, port) {
         return Trial::Refused(Advice::new(
             format!("{which} has no port {port}"),
-            format!("name one that kubectl get service {name} -n {namespace} lists"),
+            format!("use a port listed by kubectl get service {name} -n {namespace}"),
         ));
     }
     match connection.count_ready_endpoints(namespace, name, None).await {

@@ -79,7 +79,7 @@ fn maker_of(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
 /// Returns name, keys and size of a backup.
 pub fn describe_backup(backup: &RecentBackup) -> String {
     let keys = format_count(usize::try_from(backup.keys).unwrap_or(0), "key");
-    format!("{} has {keys} in {}", backup.name, size_of(backup))
+    format!("{} has {keys} ({})", backup.name, size_of(backup))
 }
 
 fn size_of(backup: &RecentBackup) -> String {

@@ -46,7 +46,7 @@ fn describe_pods(cost: &Forecast) -> String {
     }
     parts.extend((cost.added > 0).then(|| format!("{} added", cost.added)));
     parts.extend((cost.removed > 0).then(|| format!("{} removed", cost.removed)));
-    if parts.is_empty() { format!("all {} stay", cost.kept) } else { parts.join("; ") }
+    if parts.is_empty() { format!("all {} kept", cost.kept) } else { parts.join("; ") }
 }
 
 fn describe_slots(cost: &Forecast) -> String {

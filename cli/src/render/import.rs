@@ -9,7 +9,8 @@ use super::Tone;
 use super::text::{Entry, format_bytes, format_count};
 
 /// What to do about the writes in a [`ReadinessReport`].
-pub const READINESS_REMEDY: &str = "give the keys of one command or transaction a common hash tag, and replace the commands that Valkey lacks";
+pub const READINESS_REMEDY: &str = "use the same hash tag for all keys in a command or transaction, and \
+                                    replace commands that Valkey does not support";
 
 /// Returns how many writes would fail on a cluster; `None` if there were none.
 pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
@@ -44,7 +45,7 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
     // While the import is failing, a condition has that error.
     let last_error = restore.last_error.as_ref().filter(|_| restore.lag_bytes.is_some());
     if let Some(why) = import.last_restart.as_ref().or(last_error) {
-        all.push(Entry::new(Tone::Busy, "Import", format!("an earlier attempt has ended: {why}")));
+        all.push(Entry::new(Tone::Busy, "Import", format!("a previous attempt stopped: {why}")));
     }
     match describe_readiness(&import.readiness) {
         Some(found) => all.push(Entry::new(Tone::Bad, "Writes", found)),
@@ -70,9 +71,9 @@ pub(super) fn import_action(cluster: &ValkeyCluster) -> Option<Entry> {
         .as_ref()
         .is_some_and(|import| import.source_problem.is_some() || import.cut_over_refused.is_some())
     {
-        let action = format!("correct that at the source; only if it is gone for good: {cut} --force");
+        let action = format!("fix this on the source; only if the source is permanently lost, run: {cut} --force");
         return Some(Entry::new(Tone::Bad, "Action", action));
     }
     (server.follow && import_lag(restore).is_some())
-        .then(|| Entry::new(Tone::Busy, "Action", format!("stop the writers of the source, then: {cut}")))
+        .then(|| Entry::new(Tone::Busy, "Action", format!("stop writing to the source, then run: {cut}")))
 }

@@ -36,7 +36,7 @@ impl<'a> Journal<'a> {
     pub fn describe(&self) -> String {
         let windows = self.windows();
         let (Some([from, _]), Some([_, until])) = (windows.first(), windows.last()) else {
-            return "continuous: no time can be restored yet".to_owned();
+            return "continuous: no point in time can be restored yet".to_owned();
         };
         let gaps = match self.status.gaps.len() {
             0 => String::new(),

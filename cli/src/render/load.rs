@@ -43,7 +43,7 @@ pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec
     let record = cluster.status.as_ref()?.balance.as_ref().filter(|record| record.reached_at.is_none())?;
     let moves = moves_between(&slots_by_shard(cluster), &recorded_layout(cluster)?);
     let what = match record.planned_for {
-        PlannedFor::Load => "a round",
+        PlannedFor::Load => "rebalancing",
         PlannedFor::Scaling => "scaling",
     };
     let sentence = format!(
@@ -100,7 +100,7 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
             entries
         }
         Remedy::NoRoom => vec![
-            bad(VERDICT, format!("no room: {excess}, and the other shards have no room for its slots")),
+            bad(VERDICT, format!("no capacity: {excess}, and the other shards do not have enough memory for its slots")),
             bad("Action", "raise the memory limits, or add shards".to_owned()),
         ],
         Remedy::HotSlot => {
@@ -110,15 +110,15 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
                 bad(
                     VERDICT,
                     format!(
-                        "hot slot: {excess}, and no move helps, because slot {slot} is {}",
+                        "hot slot: {excess}, and moving slots would not help because slot {slot} is {}",
                         facts.load.by.excess_of_slot()
                     ),
                 ),
                 bad(
                     "Action",
                     format!(
-                        "spread the keys of slot {slot} over more names or hash tags, or give the nodes more resources; to list \
-                         them: {}",
+                        "spread the data in slot {slot} across more keys or hash tags, or give the nodes \
+                         more resources; to list its keys: {}",
                         list_keys_command(cluster, shard, slot)
                     ),
                 ),
@@ -140,8 +140,8 @@ fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
         return verdict(
             Tone::Busy,
             format!(
-                "none yet: these figures are from before a failover, a move of slots or a failed look; the operator \
-                 looks again every {interval}"
+                "none yet: these figures predate a failover, slot migration or failed sample; the operator \
+                 samples every {interval}"
             ),
         );
     };
@@ -152,13 +152,14 @@ fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
     let excess = describe_excess(facts, shard);
     if load < facts.floor {
         let floor = format_load(facts, facts.floor);
-        return verdict(Tone::Good, format!("low load: {excess}, but no slot moves for less than {floor}"));
+        return verdict(Tone::Good, format!("low load: {excess}, but rebalancing only starts at {floor}"));
     }
     let looks = facts.load.looks_above(shard, facts.settings.tolerance_percent);
     let mut entries = verdict(
         Tone::Busy,
         format!(
-            "watching: {excess}; it was above the tolerance in {looks} of the {LOOKS} looks that a round needs"
+            "watching: {excess}; it exceeded the tolerance in {looks} of the {LOOKS} samples required to \
+             rebalance"
         ),
     );
     entries.extend(round_layout(facts).iter().flat_map(|layout| round_entries(facts, layout)));
@@ -186,15 +187,15 @@ fn round_entries(facts: &LoadFacts, layout: &Layout) -> Vec<Entry> {
 /// Returns what a round that would help waits for.
 fn round_action(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> Entry {
     if !facts.settings.is_automatic {
-        return Entry::new(Tone::Busy, "Action", "set spec.balance.mode to Automatic to make this round");
+        return Entry::new(Tone::Busy, "Action", "set spec.balance.mode to Automatic to apply these moves");
     }
     let reached = cluster.status.as_ref().and_then(|status| status.balance.as_ref()?.reached_at.as_ref());
     let start = reached.map(|at| Moment(at.0.as_millisecond()).plus_ms(facts.settings.pause_ms()));
     let when = match start.filter(|start| start.0 > style.now.as_millisecond()) {
-        Some(start) => format!("at {}, after the pause since the last move", start.time_of_day()),
-        None => "as soon as the cluster has no other work".to_owned(),
+        Some(start) => format!("at {}, after the cooldown from the last move", start.time_of_day()),
+        None => "as soon as no other operation is running".to_owned(),
     };
-    Entry::new(Tone::Good, "Action", format!("none, the operator starts a round {when}"))
+    Entry::new(Tone::Good, "Action", format!("none, the operator will rebalance {when}"))
 }
 
 fn move_entries(moves: &[SlotMove], describe: impl Fn(&SlotMove) -> String) -> Vec<Entry> {

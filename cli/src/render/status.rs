@@ -42,7 +42,7 @@ pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &St
     lines.extend(render_summary(cluster, inactive, style));
     let mut facts: Vec<String> = addresses_line(cluster).into_iter().chain(failover_lines(cluster)).collect();
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.endpoints.is_empty()) {
-        facts.push(format!("Clients outside Kubernetes connect to {}", status.endpoints.join(", ")));
+        facts.push(format!("External clients connect to {}", status.endpoints.join(", ")));
     }
     lines.extend(facts.iter().flat_map(|fact| wrap_sentence(style, fact)));
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.topology.is_empty()) {
@@ -83,7 +83,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     let loss = cluster.status.as_ref().and_then(|status| status.last_loss.as_ref());
     let loss = loss.map(|loss| Entry::new(Tone::Bad, "Last loss", describe_loss(loss, style.now)));
     if let Some(why) = inactive {
-        let old = format!("no operator is active, so this status is old and nothing is repaired: {why}");
+        let old = format!("no operator is active, so this status is stale and nothing is being repaired: {why}");
         let all =
             [Some(Entry::new(Tone::Bad, "Problem", old)), loss, Some(Entry::new(Tone::Bad, "Action", check))];
         return render_entries(style, &all.into_iter().flatten().collect::<Vec<_>>());
@@ -91,7 +91,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     let Some(status) = &cluster.status else {
         return render_entries(
             style,
-            &[busy("Waiting", format!("the operator has not reported yet; if this lasts, run: {check}"))],
+            &[busy("Waiting", format!("the operator has not reported yet; if this persists, run: {check}"))],
         );
     };
     let mut all: Vec<Entry> = problem_conditions(status).map(problem_entry).chain(loss).collect();
@@ -105,7 +105,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     );
     all.extend(is_in_round(cluster).then(|| busy("Balance", describe_round(cluster))));
     let newer = cluster.metadata.generation > status.observed_generation;
-    let unread = || format!("the operator has not read the newest spec yet; if this lasts, run: {check}");
+    let unread = || format!("the operator has not read the latest spec yet; if this persists, run: {check}");
     all.extend(newer.then(|| busy("Waiting", unread())));
     all.extend(status.waiting.iter().map(|step| busy("Waiting", message_with_shard(step))));
     // The problems contain the worst refusals.
@@ -139,7 +139,7 @@ fn problem_entry(condition: &Condition) -> Entry {
 /// Returns the message of a condition, with its subject if only the reason has that.
 pub fn describe_problem(condition: &Condition) -> String {
     let subject = match cause_of(condition) {
-        StatusReason::BackupFailed => "the backup fails: ",
+        StatusReason::BackupFailed => "the backup failed: ",
         StatusReason::RestoreFailed => "the data cannot be loaded: ",
         _ => "",
     };
@@ -168,7 +168,7 @@ pub fn remedy_for_condition(cluster: &ValkeyCluster, condition: &Condition) -> O
 
 fn describe_round(cluster: &ValkeyCluster) -> String {
     format!(
-        "a round moves slots to even out the load; to see them: kubectl valkey top {} -n {} --slots",
+        "moving slots to even out the load; for details: kubectl valkey top {} -n {} --slots",
         cluster.name_any(),
         cluster.namespace().unwrap_or_default()
     )
@@ -347,7 +347,7 @@ fn action_entries(
     }
     let idle =
         status.state == Some(State::Ready) && status.operation.is_none() && !newer && !is_in_round(cluster);
-    let sentence = if idle { "none" } else { "none, the operator continues by itself" };
+    let sentence = if idle { "none" } else { "none, the operator continues automatically" };
     vec![Entry::new(Tone::Good, "Action", sentence)]
 }
 
@@ -374,7 +374,7 @@ fn render_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, style: 
 
 fn shard_rows(shard: &ShardTopology) -> Vec<Vec<Cell>> {
     let primary = shard.primary.as_ref().map_or_else(
-        || vec![Cell::new(Tone::Bad, "none responds"), Cell::new(Tone::Bad, "primary")],
+        || vec![Cell::new(Tone::Bad, "no response"), Cell::new(Tone::Bad, "primary")],
         |p| {
             let worker = Cell::from(p.worker.as_str());
             vec![p.pod.as_str().into(), Cell::new(Tone::Good, "primary"), "-".into(), worker]

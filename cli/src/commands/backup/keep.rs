@@ -62,7 +62,7 @@ pub(super) async fn pin(
     let listed = backup_status(&cluster).map(listed_backups).unwrap_or_default();
     if listed.iter().all(|listed| listed.name != *backup) {
         print_note(format_args!(
-            "{backup} is not among the newest backups; the next backup warns if it does not exist"
+            "{backup} is not a recent backup; if it does not exist, the next backup will report a warning"
         ));
     }
     print_line(&format!("backup {backup} is pinned"));
@@ -77,7 +77,7 @@ pub(super) async fn unpin(
         let pinned = keep_of(cluster).pinned;
         if !pinned.contains(backup) {
             let why =
-                format!("backup {backup} is not pinned; kubectl valkey backup list shows those that are");
+                format!("backup {backup} is not pinned; kubectl valkey backup list shows pinned backups");
             return Err(Failure::Refused(why).into());
         }
         Ok(pinned.into_iter().filter(|other| other != backup).collect())
@@ -96,7 +96,8 @@ pub(super) async fn release(
         refuse_if_paused(cluster)?;
         if !is_held(cluster, backup) {
             let why = format!(
-                "backup {backup} is not held; kubectl valkey backup list shows those that are, once a later backup exists"
+                "backup {backup} is not held; kubectl valkey backup list shows held backups once a later \
+                 backup exists"
             );
             return Err(Failure::Refused(why).into());
         }
@@ -111,7 +112,7 @@ pub(super) async fn release(
     }
     let reached = |cluster: &ValkeyCluster| (!is_held(cluster, backup)).then_some(true);
     let is_recorded =
-        follow_until(connection, name, "a new backup records the release", Some(wait.timeout), reached)
+        follow_until(connection, name, "a new backup to record the release", Some(wait.timeout), reached)
             .await?;
     if is_recorded {
         print_line(&format!("backup {backup} is released"));

@@ -52,11 +52,11 @@ async fn request_backup(connection: &Connection, to: &RequestArguments) -> Resul
         ended = answer_to(&request, &before, cluster)?.clone();
         Some(true)
     };
-    if !follow_until(connection, &to.name, "the backup is complete", Some(to.wait.timeout), reached).await? {
+    if !follow_until(connection, &to.name, "the backup to complete", Some(to.wait.timeout), reached).await? {
         return Ok(false);
     }
     if let Some(error) = ended.last_error {
-        return Err(Failure::Refused(format!("the backup has failed: {error}")).into());
+        return Err(Failure::Refused(format!("the backup failed: {error}")).into());
     }
     if let Some(backup) = ended.recent.first() {
         print_line(&format!("backup {}", describe_backup(backup)));
@@ -82,7 +82,7 @@ async fn list_backups(connection: &Connection, name: &str, output: Output) -> Re
     let cluster = cluster_with_backups(connection, name).await?;
     let status = backup_status(&cluster).cloned().unwrap_or_default();
     if let Some(error) = &status.last_error {
-        print_note(format_args!("the last backup has failed: {error}"));
+        print_note(format_args!("the last backup failed: {error}"));
     }
     if output != Output::Text {
         return print_document(&json!(listed_backups(&status)), output);

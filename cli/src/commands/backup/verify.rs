@@ -23,7 +23,7 @@ pub(super) async fn verify_backup(
 ) -> Result<bool> {
     if backup.is_empty() || backup.len() > LONGEST_NAME || backup.contains(char::is_whitespace) {
         return Err(Failure::Usage(
-            "that is no name of a backup; kubectl valkey backup list shows them".to_owned(),
+            "invalid backup name; see kubectl valkey backup list".to_owned(),
         )
         .into());
     }
@@ -44,7 +44,7 @@ pub(super) async fn verify_backup(
         ended = cluster.status.as_ref()?.last_verification.clone().filter(|last| last.request == request);
         ended.as_ref().map(|_| true)
     };
-    follow_until(connection, &to.name, "the backup is verified", Some(to.wait.timeout), reached).await?;
+    follow_until(connection, &to.name, "the backup verification", Some(to.wait.timeout), reached).await?;
     match ended {
         Some(last) if last.result == VerificationResult::Intact => {
             print_sentence(&last.message);

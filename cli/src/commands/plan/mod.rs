@@ -50,7 +50,7 @@ pub async fn run(
         None => None,
     };
     let given = |path: &str| manifest.as_ref().and_then(|manifest| manifest::text_at(manifest, path));
-    let name = arguments.name.as_deref().or(given("/metadata/name")).context("no name is given")?;
+    let name = arguments.name.as_deref().or(given("/metadata/name")).context("no cluster name specified")?;
     let namespace = given("/metadata/namespace").unwrap_or(&connection.namespace).to_owned();
     check_name("namespace", &namespace)?;
     let connection = &Connection { namespace, ..connection.clone() };
@@ -179,7 +179,7 @@ async fn dry_run_patch(
         Ok(admitted) => Ok(Ok((ValkeyCluster { spec: admitted.spec, ..local }, None))),
         Err(kube::Error::Api(status)) if lacks_permission(&status) => Ok(Ok((
             local,
-            Some(format!("the rules of the API server: needs {verb} valkeyclusters.valkey.io")),
+            Some(format!("API server validation: requires permission to {verb} valkeyclusters.valkey.io")),
         ))),
         Err(kube::Error::Api(status)) => Ok(Err(status.message.clone())),
         Err(error) => Err(error.into()),
@@ -192,7 +192,7 @@ async fn read_shard_sizes(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluste
         return Sizes::new();
     }
     let memory = nodes.memory(old).await.unwrap_or_else(|error| {
-        print_note(format_args!("the size of the data is not known: {error:#}"));
+        print_note(format_args!("the data size is unknown: {error:#}"));
         BTreeMap::new()
     });
     memory.into_iter().filter_map(|(pod, memory)| Some((shard_and_index(&pod)?.0, memory))).collect()
@@ -215,7 +215,7 @@ async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, c
         let shown = async { nodes.ask(pod?, &["config", "get", key]).await.ok() };
         match shown.await {
             Some(shown) if shown.trim().is_empty() => {
-                cost.refused.push(format!("config.{key} is no setting of this Valkey; correct or remove it"));
+                cost.refused.push(format!("config.{key} is not a setting in this Valkey version; fix or remove it"));
             }
             Some(_) => {}
             None => cost.unchecked.push(format!("whether Valkey has the setting {key}")),

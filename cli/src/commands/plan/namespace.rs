@@ -90,13 +90,13 @@ async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side
     match needs::try_new_member(&cache.connection, &after.needs).await {
         Trial::Allowed => {}
         Trial::Refused(why) | Trial::Doubtful(why) => {
-            cost.refused.push(format!("a new Pod is not admitted: {why}"));
+            cost.refused.push(format!("a new Pod cannot be created: {why}"));
         }
-        Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod is admitted: {why}")),
+        Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod can be created: {why}")),
     }
     match cache.connection.workers().await {
         Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(&after.desired, &workers)),
-        Err(why) => cost.unchecked.push(format!("whether the workers fit: {why}")),
+        Err(why) => cost.unchecked.push(format!("whether the Pods can be scheduled: {why}")),
     }
 }
 
@@ -145,7 +145,7 @@ async fn try_network(connection: &Connection, before: Option<&Side>, after: &Sid
             let advice = workers_are_not_admitted(&after.desired, &after.desired.allowed_clients, &workers);
             cost.notes.extend(advice.map(|advice| advice.to_string()));
         }
-        Err(why) => cost.unchecked.push(format!("whether allowedClients admits the workers: {why}")),
+        Err(why) => cost.unchecked.push(format!("whether allowedClients allows the workers: {why}")),
     }
 }
 
@@ -158,7 +158,7 @@ async fn try_quotas(connection: &Connection, before: Option<&Side>, after: &Side
             cost.refused.extend(verdict.refused);
             cost.notes.extend(verdict.notes);
         }
-        Err(why) => cost.unchecked.push(format!("whether the quotas have room: {why}")),
+        Err(why) => cost.unchecked.push(format!("whether there is enough quota: {why}")),
     }
 }
 
