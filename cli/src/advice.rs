@@ -31,8 +31,9 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
 /// Returns what a list of `clients` leaves open: the spec does not say which Pods the gateway has.
 pub fn unchecked_gateway(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Option<String> {
     let has_gateway = matches!(desired.access.external.as_ref()?.mode, ExternalMode::Sni(_));
-    (has_gateway && clients.is_some())
-        .then(|| "whether allowedClients allows the gateway Pods, which external clients connect through".to_owned())
+    (has_gateway && clients.is_some()).then(|| {
+        "whether allowedClients allows the gateway Pods, which external clients connect through".to_owned()
+    })
 }
 
 fn nobody_can_log_in(desired: &Desired) -> Option<Advice> {

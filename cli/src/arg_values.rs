@@ -53,5 +53,7 @@ pub(crate) fn parse_node_id(text: &str) -> Result<String, String> {
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let with_units = || Duration::try_from(text.parse::<SignedDuration>().ok()?).ok();
     let duration = text.parse().map(Duration::from_secs).ok().or_else(with_units);
-    duration.filter(|_| !text.contains(' ')).ok_or_else(|| "expected a duration such as 60s, 5m or 1h".to_owned())
+    duration
+        .filter(|_| !text.contains(' '))
+        .ok_or_else(|| "expected a duration such as 60s, 5m or 1h".to_owned())
 }

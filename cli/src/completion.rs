@@ -89,6 +89,9 @@ pub fn install_link() -> Result<()> {
     if link.symlink_metadata().is_err() {
         make_link(&program, &link).with_context(|| link.display().to_string())?;
     }
-    print_line(&format!("installed {}; kubectl valkey completion works in any shell with kubectl completion", link.display()));
+    print_line(&format!(
+        "installed {}; kubectl valkey completion works in any shell with kubectl completion",
+        link.display()
+    ));
     Ok(())
 }

@@ -256,7 +256,9 @@ pub fn lacks_permission(status: &Status) -> bool {
 /// message.
 pub fn describe_error(error: &kube::Error, permission: &str) -> String {
     match error {
-        kube::Error::Api(status) if lacks_permission(status) => format!("requires permission to {permission}"),
+        kube::Error::Api(status) if lacks_permission(status) => {
+            format!("requires permission to {permission}")
+        }
         kube::Error::Api(status) => status.message.trim().to_owned(),
         other => {
             let causes = std::iter::successors(Some(other as &dyn std::error::Error), |error| error.source());

@@ -57,8 +57,10 @@ async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<Sl
     let elapsed = began.elapsed();
     let after = nodes.ask(pod, &command).await?;
     load_between(shard, (&before, &after), elapsed).with_context(|| {
-        format!("{pod} rejected CLUSTER SLOT-STATS; if the default user is restricted, the plugin \
-             requires permission to get secrets")
+        format!(
+            "{pod} rejected CLUSTER SLOT-STATS; if the default user is restricted, the plugin \
+             requires permission to get secrets"
+        )
     })
 }
 

@@ -120,7 +120,9 @@ pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -
         Ok(_) if nodes.is_restricted() => {
             return (
                 None,
-                WriteTrial::NotTried("requires permission to get secrets, because the default user is restricted".to_owned()),
+                WriteTrial::NotTried(
+                    "requires permission to get secrets, because the default user is restricted".to_owned(),
+                ),
             );
         }
         other => return (None, classify_write_reply(&other)),

@@ -92,8 +92,7 @@ impl CredentialPlugin {
 /// Runs a plugin. It may read standard input only if that is a terminal: a pipe holds a manifest or
 /// commands for Valkey.
 async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
-    let program =
-        exec.command.as_deref().context("the kubeconfig's credential plugin has no command")?;
+    let program = exec.command.as_deref().context("the kubeconfig's credential plugin has no command")?;
     let is_interactive =
         exec.interactive_mode != Some(ExecInteractiveMode::Never) && std::io::stdin().is_terminal();
     let request = json!({ "apiVersion": exec.api_version, "kind": "ExecCredential",

@@ -56,13 +56,19 @@ pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
         match is_matched {
             Ok(true) => {}
             Ok(false) => all.push(
-                Finding::new(name, Level::Warning, format!("no Pod matches {peer} in spec.networking.allowedClients"))
-                    .with_next_step(
-                        "compare it with your application's labels; Pods in another namespace need a \
+                Finding::new(
+                    name,
+                    Level::Warning,
+                    format!("no Pod matches {peer} in spec.networking.allowedClients"),
+                )
+                .with_next_step(
+                    "compare it with your application's labels; Pods in another namespace need a \
                          namespaceSelector",
-                    ),
+                ),
             ),
-            Err(why) => all.push(Finding::new(name, Level::Unchecked, format!("whether a Pod matches {peer}: {why}"))),
+            Err(why) => {
+                all.push(Finding::new(name, Level::Unchecked, format!("whether a Pod matches {peer}: {why}")))
+            }
         }
     }
     if all.is_empty() && clients.iter().all(|one| one.is_matched == Ok(false)) {
@@ -91,7 +97,8 @@ pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     }
     if failed.is_empty() {
         let redirect = if path.redirected_to.is_some() { " and follow a redirect" } else { "" };
-        let text = format!("a client can reach {}{redirect}", format_count(path.connections.len(), "endpoint"));
+        let text =
+            format!("a client can reach {}{redirect}", format_count(path.connections.len(), "endpoint"));
         all.push(Finding::new(&desired.key.name, Level::Ok, text));
     }
     for (reach, is_external, endpoints) in failed {
@@ -107,15 +114,29 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
         match login {
             LoginTrial::Accepted(_) => accepted.push(user.as_str()),
             LoginTrial::WithoutTopology => all.push(
-                Finding::new(name, Level::Warning, format!("the user {user} may not run CLUSTER SLOTS, which cluster clients need"))
-                    .with_next_step("add cluster|slots, cluster|shards and cluster|nodes to its commands.allow in spec.users"),
+                Finding::new(
+                    name,
+                    Level::Warning,
+                    format!("the user {user} may not run CLUSTER SLOTS, which cluster clients need"),
+                )
+                .with_next_step(
+                    "add cluster|slots, cluster|shards and cluster|nodes to its commands.allow in spec.users",
+                ),
             ),
             LoginTrial::Refused => all.push(
-                Finding::new(name, Level::Failure, format!("{} rejects the password in the Secret for user {user}", path.pod))
-                    .with_next_step("an active operator applies it within seconds, unless the cluster is paused \
-                         or the user has an invalid rule"),
+                Finding::new(
+                    name,
+                    Level::Failure,
+                    format!("{} rejects the password in the Secret for user {user}", path.pod),
+                )
+                .with_next_step(
+                    "an active operator applies it within seconds, unless the cluster is paused \
+                         or the user has an invalid rule",
+                ),
             ),
-            LoginTrial::NotTried(why) => all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}"))),
+            LoginTrial::NotTried(why) => {
+                all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}")))
+            }
         }
     }
     if !accepted.is_empty() {
@@ -138,25 +159,43 @@ fn check_connections(
     };
     match reach {
         Reach::Unresolved => {
-            let next = if is_external { external_records(desired) } else { inside_records(desired, endpoints) };
-            Finding::new(name, Level::Failure, format!("the hostname of {which} does not resolve in the Pod {pod}")).with_next_step(next)
+            let next =
+                if is_external { external_records(desired) } else { inside_records(desired, endpoints) };
+            Finding::new(
+                name,
+                Level::Failure,
+                format!("the hostname of {which} does not resolve in the Pod {pod}"),
+            )
+            .with_next_step(next)
         }
         // A firewall or a rule for egress may stop this Pod and no real client.
-        Reach::Failed(why) if is_external => {
-            Finding::new(name, Level::Warning, format!("the Pod {pod} cannot connect to the external endpoint {which}: {why}"))
-                .with_next_step("check where its DNS record points, the gateway or load balancer, \
-                 loadBalancerSourceRanges and allowedClients")
-        }
-        Reach::Failed(why) => Finding::new(name, Level::Failure, format!("a client in the Pod {pod} cannot connect to {which}: {why}"))
-            .with_next_step(format!(
-                "check the NetworkPolicies, kube-proxy, and the traffic policy and endpoints of the Services: \
+        Reach::Failed(why) if is_external => Finding::new(
+            name,
+            Level::Warning,
+            format!("the Pod {pod} cannot connect to the external endpoint {which}: {why}"),
+        )
+        .with_next_step(
+            "check where its DNS record points, the gateway or load balancer, \
+                 loadBalancerSourceRanges and allowedClients",
+        ),
+        Reach::Failed(why) => Finding::new(
+            name,
+            Level::Failure,
+            format!("a client in the Pod {pod} cannot connect to {which}: {why}"),
+        )
+        .with_next_step(format!(
+            "check the NetworkPolicies, kube-proxy, and the traffic policy and endpoints of the Services: \
                  kubectl get endpointslices -n {namespace}"
-            )),
-        Reach::OtherNode => Finding::new(name, Level::Warning, format!("{which} does not route to the node that announces it"))
-            .with_next_step(format!(
-                "this is normal during a failover; if it persists, check the Service selectors: kubectl get \
+        )),
+        Reach::OtherNode => Finding::new(
+            name,
+            Level::Warning,
+            format!("{which} does not route to the node that announces it"),
+        )
+        .with_next_step(format!(
+            "this is normal during a failover; if it persists, check the Service selectors: kubectl get \
                  services -o wide -n {namespace}"
-            )),
+        )),
         Reach::NotTried(why) => Finding::new(name, Level::Unchecked, format!("client connectivity: {why}")),
         Reach::Replied => Finding::new(name, Level::Ok, format!("a client can reach {which}")),
     }

@@ -96,9 +96,10 @@ fn check_state(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
     let state = status.state.map(|state| state.to_string()).unwrap_or_default();
     if let Some(why) = &found.inactive {
         let text = format!("the status ({state}) is stale and nothing is being repaired: {why}");
-        return vec![Finding::new(&name, Level::Failure, text).with_next_step(
-            "fix the operator first: see the operator section of kubectl valkey check",
-        )];
+        return vec![
+            Finding::new(&name, Level::Failure, text)
+                .with_next_step("fix the operator first: see the operator section of kubectl valkey check"),
+        ];
     }
     let found = problem_conditions(status).map(|condition| {
         let reason = StatusReason::from(condition.reason.as_str());
@@ -153,10 +154,7 @@ fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: T
     let next = if now.as_second() - loss.time.0.as_second() >= RECENT_LOSS_S {
         None
     } else if status.restore.is_some() {
-        Some(
-            "wait for the operator to reload these slots, and fix any restore errors"
-                .to_owned(),
-        )
+        Some("wait for the operator to reload these slots, and fix any restore errors".to_owned())
     } else if refill.is_some_and(|restore| restore.warning.is_none()) {
         Some("redo any writes newer than the restored data, and consider adding replicas".to_owned())
     } else {
@@ -210,20 +208,30 @@ fn check_writes(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
         let cli = format!("kubectl valkey cli {place} --pod {}", primary.pod);
         match &primary.write {
             WriteTrial::Accepted => None,
-            WriteTrial::Refused(words) if words.contains("NOPERM") && is_closed(status, primary.shard) => None,
+            WriteTrial::Refused(words) if words.contains("NOPERM") && is_closed(status, primary.shard) => {
+                None
+            }
             WriteTrial::Refused(words) => {
-                let next = reason_of_error_reply(words).and_then(|reason| remedy_for(&found.cluster, reason.as_str()));
+                let next = reason_of_error_reply(words)
+                    .and_then(|reason| remedy_for(&found.cluster, reason.as_str()));
                 let compare = "compare the node's users and settings with the spec; an active operator \
                      restores them unless the cluster is paused";
-                Some(failure(format!("{who} rejects writes: {words}")).with_next_step(next.unwrap_or_else(|| compare.to_owned())))
+                Some(
+                    failure(format!("{who} rejects writes: {words}"))
+                        .with_next_step(next.unwrap_or_else(|| compare.to_owned())),
+                )
             }
             WriteTrial::Paused => Some(
-                failure(format!("writes hang on {who}: it is paused")).with_next_step(format!("unpause it: {cli} -- client unpause")),
+                failure(format!("writes hang on {who}: it is paused"))
+                    .with_next_step(format!("unpause it: {cli} -- client unpause")),
             ),
             WriteTrial::Silent(why) => Some(
-                failure(format!("cannot query {who}: {why}")).with_next_step(format!("read its log: kubectl valkey logs {place}")),
+                failure(format!("cannot query {who}: {why}"))
+                    .with_next_step(format!("read its log: kubectl valkey logs {place}")),
             ),
-            WriteTrial::NotTried(why) => Some(Finding::new(&name, Level::Unchecked, format!("writes: {why}"))),
+            WriteTrial::NotTried(why) => {
+                Some(Finding::new(&name, Level::Unchecked, format!("writes: {why}")))
+            }
         }
     });
     let mut all: Vec<Finding> = judged.collect();
@@ -267,18 +275,25 @@ fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[
 fn check_eviction(cluster: &ValkeyCluster, trial: &EvictionTrial) -> Finding {
     let name = &cluster.name_any();
     match trial {
-        EvictionTrial::WaitsForOwnBudget(_) if cluster.spec.replicas == 0 => {
-            Finding::new(name, Level::Ok, "the only copy of a shard cannot be evicted: a drain waits for its replacement")
-        }
+        EvictionTrial::WaitsForOwnBudget(_) if cluster.spec.replicas == 0 => Finding::new(
+            name,
+            Level::Ok,
+            "the only copy of a shard cannot be evicted: a drain waits for its replacement",
+        ),
         EvictionTrial::Allowed => Finding::new(name, Level::Ok, "a Pod can be evicted during a drain"),
         // Kubernetes counts a member as Ready some seconds after the operator.
-        EvictionTrial::WaitsForOwnBudget(why) => {
-            Finding::new(name, Level::Warning, format!("a drain would wait for the cluster's PodDisruptionBudget: {why}"))
-                .with_next_step("wait until all Pods are Ready; if one stays unready, fix its containers")
+        EvictionTrial::WaitsForOwnBudget(why) => Finding::new(
+            name,
+            Level::Warning,
+            format!("a drain would wait for the cluster's PodDisruptionBudget: {why}"),
+        )
+        .with_next_step("wait until all Pods are Ready; if one stays unready, fix its containers"),
+        EvictionTrial::Refused(why) => {
+            Finding::new(name, Level::Warning, format!("a drain cannot evict a Pod: {why}")).with_next_step(
+                "delete other PodDisruptionBudgets that select the Pods, or exempt the Pods from the \
+                 policy that denies evictions",
+            )
         }
-        EvictionTrial::Refused(why) => Finding::new(name, Level::Warning, format!("a drain cannot evict a Pod: {why}"))
-            .with_next_step("delete other PodDisruptionBudgets that select the Pods, or exempt the Pods from the \
-                 policy that denies evictions"),
         EvictionTrial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),
     }
 }

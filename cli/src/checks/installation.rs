@@ -71,8 +71,11 @@ fn check_permissions(denied: &[String], install: &str) -> Finding {
     }
     let (listed, rest) = denied.split_at(denied.len().min(LISTED));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-    operator_finding(Level::Failure, format!("the operator is missing permissions: {}{more}", listed.join(", ")))
-        .with_next_step(install)
+    operator_finding(
+        Level::Failure,
+        format!("the operator is missing permissions: {}{more}", listed.join(", ")),
+    )
+    .with_next_step(install)
 }
 
 fn check_leader(found: &Installation, now: Timestamp) -> Finding {
@@ -131,7 +134,8 @@ fn install_advice(found: &Installation) -> String {
 
 fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding {
     let Some(found) = found else {
-        return operator_finding(Level::Failure, "the ValkeyCluster CRD is not installed").with_next_step(install);
+        return operator_finding(Level::Failure, "the ValkeyCluster CRD is not installed")
+            .with_next_step(install);
     };
     if !crd::is_ours(found) {
         let text = "the ValkeyCluster CRD belongs to another operator";
@@ -147,7 +151,8 @@ fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding
     match missing_fields(&schema(found), &schema(&crd())).as_slice() {
         [] => operator_finding(Level::Ok, "the CustomResourceDefinition has all fields"),
         fields => {
-            let text = format!("the CustomResourceDefinition is too old: it is missing {}", fields.join(", "));
+            let text =
+                format!("the CustomResourceDefinition is too old: it is missing {}", fields.join(", "));
             operator_finding(Level::Failure, text).with_next_step(install)
         }
     }
@@ -207,7 +212,8 @@ fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<
     }
     let mut conditions = deployment.status.iter().flat_map(|status| status.conditions.iter().flatten());
     if let Some(refusal) = conditions.find(|c| c.type_ == "ReplicaFailure" && c.status == "True") {
-        let next = "create the operator's PriorityClass, raise its namespace quota, or exempt it from the policy";
+        let next =
+            "create the operator's PriorityClass, raise its namespace quota, or exempt it from the policy";
         return Some((refusal.message.clone().unwrap_or_default(), next.to_owned()));
     }
     found.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &home))
@@ -217,8 +223,7 @@ fn pod_obstacle(pod: &Pod, home: &str) -> Option<(String, String)> {
     let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     let mut conditions = status.conditions.iter().flatten();
     if let Some(pending) = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False") {
-        let next =
-            "add a worker, or fix the operator's nodeSelector, affinity, tolerations or resources";
+        let next = "add a worker, or fix the operator's nodeSelector, affinity, tolerations or resources";
         return Some((format!("it is unschedulable: {}", pending.message.as_deref()?), next.to_owned()));
     }
     let container = status.container_statuses.iter().flatten().find(|container| !container.ready)?;
@@ -236,10 +241,7 @@ fn container_obstacle(container: &ContainerStatus, pod: &str, home: &str) -> Opt
         ));
     };
     Some(if ended.reason.as_deref() == Some("OOMKilled") {
-        (
-            "it ran out of memory (OOMKilled)".to_owned(),
-            "raise the operator's memory limit".to_owned(),
-        )
+        ("it ran out of memory (OOMKilled)".to_owned(), "raise the operator's memory limit".to_owned())
     } else if ended.exit_code == i32::from(TOKEN_REFUSED) {
         let next = format!("replace the Pods: kubectl delete pods -n {home} -l {}", operator::pod_selector());
         ("the API server rejects its token".to_owned(), next)

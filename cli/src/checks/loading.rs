@@ -48,8 +48,7 @@ fn check_import(name: &str, import: &ImportStatus) -> Vec<Finding> {
     let next = "fix this on the source; the import then resumes automatically";
     if let Some(why) = &import.cut_over_refused {
         all.push(
-            Finding::new(name, Level::Failure, format!("the cutover is blocked: {why}"))
-                .with_next_step(next),
+            Finding::new(name, Level::Failure, format!("the cutover is blocked: {why}")).with_next_step(next),
         );
     } else if let Some(problem) = &import.source_problem {
         all.push(Finding::new(name, Level::Failure, format!("import: {problem}")).with_next_step(next));

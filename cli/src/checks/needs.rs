@@ -12,7 +12,10 @@ pub(super) fn check_needs(found: &ClusterFacts) -> Vec<Finding> {
     let name = &found.cluster.name_any();
     let mut all = vec![check_new_pod(name, &found.new_pod)];
     all.extend(
-        found.member_needs.iter().filter_map(|trial| check_reference(name, "needed for the Valkey Pods", trial)),
+        found
+            .member_needs
+            .iter()
+            .filter_map(|trial| check_reference(name, "needed for the Valkey Pods", trial)),
     );
     all.extend(
         found

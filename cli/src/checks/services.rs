@@ -48,13 +48,21 @@ fn check_endpoints(found: &ClusterFacts) -> Finding {
     let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
     let service = labels::common_name(&name);
     match &found.endpoints {
-        Ok(0) => Finding::new(&name, Level::Failure, format!("the Service {service} has no endpoint on port 6379: new clients cannot connect"))
-            .with_next_step(format!(
-                "an active operator restores the Service unless the cluster is paused; \
+        Ok(0) => Finding::new(
+            &name,
+            Level::Failure,
+            format!("the Service {service} has no endpoint on port 6379: new clients cannot connect"),
+        )
+        .with_next_step(format!(
+            "an active operator restores the Service unless the cluster is paused; \
                  compare its selector and its ports with the Pods: \
                  kubectl describe service {service} -n {namespace}"
-            )),
-        Ok(ready) => Finding::new(&name, Level::Ok, format!("the Service {service} has {}", format_count(*ready, "endpoint"))),
+        )),
+        Ok(ready) => Finding::new(
+            &name,
+            Level::Ok,
+            format!("the Service {service} has {}", format_count(*ready, "endpoint")),
+        ),
         Err(why) => Finding::new(&name, Level::Unchecked, format!("Service endpoints: {why}")),
     }
 }

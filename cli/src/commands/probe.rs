@@ -44,11 +44,8 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     options.counts_start = false;
     let writes = WriteChecker::start(options).await.context("cannot write to the cluster")?;
     if let Err(error) = writes.wait_started().await {
-        let advice = if error.to_string().contains("NOPERM") {
-            "; use --prefix to set the key prefix"
-        } else {
-            ""
-        };
+        let advice =
+            if error.to_string().contains("NOPERM") { "; use --prefix to set the key prefix" } else { "" };
         print_note(format_args!("error: {error:#}{advice}"));
         if writes.counters(LaneKind::Plain).acked > 0 {
             writes.stop().await?;

@@ -18,9 +18,7 @@ impl std::str::FromStr for Assignment {
         let path = path.trim().trim_start_matches("spec.");
         let path: Vec<String> = path.replace("\\.", "\0").split('.').map(|p| p.replace('\0', ".")).collect();
         if path.iter().any(String::is_empty) {
-            return Err(
-                "the path is incomplete: use a spec field, such as config.maxmemory=1gb".into()
-            );
+            return Err("the path is incomplete: use a spec field, such as config.maxmemory=1gb".into());
         }
         let value = serde_json::from_str(value).unwrap_or_else(|_| Value::from(value));
         Ok(Self { path, value })

@@ -10,7 +10,9 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
         notes.push("if a worker is lost, failover waits until its primaries are fenced".to_owned());
     }
     if was.is_safe && !is.is_safe {
-        notes.push("in a network partition, two nodes can accept writes for one slot for up to 3 s".to_owned());
+        notes.push(
+            "in a network partition, two nodes can accept writes for one slot for up to 3 s".to_owned(),
+        );
     }
     if let Some(ms) = is.give_up_after_ms.filter(|_| is.give_up_after_ms != was.give_up_after_ms) {
         notes.push(format!(

@@ -55,9 +55,8 @@ fn parse_text(text: &str) -> Result<Vec<Value>> {
         legacy_octal_numbers: true,
         with_snippet: false,
     };
-    serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| {
-        anyhow!("invalid YAML: {}", error.render_with_formatter(&UserMessageFormatter))
-    })
+    serde_saphyr::from_str_multiple_with_options(text, options)
+        .map_err(|error| anyhow!("invalid YAML: {}", error.render_with_formatter(&UserMessageFormatter)))
 }
 
 /// Returns why `kubectl apply` would refuse a manifest before any rule of the API is checked.

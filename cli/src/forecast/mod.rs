@@ -251,8 +251,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
         notes.push("the cluster is paused: nothing changes until spec.paused is false".to_owned());
     }
     if is_in_round(old) {
-        notes
-            .push("spec.balance is currently moving slots, so these numbers may change".to_owned());
+        notes.push("spec.balance is currently moving slots, so these numbers may change".to_owned());
     } else if is_changing(old) {
         notes.push("another change is in progress: these numbers assume it has finished".to_owned());
     }

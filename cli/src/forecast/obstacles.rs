@@ -75,7 +75,10 @@ pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
     let workers: Vec<Worker> = linux.map(|node| worker::worker_from_node(node, &desired.template)).collect();
     let allowed: Vec<&Worker> = workers.iter().filter(|worker| worker.excluded_by.is_none()).collect();
     if allowed.is_empty() {
-        return Some(format!("Pods cannot be scheduled on any worker: {}", workers.first()?.excluded_by.as_ref()?));
+        return Some(format!(
+            "Pods cannot be scheduled on any worker: {}",
+            workers.first()?.excluded_by.as_ref()?
+        ));
     }
     let fitting: Vec<&Worker> = allowed.into_iter().filter(|worker| worker.capacity != Some(0)).collect();
     if fitting.is_empty() {
@@ -95,7 +98,8 @@ pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
             ("primaries", spread.primaries, 1),
             ("pods", spread.pods, 1),
         ];
-        let (rule, _, needed) = needs.into_iter().find(|(_, mode, needed)| *mode == SpreadMode::Required && there < *needed)?;
+        let (rule, _, needed) =
+            needs.into_iter().find(|(_, mode, needed)| *mode == SpreadMode::Required && there < *needed)?;
         Some(format!(
             "scheduling.{field}.spread.{rule} is Required and needs {needed} {unit}, but only {there} can \
              run the Pods; add {unit}, or set it to Preferred"

@@ -71,7 +71,8 @@ pub(super) fn import_action(cluster: &ValkeyCluster) -> Option<Entry> {
         .as_ref()
         .is_some_and(|import| import.source_problem.is_some() || import.cut_over_refused.is_some())
     {
-        let action = format!("fix this on the source; only if the source is permanently lost, run: {cut} --force");
+        let action =
+            format!("fix this on the source; only if the source is permanently lost, run: {cut} --force");
         return Some(Entry::new(Tone::Bad, "Action", action));
     }
     (server.follow && import_lag(restore).is_some())

@@ -100,7 +100,12 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
             entries
         }
         Remedy::NoRoom => vec![
-            bad(VERDICT, format!("no capacity: {excess}, and the other shards do not have enough memory for its slots")),
+            bad(
+                VERDICT,
+                format!(
+                    "no capacity: {excess}, and the other shards do not have enough memory for its slots"
+                ),
+            ),
             bad("Action", "raise the memory limits, or add shards".to_owned()),
         ],
         Remedy::HotSlot => {

@@ -44,8 +44,10 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
         lines.extend(render_table(style, &["SLOT", "SHARD", "CPU", "TRAFFIC", "KEYS"], &rows));
     }
 
-    let source =
-        format!("a {} s sample from the primaries; the operator measures over its full window", INTERVAL.as_secs());
+    let source = format!(
+        "a {} s sample from the primaries; the operator measures over its full window",
+        INTERVAL.as_secs()
+    );
     let mut entries = vec![Entry::new(Tone::Faint, "Source", source), verdict(cluster)];
     if let Some(first) = hottest.first() {
         entries.push(Entry::new(Tone::Plain, "Keys", list_keys_command(cluster, first.shard, first.slot)));

@@ -83,7 +83,8 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     let loss = cluster.status.as_ref().and_then(|status| status.last_loss.as_ref());
     let loss = loss.map(|loss| Entry::new(Tone::Bad, "Last loss", describe_loss(loss, style.now)));
     if let Some(why) = inactive {
-        let old = format!("no operator is active, so this status is stale and nothing is being repaired: {why}");
+        let old =
+            format!("no operator is active, so this status is stale and nothing is being repaired: {why}");
         let all =
             [Some(Entry::new(Tone::Bad, "Problem", old)), loss, Some(Entry::new(Tone::Bad, "Action", check))];
         return render_entries(style, &all.into_iter().flatten().collect::<Vec<_>>());

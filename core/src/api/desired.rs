@@ -167,8 +167,10 @@ fn check_config(desired: &Desired) -> Result<(), String> {
         }
         let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if value.chars().any(char::is_control) || !is_plain {
-            return Err(format!("spec.config.{key} must have a valid setting name and one line of text as its \
-                value"));
+            return Err(format!(
+                "spec.config.{key} must have a valid setting name and one line of text as its \
+                value"
+            ));
         }
     }
     match desired.config.get("cluster-node-timeout") {

@@ -155,10 +155,10 @@ pub(super) fn desired_external(
 ) -> Result<External, String> {
     let port = given.port.map_or(Some(CLIENT_PORT), |port| u16::try_from(port).ok().filter(|port| *port > 0));
     let mode = match given.mode {
-        ExternalModeSpec::Sni => ExternalMode::Sni(
-            port.ok_or("spec.networking.external.port is not a valid port: set it to a number from 1 to \
-                65535")?,
-        ),
+        ExternalModeSpec::Sni => ExternalMode::Sni(port.ok_or(
+            "spec.networking.external.port is not a valid port: set it to a number from 1 to \
+                65535",
+        )?),
         ExternalModeSpec::NodePort => ExternalMode::NodePort,
         ExternalModeSpec::LoadBalancer => ExternalMode::LoadBalancer,
     };

@@ -55,9 +55,7 @@ pub(super) const NO_COORDINATOR_OUTSIDE: (&str, &str) = (
 pub(super) fn desired_modules(given: &[ModuleSpec], is_external: bool) -> Result<Vec<Module>, String> {
     let desired = |ModuleSpec { path, args }: &ModuleSpec| {
         if args.iter().chain([path]).any(|text| text.chars().any(|c| c.is_ascii_control())) {
-            return Err(format!(
-                "spec.modules: {path:?} and each of its args must be one line of text"
-            ));
+            return Err(format!("spec.modules: {path:?} and each of its args must be one line of text"));
         }
         Ok(Module { path: path.clone(), args: args.clone() })
     };

@@ -154,11 +154,7 @@ pub const FIELDS: &[Refused] = &[
         Kind::Object,
         "probes are not supported: the operator sets them, since a failing probe would stop a node during a sync; remove spec.probes",
     ),
-    spec_field(
-        "affinity",
-        Kind::Object,
-        "affinity belongs under scheduling: use spec.scheduling.affinity",
-    ),
+    spec_field("affinity", Kind::Object, "affinity belongs under scheduling: use spec.scheduling.affinity"),
     spec_field(
         "nodeSelector",
         Kind::Object,

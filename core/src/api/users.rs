@@ -323,7 +323,10 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
     add("+", &u.commands.allow);
     add("-", &u.commands.deny);
     if let Some(odd) = rules.iter().find(|w| w.chars().any(|c| c.is_whitespace() || c.is_control())) {
-        return Err(format!("spec.users: user {}: {odd:?} must not contain whitespace or control characters", u.name));
+        return Err(format!(
+            "spec.users: user {}: {odd:?} must not contain whitespace or control characters",
+            u.name
+        ));
     }
     let secret = |w: &&str| w.starts_with(['>', '<', '#', '!']);
     if u.permissions.split_whitespace().any(|w| secret(&w)) || u.permissions.chars().any(char::is_control) {

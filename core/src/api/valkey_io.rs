@@ -209,7 +209,9 @@ pub fn replicas(replicas: i32, per_shard: Option<i32>) -> Result<i32, String> {
 pub fn users<'a>(users: &'a [UserSpec], acl: Option<&AclSpec>) -> Result<Cow<'a, [UserSpec]>, String> {
     let Some(acl) = acl else { return Ok(Cow::Borrowed(users)) };
     if !acl.users.is_empty() && !users.is_empty() {
-        return Err("spec.users and spec.acl.users both define users: move all of them to one list".to_owned());
+        return Err(
+            "spec.users and spec.acl.users both define users: move all of them to one list".to_owned()
+        );
     }
     let converted = acl.users.iter().map(convert_user).collect::<Result<Vec<_>, _>>()?;
     let mut all: Vec<UserSpec> = users.iter().cloned().chain(converted).collect();

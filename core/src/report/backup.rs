@@ -83,9 +83,10 @@ fn held_backup(held: transfer::HeldBackup) -> HeldBackup {
         (HoldReason::OtherCluster, Some(other)) => {
             (OTHER_CLUSTER.to_owned(), format!("belongs to cluster {other}"))
         }
-        (HoldReason::OtherCluster, None) => {
-            (OTHER_CLUSTER.to_owned(), "belongs to another cluster with the same namespace and name".to_owned())
-        }
+        (HoldReason::OtherCluster, None) => (
+            OTHER_CLUSTER.to_owned(),
+            "belongs to another cluster with the same namespace and name".to_owned(),
+        ),
     };
     let message = format!("Backup {name} with {keys} keys {what}");
     HeldBackup { name, finished_at, keys, bytes, cluster, reason, message }

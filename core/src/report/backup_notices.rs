@@ -24,8 +24,8 @@ pub(super) fn backup_notices(
     };
     let kept = held(false)
         .map(|text| format!("{text}. It is held until you release it, and blocks restoring from latest"));
-    let shared =
-        held(true).map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
+    let shared = held(true)
+        .map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
     let damage = verification
         .filter(|last| last.result == VerificationResult::Damaged && is_listed(status, &last.backup));
     let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version(v));

@@ -83,8 +83,7 @@ pub(super) fn unbalanced(
     let named = |shard: &Shard| before.is_some_and(|c| c.message.starts_with(&message_start(*shard)));
     let shard = busiest_shards(facts).into_iter().find(named).unwrap_or(shard);
     let remedy = lasting_remedy(facts, remedy, before);
-    let excess =
-        format!("{}has more {} than spec.balance allows", message_start(shard), facts.settings.by);
+    let excess = format!("{}has more {} than spec.balance allows", message_start(shard), facts.settings.by);
     let (reason, rest) = match remedy {
         Remedy::HotSlot => {
             let text = |slot| hot_slot_text(facts.settings.by, slot);
@@ -170,10 +169,7 @@ pub(super) fn round_event(
         Some(record)
             if balance_record(health.view).is_some_and(|planned| planned.layout != record.layout) =>
         {
-            (
-                "BalancingCompleted",
-                "Rebalancing finished, but skipped slots that did not fit".to_owned(),
-            )
+            ("BalancingCompleted", "Rebalancing finished, but skipped slots that did not fit".to_owned())
         }
         Some(_) => ("BalancingCompleted", "Rebalancing finished; all planned slots have moved".to_owned()),
         None if is_proposed(status) && !previous.is_some_and(is_proposed) => {

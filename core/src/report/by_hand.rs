@@ -82,8 +82,11 @@ fn moved_slots(
         return None;
     }
     let key = &v.snapshot.desired.key;
-    let repair =
-        if status.balance.is_some() { "will be moved back to match status.balance.layout" } else { "will be redistributed evenly" };
+    let repair = if status.balance.is_some() {
+        "will be moved back to match status.balance.layout"
+    } else {
+        "will be redistributed evenly"
+    };
     let message = format!(
         "Slots were moved manually and {repair}; to keep a different layout, first run: kubectl valkey \
          pause {} -n {}",

@@ -204,7 +204,8 @@ fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
                 (StatusReason::NodeSilent, "request timed out. Check the process, its worker and the network")
             }
             ProbeFailure::Reset => (StatusReason::NodeResets, "connection reset"),
-            ProbeFailure::Auth => (StatusReason::NodeRejectsOperator,
+            ProbeFailure::Auth => (
+                StatusReason::NodeRejectsOperator,
                 "the operator failed to authenticate. Check whether the ACL was changed manually",
             ),
             ProbeFailure::Busy => (StatusReason::NodeBusy, "loading data, or busy with a script or command"),

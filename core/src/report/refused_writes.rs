@@ -38,7 +38,10 @@ const ERROR_REPLIES: [ErrorReply; 6] = [
 impl ErrorReply {
     /// Returns the problem of Pods that reply with this error. `rest` is the rest of the reply.
     fn into_problem(self, pods: &str, rest: &str, advice: &str) -> Problem {
-        Problem::new(self.reason, format!("Writes are failing on {pods}: \"{} {rest}\"; {advice}", self.start))
+        Problem::new(
+            self.reason,
+            format!("Writes are failing on {pods}: \"{} {rest}\"; {advice}", self.start),
+        )
     }
 }
 

@@ -31,10 +31,7 @@ pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
     let (lasted_s, patience_s) = (standstill_s(health)?, patience_s(health));
     let what = (lasted_s >= patience_s).then(|| standstill_cause(health)).flatten()?;
-    Some(Problem::new(
-        StatusReason::NoProgress,
-        format!("No progress for longer than expected: {what}"),
-    ))
+    Some(Problem::new(StatusReason::NoProgress, format!("No progress for longer than expected: {what}")))
 }
 
 /// Returns for how many seconds there has been no progress, from [`FAILING_MS`] on.

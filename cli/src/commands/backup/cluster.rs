@@ -10,7 +10,8 @@ use crate::failure::Failure;
 pub(super) async fn cluster_with_backups(connection: &Connection, name: &str) -> Result<ValkeyCluster> {
     let cluster = connection.cluster(name).await?;
     if cluster.spec.backup.is_none() {
-        let why = format!("{name} has no backups configured: set spec.backup.storage to a bucket or a volume");
+        let why =
+            format!("{name} has no backups configured: set spec.backup.storage to a bucket or a volume");
         return Err(Failure::Refused(why).into());
     }
     Ok(cluster)

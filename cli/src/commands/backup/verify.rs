@@ -22,10 +22,7 @@ pub(super) async fn verify_backup(
     backup: &str,
 ) -> Result<bool> {
     if backup.is_empty() || backup.len() > LONGEST_NAME || backup.contains(char::is_whitespace) {
-        return Err(Failure::Usage(
-            "invalid backup name; see kubectl valkey backup list".to_owned(),
-        )
-        .into());
+        return Err(Failure::Usage("invalid backup name; see kubectl valkey backup list".to_owned()).into());
     }
     let cluster = connection.cluster(&to.name).await?;
     let restores = cluster.spec.restore.as_ref().is_some_and(|restore| restore.backup.is_some());

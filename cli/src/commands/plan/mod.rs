@@ -215,7 +215,8 @@ async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, c
         let shown = async { nodes.ask(pod?, &["config", "get", key]).await.ok() };
         match shown.await {
             Some(shown) if shown.trim().is_empty() => {
-                cost.refused.push(format!("config.{key} is not a setting in this Valkey version; fix or remove it"));
+                cost.refused
+                    .push(format!("config.{key} is not a setting in this Valkey version; fix or remove it"));
             }
             Some(_) => {}
             None => cost.unchecked.push(format!("whether Valkey has the setting {key}")),

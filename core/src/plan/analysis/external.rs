@@ -83,7 +83,8 @@ pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstac
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
     if let Some(why) = &certificates.without_external_names {
-        let message = format!("{why}; until then, clients are still redirected to the same names or addresses");
+        let message =
+            format!("{why}; until then, clients are still redirected to the same names or addresses");
         return Some(Obstacle::Refused(BlockReason::CertificateRefused, message));
     }
     (certificates.wanted.is_err() || certificates.without_names.is_some()).then_some(Obstacle::Reported)
@@ -101,7 +102,9 @@ pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
     let (member, _) = v.responding().find(|(_, n)| may_have_open_user(n) && !requires_certificates(n))?;
     let name = &member.pod.name;
     Some(if user_problems(v).is_empty() {
-        Obstacle::Pending(format!("External access is on hold until {name} requires a password or a certificate"))
+        Obstacle::Pending(format!(
+            "External access is on hold until {name} requires a password or a certificate"
+        ))
     } else {
         let message = format!(
             "spec.networking.external: {name} allows unauthenticated access because a user cannot be \

@@ -54,9 +54,7 @@ pub(crate) fn decide_takeover<'a>(
         return Takeover::Later("waiting until it has stopped accepting writes");
     }
     if s.now.since(since) < patience_ms(v, primary) {
-        return Takeover::Later(
-            "waiting briefly because it may have confirmed or migrated writes",
-        );
+        return Takeover::Later("waiting briefly because it may have confirmed or migrated writes");
     }
     if !s.has_reached_api_since(since) {
         return Takeover::Later("waiting for the Lease to be renewed");

@@ -132,7 +132,10 @@ pub(crate) const ELECTING_MS: i64 = 30_000;
 pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {
     let bare = |m: &&Member<'_>| !m.pod.has_certificates && !matches!(m.pod.phase, Phase::Finished { .. });
     if let Some(m) = v.all_members().find(bare) {
-        return Some(format!("TLS change is waiting for {} to terminate: it has no certificates", m.pod.name));
+        return Some(format!(
+            "TLS change is waiting for {} to terminate: it has no certificates",
+            m.pod.name
+        ));
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
     let published = certificates.published.as_ref().map(|g| &g.current);

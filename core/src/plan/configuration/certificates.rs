@@ -18,10 +18,8 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let Some(certificates) = &v.snapshot.secrets.certificates else { return plan };
     if let (Some(published), true) = (&certificates.published, certificates.missing) {
-        plan.steps.push(publish_step(
-            published.clone(),
-            "the node certificates Secret is missing or outdated",
-        ));
+        plan.steps
+            .push(publish_step(published.clone(), "the node certificates Secret is missing or outdated"));
         return plan;
     }
     if let Some(why) = &certificates.without_names {

@@ -61,7 +61,8 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
             let message = format!("Password rotation is waiting for {first}, which is not responding");
             plan.wait(None, Stage::Agreeing, message);
         } else if let Some(member) = starting {
-            let message = format!("Password rotation is waiting for {}, which has not started", member.pod.name);
+            let message =
+                format!("Password rotation is waiting for {}, which has not started", member.pod.name);
             plan.wait(None, Stage::Agreeing, message);
         }
     }

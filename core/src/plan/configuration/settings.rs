@@ -138,7 +138,11 @@ fn apply_managed_settings(
             only_empty: timeout < v.snapshot.desired.node_timeout_ms(),
         },
         if v.snapshot.recorded.formation_complete { Reason::Settings } else { Reason::Form },
-        if node.state_ok { "the node is running with different values" } else { "the node is being prepared" },
+        if node.state_ok {
+            "the node is running with different values"
+        } else {
+            "the node is being prepared"
+        },
     ));
 }
 
@@ -298,7 +302,11 @@ pub(crate) fn load_certificates(
         let of = secret::short_fingerprint(&published.current);
         if member.pod.notified_certificates.as_ref() != Some(&of) {
             let step = ApiStep::NotifyKubelet { pod: member.pod.reference(), of };
-            plan.steps.push(Proposal::new(step, Reason::Settings, "prompt the kubelet to update the files sooner"));
+            plan.steps.push(Proposal::new(
+                step,
+                Reason::Settings,
+                "prompt the kubelet to update the files sooner",
+            ));
         }
     } else if auth
         .is_none_or(|auth| valkey_config::is_in_effect(node, AUTH_CLIENTS, auth, &v.snapshot.valkey.applied))

@@ -321,7 +321,8 @@ fn failover_note(primary: &MissingPrimary<'_, '_>, by: FailoverBasis) -> String 
             "unavailable: no response, and a majority reports it as failing".to_owned()
         }
         FailoverBasis::HostUnreachable => {
-            "unavailable: its worker is not responding, and a majority has also lost contact with it".to_owned()
+            "unavailable: its worker is not responding, and a majority has also lost contact with it"
+                .to_owned()
         }
         FailoverBasis::WithoutMajority(evidence) => {
             format!("unavailable: too few primaries are left to vote, and {}", describe_stop(evidence))

@@ -29,12 +29,16 @@ pub(crate) fn hand_over_podless_primaries(v: &ClusterView<'_>) -> Plan {
         };
         match podless_hand_over_step(v, primary, node) {
             Some(proposal) => plan.steps.push(proposal),
-            None => plan.wait(primary.shard(), Stage::HandingOver, format!(
+            None => plan.wait(
+                primary.shard(),
+                Stage::HandingOver,
+                format!(
                     "Primary {} (slots {}) no longer has a Pod and will keep serving until a replica can \
                      take over",
                     short_id(primary.id),
                     primary.slots
-                )),
+                ),
+            ),
         }
     }
     plan

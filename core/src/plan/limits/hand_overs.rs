@@ -24,7 +24,10 @@ pub(super) fn allow_one_at_a_time(v: &ClusterView<'_>, review: &mut Review<'_>) 
             return wait(shard, format!("Failover of shard {shard} is waiting for the current failover"));
         }
         if in_cooldown.contains(&shard) {
-            return wait(shard, format!("Failover of shard {shard} is delayed: its primary has just changed"));
+            return wait(
+                shard,
+                format!("Failover of shard {shard} is delayed: its primary has just changed"),
+            );
         }
         in_progress = Some(shard);
         Verdict::Allow

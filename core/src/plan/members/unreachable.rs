@@ -45,7 +45,10 @@ fn delete_if_unreachable(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal
     let (only_if, note) = if is_lost_with_worker(v, m) && has_lasting_copy(v, m) {
         (DeletionPrecondition::Unreachable, "its worker is unreachable, and other nodes have its data")
     } else if is_lost_to_cluster(v, m) && is_fully_replicated_without(v, m) {
-        (DeletionPrecondition::Unresponsive, "no node can reach it, and its shard is fully replicated without it")
+        (
+            DeletionPrecondition::Unresponsive,
+            "no node can reach it, and its shard is fully replicated without it",
+        )
     } else if is_pending_on_lost_worker(v, m) {
         (DeletionPrecondition::NotRunning, "its worker is unreachable")
     } else {

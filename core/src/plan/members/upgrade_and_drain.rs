@@ -176,8 +176,9 @@ fn add_replacement(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Pl
     if let Some(step) = new_member::create_step(v, shard, 0, why, note) {
         plan.steps.push(step);
     } else {
-        let message =
-            format!("The next Pod for shard {shard} is on hold until external clients would be able to reach it");
+        let message = format!(
+            "The next Pod for shard {shard} is on hold until external clients would be able to reach it"
+        );
         plan.wait(Some(shard), Stage::AddingPods, message);
     }
 }

@@ -20,7 +20,11 @@ pub(crate) fn record_layout(v: &ClusterView<'_>) -> Plan {
     }
     let new = |layout, purpose| BalanceRecord { layout, purpose, planned_at: s.now, reached_at: None };
     plan.balance_record = if awaits_layout(v) && are_owners_guessed(v) {
-        plan.wait(None, Stage::MovingSlots, "Slot migration is on hold while several primaries are not responding".to_owned());
+        plan.wait(
+            None,
+            Stage::MovingSlots,
+            "Slot migration is on hold while several primaries are not responding".to_owned(),
+        );
         None
     } else if awaits_layout(v) {
         plan.wait(None, Stage::MovingSlots, "Measuring slot load before migrating".to_owned());

@@ -19,7 +19,10 @@ pub(super) fn check_target(
     let lacking = |m: &Member<'_>| {
         let name = m.node()?.modules.first_missing(&owner.modules)?;
         let is_passing = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
-        Some((format!("{} is missing module {name}, which {} has loaded", m.pod.name, source.pod.name), is_passing))
+        Some((
+            format!("{} is missing module {name}, which {} has loaded", m.pod.name, source.pod.name),
+            is_passing,
+        ))
     };
     let (has, needs) = (there.modules.search_indexes, owner.modules.search_indexes);
     let why = match v.staying(shard).find_map(lacking) {

@@ -30,7 +30,11 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
         let can_finish = nodes.is_none_or(|(source, target)| can_import_from(target, source));
         if can_finish {
             let step = NodeStep::MigrateSlotsByKey { on: on.clone(), to: to.clone(), slots: slots.clone() };
-            plan.steps.push(Proposal::new(step, Reason::Scale, "partially migrated slots are completed first"));
+            plan.steps.push(Proposal::new(
+                step,
+                Reason::Scale,
+                "partially migrated slots are completed first",
+            ));
         } else {
             plan.waiting.push(waiting_for_newer_target(&on, &to));
         }

@@ -20,11 +20,7 @@ pub(crate) fn rebalance_slots(v: &ClusterView<'_>) -> Plan {
     match checked_moves(v) {
         Err(shortage) => plan.blocked.push(layout_refusal(v, shortage)),
         Ok(moves) if awaits_sizes(v) && (!moves.is_empty() || scale_in_shortage(v).is_some()) => {
-            plan.wait(
-                None,
-                Stage::MovingSlots,
-                "Measuring slot sizes before migrating".to_owned(),
-            );
+            plan.wait(None, Stage::MovingSlots, "Measuring slot sizes before migrating".to_owned());
         }
         Ok(_) => {}
     }

@@ -96,7 +96,9 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
         return Some(format!("Pod {pod} at its address is not responding"));
     }
     match v.snapshot.valkey.podless_nodes.get(id) {
-        Some(crate::model::Observed::Reported(_)) => return Some("its process is still responding".to_owned()),
+        Some(crate::model::Observed::Reported(_)) => {
+            return Some("its process is still responding".to_owned());
+        }
         // Another server, which refuses the passwords of this cluster, has the address now.
         Some(crate::model::Observed::Unreachable(
             ProbeFailure::Refused | ProbeFailure::Timeout | ProbeFailure::Auth,
