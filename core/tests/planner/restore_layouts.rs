@@ -107,7 +107,7 @@ fn the_message_names_only_remedies_that_can_work() {
     let uniform = data((0..16384).map(|slot| (slot, 12 << 10)));
     assert_eq!(
         advice(shape(2, 128), &uniform),
-        "in the best slot layout, the keys of one shard need about 96 MiB, and maxmemory is 83 MiB; raise \
+        "even with the best slot layout, one shard's keys need about 96 MiB, and maxmemory is 83 MiB; raise \
          spec.resources.limits.memory to 197Mi, or raise spec.shards by 2"
     );
     let configured = Shape { maxmemory: Some(90 * MIB), ..shape(2, 1024) };

@@ -26,5 +26,8 @@ fn a_refusal_without_measured_sizes_says_so() {
     // A standby measures nothing.
     world.valkey.sizes = SizeObservation::default();
     let blocked = plan(&world, &FailureBackoff::default()).blocked;
-    assert!(blocked[0].message.contains("(the worst case: the slots are not measured)"), "{blocked:?}");
+    assert!(
+        blocked[0].message.contains("(worst case, because the slots have not been measured)"),
+        "{blocked:?}"
+    );
 }

@@ -35,7 +35,10 @@ fn a_cluster_stays_ready_during_its_first_backup() {
     assert_eq!(c.status.operation.as_ref().unwrap().progress, "Copying 5/30 keys");
     assert_eq!(c.status.backup.as_ref().unwrap().running.as_deref(), Some("valkey-c-backup"));
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
-    assert_eq!(c.condition("BackupReady"), "True BackupCompleted: Backup t1000000 has 30 keys in 900 bytes");
+    assert_eq!(
+        c.condition("BackupReady"),
+        "True BackupCompleted: Backup t1000000 contains 30 keys (900 bytes)"
+    );
     assert_eq!((c.count_events("BackupCompleted"), c.is_ready(), &c.status.operation), (1, true, &None));
 }
 
@@ -221,7 +224,8 @@ fn a_held_backup_is_named_until_a_backup_has_recorded_its_release() {
             .contains("Backup good with 30 keys is the last one before the loss of a shard")
     );
     assert!(
-        c.condition("BackupFolderShared").contains("Backup theirs with 30 keys is of the cluster ns/staging")
+        c.condition("BackupFolderShared")
+            .contains("Backup theirs with 30 keys belongs to cluster ns/staging")
     );
     assert!(c.condition("BackupWarning").ends_with("it says why") && c.is_ready());
     assert_eq!(c.after(&["backup release=other"]), NOTHING);

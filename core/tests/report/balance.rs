@@ -59,11 +59,11 @@ fn each_imbalance_has_its_reason_and_leaves_the_cluster_ready() {
         (
             &[HOT_KEY],
             "HotSlot",
-            "Shard 0 has more traffic than spec.balance tolerates, and no move helps, because slot 100 ",
+            "Shard 0 has more traffic than spec.balance allows, and moving slots would not help because slot 100 ",
         ),
         (&[TENANTS, FULL, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
         (&["balance mode=Report", TENANTS], "ReportOnly", "set spec.balance.mode to Automatic"),
-        (&[TENANTS, paused], "Waiting", "no other work, but not before "),
+        (&[TENANTS, paused], "Waiting", "no other operation is in progress, but not before "),
     ];
     for (lines, reason, words) in cases {
         let mut c = cluster(lines);
@@ -79,7 +79,7 @@ fn missing_statistics_are_explained() {
     let (on_nodes, in_spec) = (format!("all nodes {off}"), format!("spec {off}"));
     let threads = ["balance by=CPU", "spec config.io-threads=4", "all nodes version=9.0.0"];
     let cases: [(&[&str], &str); 4] = [
-        (&[&on_nodes, &in_spec], "spec.config switches cluster-slot-stats-enabled off"),
+        (&[&on_nodes, &in_spec], "spec.config disables cluster-slot-stats-enabled"),
         (
             &[&on_nodes, "all nodes version=8.0.1"],
             "crash Valkey 8.0.1 after a failover; set spec.image to 8.0.3",
@@ -99,8 +99,8 @@ fn missing_statistics_are_explained() {
 fn a_round_is_proposed_once() {
     let mut c = cluster(&["balance mode=Report"]);
     c.change(&[TENANTS]);
-    let note = "BalancingProposed: Automatic would move slot 300 from shard 0 to 1, slot 200 from shard 0 to 2, \
-                which takes the traffic of the busiest shard from 170 % to 100 % of the mean";
+    let note = "BalancingProposed: Automatic mode would move slot 300 from shard 0 to 1, slot 200 from \
+                shard 0 to 2, which takes the busiest shard's traffic from 170% to 100% of the mean";
     assert_eq!(notes(&c), [note]);
     c.after(&[]);
     assert_eq!((c.count_events("BalancingProposed"), c.status.balance.is_none()), (1, true));
@@ -146,7 +146,7 @@ fn a_round_is_recorded_followed_and_ended_while_the_cluster_is_ready() {
     assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned), "{:?}", c.status.conditions);
 
     c.change(&MOVED);
-    assert_eq!(notes(&c), ["BalancingCompleted: All slots of the round have moved"]);
+    assert_eq!(notes(&c), ["BalancingCompleted: Rebalancing finished; all planned slots have moved"]);
     c.pass();
     assert!(c.is_ready());
     c.after(&[TENANTS]);
@@ -161,10 +161,7 @@ fn a_round_is_recorded_followed_and_ended_while_the_cluster_is_ready() {
 fn a_round_that_has_lost_its_room_says_so() {
     let mut c = cluster(&[TENANTS]);
     c.change(&[FULL, "load bytes 200,300=3000"]);
-    assert_eq!(
-        notes(&c),
-        ["BalancingCompleted: The round has ended without the slots for which there was no room"]
-    );
+    assert_eq!(notes(&c), ["BalancingCompleted: Rebalancing finished, but skipped slots that did not fit"]);
     c.pass();
     c.after(&[LARGE_SLOTS]);
     assert_eq!(c.status.balance.as_ref().unwrap().layout, ["0-5460", "5461-10921", "10922-16383"]);

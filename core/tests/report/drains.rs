@@ -48,7 +48,7 @@ fn a_drain_that_cannot_go_on_says_what_it_needs() {
         (&[], Outcome::Failed(REFUSAL.to_owned()), "raise the quota"),
     ] {
         let message = drain_notice(&with(more), &creation).unwrap();
-        assert!(message.starts_with("A drain of w1 waits for valkey-c-0-0, "), "{message}");
+        assert!(message.starts_with("The drain of w1 is waiting for valkey-c-0-0, "), "{message}");
         assert!(message.contains(needs), "{message}");
     }
     let mut cache = with(&["spec paused=true"]);

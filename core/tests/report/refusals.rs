@@ -24,7 +24,7 @@ fn refused_writes_are_named_with_the_words_of_the_server() {
                 n.config.insert("min-replicas-to-write".to_owned(), "2".to_owned());
             },
             "TooFewReplicas",
-            "min-replicas-to-write is 2, and spec.replicas is 1",
+            "min-replicas-to-write is 2, but spec.replicas is 1",
         ),
         (
             |n| n.writes.paused_ms = 45_000,

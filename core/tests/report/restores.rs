@@ -243,7 +243,7 @@ fn a_refused_cut_over_is_called_off_without_a_new_copy() {
     assert_eq!(c.after(&["restore import"]), ["cut over"]);
     c.after(&["transfer restore silent"]);
     assert!(
-        c.status.message.contains("the cut-over waits, because the source does not reply"),
+        c.status.message.contains("the cutover is on hold because the source does not reply"),
         "{}",
         c.status.message
     );

@@ -388,7 +388,7 @@ fn pods_of_an_earlier_spec_are_reported() {
 #[test]
 fn the_latch_never_opens() {
     let s = empty(1);
-    let latch = Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are assigned next");
+    let latch = Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned");
     let latched =
         report(&s, &Plan::default(), &[StepResult { proposal: latch, outcome: Outcome::Done }], None).status;
     assert!(latched.formed);

@@ -170,7 +170,7 @@ fn a_damaged_secret_gets_a_sentence() {
     assert!(altered.missing.contains("_operator"), "a new one is to be made");
     secret.data.as_mut().unwrap().remove("_operator.previous");
     let missing = Credentials::from_secret(&secret).unwrap_err();
-    assert!(missing.contains("internal-c-system-passwords has no password _operator"), "{missing}");
+    assert!(missing.contains("internal-c-system-passwords has no _operator password"), "{missing}");
     assert_eq!(format!("{:?}", credentials()), "Credentials(hidden)");
 }
 

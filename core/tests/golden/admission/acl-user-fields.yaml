@@ -1,4 +1,4 @@
-# refused with: are fields of spec.users
+# refused with: are valid only in spec.users
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: c}

@@ -1,4 +1,4 @@
-# refused with: a name consists of letters, digits
+# refused with: a name must consist of letters, digits
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: c}

@@ -1,4 +1,4 @@
-# refused with: permissions are one line of rules without passwords
+# refused with: permissions must be one line of rules without passwords
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: c}

@@ -1,4 +1,4 @@
-# refused with: needs an image
+# refused with: requires an image
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: bring files in the image
+# refused with: build any files into the image
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

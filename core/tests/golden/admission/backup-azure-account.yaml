@@ -1,4 +1,4 @@
-# refused with: the name of the storage account
+# refused with: must be a storage account name
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: put a folder into storage.path
+# refused with: or slashes; use storage.path for a prefix
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: backup needs credentials for the bucket
+# refused with: backup requires bucket credentials
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

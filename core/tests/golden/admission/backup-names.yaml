@@ -1,4 +1,4 @@
-# refused with: list the names of backups
+# refused with: must list backup names
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

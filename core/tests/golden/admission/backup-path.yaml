@@ -1,4 +1,4 @@
-# refused with: storage.path consists of folders
+# refused with: storage.path segments must consist of
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

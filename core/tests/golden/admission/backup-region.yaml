@@ -1,4 +1,4 @@
-# refused with: storage.s3.region is a name
+# refused with: storage.s3.region must consist of
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

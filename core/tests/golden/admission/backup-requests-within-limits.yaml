@@ -1,4 +1,4 @@
-# refused with: a request must not be above its limit
+# refused with: resources: a request must not exceed its limit
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: a time that never comes
+# refused with: would never run
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

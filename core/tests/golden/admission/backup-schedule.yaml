@@ -1,4 +1,4 @@
-# refused with: backup.schedule has five fields
+# refused with: backup.schedule must have five cron fields
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

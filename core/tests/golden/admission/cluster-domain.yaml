@@ -1,4 +1,4 @@
-# refused with: without a dot at its end
+# refused with: without a trailing dot
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

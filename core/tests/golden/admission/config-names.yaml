@@ -1,4 +1,4 @@
-# refused with: lower case letters
+# refused with: setting names must consist of lowercase letters
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

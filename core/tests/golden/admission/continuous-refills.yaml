@@ -1,4 +1,4 @@
-# refused with: would not come back from the continuous backup
+# refused with: would not be recovered from the continuous backup
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: requests.cpu must not be above
+# refused with: requests.cpu must not exceed
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: the cidr of an ipBlock
+# refused with: ipBlock.cidr must be a CIDR block
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

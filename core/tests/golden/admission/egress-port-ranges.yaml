@@ -1,4 +1,4 @@
-# refused with: cannot be below port
+# refused with: must not be less than port
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

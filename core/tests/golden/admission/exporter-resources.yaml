@@ -1,4 +1,4 @@
-# refused with: needs the suffix Mi or Gi
+# refused with: must use the suffix Mi or Gi
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

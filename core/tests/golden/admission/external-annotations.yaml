@@ -1,4 +1,4 @@
-# refused with: serviceAnnotations are only for
+# refused with: serviceAnnotations apply only to
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: needs discovery.preferredEndpointType: Hostname
+# refused with: requires discovery.preferredEndpointType: Hostname
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

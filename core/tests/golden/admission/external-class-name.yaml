@@ -1,4 +1,4 @@
-# refused with: loadBalancerClass is a name
+# refused with: loadBalancerClass must be a name
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: loadBalancerClass is only for
+# refused with: loadBalancerClass applies only to
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: open to everybody
+# refused with: exposed without authentication
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: without * and without a dot
+# refused with: without * or a trailing dot
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

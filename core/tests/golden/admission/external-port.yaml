@@ -1,4 +1,4 @@
-# refused with: port is only for mode SNI
+# refused with: port applies only to mode SNI
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

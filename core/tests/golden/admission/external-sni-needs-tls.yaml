@@ -1,4 +1,4 @@
-# refused with: mode SNI needs networking.tls
+# refused with: mode SNI requires networking.tls
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: loadBalancerSourceRanges are only for
+# refused with: loadBalancerSourceRanges apply only to
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: config: appendonly must not be set: pods have no disk
+# refused with: config: appendonly must not be set: Pods have no disk
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: a number of shards from 1 on
+# refused with: maxDisruptedShards must be a positive number
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: name each path once
+# refused with: list each path only once
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: keys of labels
+# refused with: label and annotation keys
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: write spec.image
+# refused with: use spec.image
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

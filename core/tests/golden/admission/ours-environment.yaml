@@ -1,4 +1,4 @@
-# refused with: give your variable another name
+# refused with: rename your variable
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: name each zone once
+# refused with: list each zone only once
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

@@ -1,4 +1,4 @@
-# refused with: pinning gives every copy its zone already
+# refused with: pinning already assigns each copy to a zone
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

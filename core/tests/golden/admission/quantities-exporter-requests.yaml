@@ -1,4 +1,4 @@
-# refused with: amounts are quantities
+# refused with: values must be quantities
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: only the name of the container
+# refused with: must be a plain container name
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

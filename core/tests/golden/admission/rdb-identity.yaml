@@ -1,4 +1,4 @@
-# refused with: restore.rdb needs credentials
+# refused with: restore.rdb requires bucket credentials
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: storage.proxy.url is a URL without a login
+# refused with: storage.proxy.url must be a URL without credentials
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

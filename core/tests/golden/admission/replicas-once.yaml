@@ -1,4 +1,4 @@
-# refused with: replicas and replicasPerShard mean the same
+# refused with: replicas and replicasPerShard are aliases
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: c}

@@ -1,4 +1,4 @@
-# refused with: requests.memory must not be above limits.memory
+# refused with: requests.memory must not exceed limits.memory
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: is one HOST:PORT without a scheme
+# refused with: must be a single HOST:PORT (port 1 to 65535) without a scheme
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

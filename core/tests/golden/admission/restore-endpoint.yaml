@@ -1,4 +1,4 @@
-# refused with: is a URL without a login
+# refused with: endpoint must be a URL without credentials
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

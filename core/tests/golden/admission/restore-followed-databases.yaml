@@ -1,4 +1,4 @@
-# refused with: takes only one database while an import follows
+# refused with: allows only one database when an import follows
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

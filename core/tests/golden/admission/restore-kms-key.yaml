@@ -1,4 +1,4 @@
-# refused with: needs the algorithm aws:kms
+# refused with: requires the aws:kms algorithm
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: restore.backup needs a storage
+# refused with: restore.backup requires storage
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: needs a cluster-node-timeout of 5000 or more
+# refused with: requires a cluster-node-timeout of at least 5000
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

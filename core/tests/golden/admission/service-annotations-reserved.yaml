@@ -1,4 +1,4 @@
-# refused with: valkey.io/role belongs to the operator
+# refused with: valkey.io/role is reserved for the operator
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: a}

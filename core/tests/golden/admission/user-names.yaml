@@ -1,4 +1,4 @@
-# refused with: does not begin with '_'
+# refused with: must not start with '_'
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

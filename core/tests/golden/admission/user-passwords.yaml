@@ -1,4 +1,4 @@
-# refused with: write passwordSecret with name and keys
+# refused with: use passwordSecret with name and keys
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

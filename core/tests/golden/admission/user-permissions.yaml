@@ -1,4 +1,4 @@
-# refused with: put passwords into a Secret
+# refused with: store passwords in a Secret
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata:

@@ -1,4 +1,4 @@
-# refused with: users and acl.users both have users
+# refused with: users and acl.users both define users
 apiVersion: valkey.io/v1alpha1
 kind: ValkeyCluster
 metadata: {name: c}
