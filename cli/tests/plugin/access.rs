@@ -53,7 +53,7 @@ fn the_proxy_of_the_kubeconfig_is_always_used() {
         assert!(asked.take()[0].contains(&format!("0.0.0.0:{}", place.port)), "{scheme}");
     }
     place.configure(|config| config["clusters"][0]["cluster"]["proxy-url"] = json!("ftp://127.0.0.1"));
-    assert_unreadable(&place, STATUS, "proxy-url of the kubeconfig names no usable proxy");
+    assert_unreadable(&place, STATUS, "proxy-url in the kubeconfig is not a usable proxy URL");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_wrong_selection_is_an_error_and_not_another_cluster() {
     assert_unreadable(&place, "status --context y", "has no context y");
     assert_unreadable(&place, "status --cluster d", "has no cluster d");
     assert_unreadable(&place, "status --user w", "has no user w");
-    assert_unreadable(&place, "status --server localhost", "write https://HOST:PORT");
+    assert_unreadable(&place, "status --server localhost", "use https://HOST:PORT");
     place.configure(|config| config["current-context"] = json!("deleted"));
     assert_unreadable(&place, STATUS, "has no context deleted");
     place.configure(|config| config["clusters"][0]["cluster"]["server"] = json!(""));
@@ -221,9 +221,9 @@ fn a_failing_credential_plugin_is_named_with_its_own_words() {
     set_user(&place, json!({ "exec": { "command": "login", "installHint": "ask your administrator" } }));
     assert_unreadable(&place, STATUS, "login cannot be started (ask your administrator)");
     place.install("login", "echo the session has ended >&2; exit 1");
-    assert_unreadable(&place, STATUS, "the session has ended\nerror: the credential plugin login has failed");
+    assert_unreadable(&place, STATUS, "the session has ended\nerror: the credential plugin login failed");
     place.install("login", "echo hello");
-    assert_unreadable(&place, STATUS, "has printed no ExecCredential");
+    assert_unreadable(&place, STATUS, "did not return an ExecCredential");
 }
 
 #[test]

@@ -181,9 +181,9 @@ fn an_unknown_load_is_explained() {
     let measured = balanced_by("CPU", "Report");
     assert_eq!(why_not_measured(&with_condition(measured.clone(), "HotSlot", "")), None);
     let crashing =
-        with_condition(measured.clone(), "NoStatistics", "The statistics would crash Valkey 8.0.1");
+        with_condition(measured.clone(), "NoStatistics", "Slot statistics would crash Valkey 8.0.1");
     let mut lines: Vec<String> = [healthy(), crashing].iter().map(|c| why_not_measured(c).unwrap()).collect();
-    let silent = Unread::Failed("the Pod a of the operator cannot be asked: it does not answer".to_owned());
+    let silent = Unread::Failed("cannot query the operator Pod a: it is not responding".to_owned());
     for unread in [Unread::Denied, Unread::OlderOperator, silent, Unread::NotMeasured] {
         let facts = facts(&measured, &[]);
         assert_eq!(best_answer(vec![Err(unread.clone()), Ok(facts.clone())]), Ok(facts));

@@ -52,8 +52,8 @@ fn commas_separate_assignments_outside_of_values() {
 
 #[test]
 fn unknown_fields_are_named_with_the_nearest() {
-    assert_eq!(unknown_fields(&set(&["shard=4"])), ["unknown field spec.shard; the nearest is shards"]);
+    assert_eq!(unknown_fields(&set(&["shard=4"])), ["unknown field spec.shard; did you mean shards?"]);
     let below =
         unknown_fields(&json!({ "users": [{ "name": "a", "enable": true }], "config": { "any": "1" } }));
-    assert_eq!(below, ["unknown field spec.users[0].enable; the nearest is enabled"]);
+    assert_eq!(below, ["unknown field spec.users[0].enable; did you mean enabled?"]);
 }

@@ -90,11 +90,15 @@ fn each_fault_of_an_installation_is_named() {
     );
     assert!(with(|f| f.operator.lease = Ok(Some(lease(60)))).starts_with("Failure: no leader"));
     assert!(with(|f| f.operator.lease = Ok(None)).starts_with("Failure: no leader"));
-    assert!(with(|f| f.pods = Ok(Vec::new())).ends_with("is no Pod of the operator"));
+    assert!(with(|f| f.pods = Ok(Vec::new())).ends_with("is not an operator Pod"));
     let denied = with(|f| f.missing_permissions = Ok(vec!["create pods".to_owned()]));
-    assert_eq!(denied, "Failure: the operator lacks rights: create pods");
-    let missing = with(|f| f.definition = Err("needs get customresourcedefinitions".to_owned()));
-    assert_eq!(missing, "Unchecked: CustomResourceDefinition: needs get customresourcedefinitions");
+    assert_eq!(denied, "Failure: the operator is missing permissions: create pods");
+    let missing =
+        with(|f| f.definition = Err("requires permission to get customresourcedefinitions".to_owned()));
+    assert_eq!(
+        missing,
+        "Unchecked: CustomResourceDefinition: requires permission to get customresourcedefinitions"
+    );
 }
 
 #[test]
@@ -108,7 +112,7 @@ fn the_reason_of_an_operator_that_does_not_run_is_named() {
         })
     };
     assert!(ended(json!({ "exitCode": 137, "reason": "OOMKilled" })).ends_with("(OOMKilled)"));
-    assert!(ended(json!({ "exitCode": 4 })).ends_with("refuses its token"));
+    assert!(ended(json!({ "exitCode": 4 })).ends_with("rejects its token"));
     let mut refused = deployment("a", 0, "");
     let condition = json!({ "type": "ReplicaFailure", "status": "True", "message": "no PriorityClass" });
     refused.status = serde_json::from_value(json!({ "conditions": [condition] })).unwrap();
@@ -119,7 +123,7 @@ fn the_reason_of_an_operator_that_does_not_run_is_named() {
 fn an_operator_is_inactive_only_if_that_can_be_seen() {
     let inactivity =
         |deployments, lease| Presence { namespace: "shop".to_owned(), deployments, lease }.inactivity(now());
-    let (running, hidden) = (|| Ok(vec![deployment("a", 1, "")]), || "needs a right".to_owned());
+    let (running, hidden) = (|| Ok(vec![deployment("a", 1, "")]), || "requires a permission".to_owned());
     assert_eq!(inactivity(running(), Ok(Some(lease(2)))), None);
     assert_eq!(inactivity(Err(hidden()), Err(hidden())), None);
     assert!(inactivity(Err(hidden()), Ok(Some(lease(60)))).is_some());
@@ -157,9 +161,9 @@ fn an_old_or_foreign_definition_is_named() {
         let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
         definition.pointer_mut(status).unwrap().as_object_mut().unwrap().remove("waiting");
     });
-    assert_eq!(old, "Failure: the CustomResourceDefinition is too old: it lacks status.waiting");
+    assert_eq!(old, "Failure: the CustomResourceDefinition is too old: it is missing status.waiting");
     let foreign = changed(|definition| definition["metadata"]["labels"] = json!({}));
-    assert_eq!(foreign, "Failure: the kind ValkeyCluster belongs to another operator");
+    assert_eq!(foreign, "Failure: the ValkeyCluster CRD belongs to another operator");
 }
 
 pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
@@ -235,7 +239,7 @@ fn each_fault_of_a_cluster_is_named() {
     let cordoned = json!({ "metadata": { "name": "w2" }, "spec": { "unschedulable": true } });
     let workers = Ok(vec![serde_json::from_value(cordoned).unwrap()]);
     let text = wrong(check_cluster(&facts(&none), &workers, now()));
-    assert_eq!(text, "Warning: members are on cordoned workers: w2");
+    assert_eq!(text, "Warning: Pods are on cordoned workers: w2");
 }
 
 #[test]
@@ -244,7 +248,7 @@ fn a_backup_that_fails_is_a_failure_and_is_named_once() {
         "message": "no Secret", "lastTransitionTime": now() }]);
     let found =
         ClusterFacts { backup_needs: vec![Trial::Refused(Advice::new("no Secret", ""))], ..facts(&failed) };
-    assert_eq!(judged(&found), "Failure: the backup fails: no Secret (BackupFailed)");
+    assert_eq!(judged(&found), "Failure: the backup failed: no Secret (BackupFailed)");
 }
 
 /// Returns the facts about a cluster whose only shard is closed for this reason.
@@ -264,7 +268,7 @@ pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
 #[test]
 fn shards_that_are_being_loaded_are_closed_on_purpose() {
     for (reason, line) in
-        [("Create", "until: kubectl valkey import cut demo"), ("ShardLost", "until it is refilled")]
+        [("Create", "to cut over: kubectl valkey import cut demo"), ("ShardLost", "until it is refilled")]
     {
         let found = closed(reason, &Value::Null);
         assert_eq!(judged(&found), "");
@@ -274,9 +278,9 @@ fn shards_that_are_being_loaded_are_closed_on_purpose() {
     let readiness = json!({ "crossSlotCommands": 2, "crossSlotTransactions": 0, "unsupportedCommands": 0, "examples": ["MSET"] });
     let text = judged(&closed(
         "Create",
-        &json!({ "readiness": readiness, "sourceProblem": "the source does not reply" }),
+        &json!({ "readiness": readiness, "sourceProblem": "the source is not responding" }),
     ));
-    assert!(text.starts_with("Failure: import: the source does not reply\nWarning: "), "{text}");
+    assert!(text.starts_with("Failure: import: the source is not responding\nWarning: "), "{text}");
     assert!(text.ends_with("2 cross-slot commands, such as MSET"), "{text}");
 }
 
@@ -298,7 +302,7 @@ fn a_healthy_status_does_not_hide_what_is_missing() {
                 f.member_needs =
                     vec![Trial::Refused(Advice::new("the Secret env does not exist", "create it"))];
             },
-            "needed for the members: the Secret env does not exist",
+            "needed for the Valkey Pods: the Secret env does not exist",
         ),
         (
             |f| {
@@ -345,14 +349,14 @@ fn a_healthy_status_is_not_believed() {
             },
             "last restore: 0 s ago: s3://b/taem has no backup",
         ),
-        (|f| f.cluster.status.as_mut().unwrap().addresses = None, "clients are given the addresses of Pods"),
+        (|f| f.cluster.status.as_mut().unwrap().addresses = None, "clients are given Pod addresses"),
         (|f| f.is_protected = Some(Ok(false)), "spec.deletionProtection has no effect"),
-        (|f| f.inactive = Some("no operator is installed".to_owned()), "its status (Ready) is old"),
+        (|f| f.inactive = Some("no operator is installed".to_owned()), "the status (Ready) is stale"),
         (|f| f.endpoints = Ok(0), "has no endpoint"),
         (|f| f.primaries[0].write = WriteTrial::Paused, "writes hang on valkey-demo-0-0 of shard 0"),
         (
             |f| f.primaries[0].write = WriteTrial::Refused("NOREPLICAS".to_owned()),
-            "refuses writes: NOREPLICAS",
+            "rejects writes: NOREPLICAS",
         ),
         (|f| f.primaries[0].memory.as_mut().unwrap().used = 95, "in use on valkey-demo-0-0"),
         (
@@ -361,7 +365,7 @@ fn a_healthy_status_is_not_believed() {
         ),
         (
             |f| f.eviction = Some(eviction_held_by("valkey-demo-all")),
-            "cannot evict a member: Cannot evict. The disruption budget valkey-demo-all",
+            "cannot evict a Pod: Cannot evict. The disruption budget valkey-demo-all",
         ),
         (
             |f| {
@@ -377,7 +381,7 @@ fn a_healthy_status_is_not_believed() {
         (|f| f.cluster.spec.resources = None, "there is no memory limit"),
         (|f| f.cluster.spec.config.clear(), "there are no backups"),
         (|f| f.cluster.spec.users.clear(), "no password is needed for the user default"),
-        (|f| drop(f.pods.as_mut().unwrap().pop()), "Pods that are gone: valkey-demo-0-1"),
+        (|f| drop(f.pods.as_mut().unwrap().pop()), "Pods that no longer exist: valkey-demo-0-1"),
         (
             |f| {
                 let held = json!({ "name": "old", "finalizers": ["a.io/b"], "deletionTimestamp": now() });
@@ -390,7 +394,7 @@ fn a_healthy_status_is_not_believed() {
                 let loss = json!({ "time": now(), "reason": "ShardLost", "slots": "0-99", "message": "" });
                 f.cluster.status.as_mut().unwrap().last_loss = serde_json::from_value(loss).unwrap();
             },
-            "last loss of data",
+            "last data loss",
         ),
     ];
     assert_each_is_named(&cases);

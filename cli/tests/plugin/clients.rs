@@ -53,10 +53,13 @@ fn status_check_and_plan_all_name_a_mistake_of_the_spec() {
     let s3 = json!({ "s3": { "bucket": "a", "secretName": "a" } });
     for (patch, expected) in [
         (json!({ "users": [{ "name": "default", "enabled": false }] }), "no client can log in"),
-        (json!({ "users": [{ "name": "default" }] }), "the user default may run no command"),
-        (json!({ "users": [{ "name": "app", "commands": { "allow": ["@write"] } }] }), "may access no key"),
-        (external("NodePort", &json!([{ "podSelector": {} }])), "allowedClients admits only Pods"),
-        (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once in every hour"),
+        (json!({ "users": [{ "name": "default" }] }), "the user default is not allowed to run any commands"),
+        (
+            json!({ "users": [{ "name": "app", "commands": { "allow": ["@write"] } }] }),
+            "cannot access any keys",
+        ),
+        (external("NodePort", &json!([{ "podSelector": {} }])), "allowedClients only allows Pods"),
+        (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once every hour"),
     ] {
         let found = with_spec(&patch);
         let status = render_status(&found.cluster, None, &Style::plain(now())).concat();
@@ -84,7 +87,7 @@ fn node_ports_need_the_addresses_of_the_workers_and_not_of_the_clients() {
         let found = with_spec(&external("NodePort", &json!([{ "ipBlock": block }])));
         let all = check_cluster(&found, &workers, now());
         assert_eq!(
-            all.iter().any(|finding| finding.text.contains("10.0.0.7 of the worker w1")),
+            all.iter().any(|finding| finding.text.contains("10.0.0.7 (worker w1)")),
             is_missing,
             "{block}"
         );
@@ -97,7 +100,7 @@ fn a_gateway_is_not_taken_for_admitted() {
     spec["networking"]["tls"] = json!({ "certificates": { "server": { "secretName": "tls" } } });
     let found = with_spec(&spec);
     for text in [judged(&found), forecast_creation(&found.cluster).unchecked.concat()] {
-        assert!(text.contains("admits the Pods of the gateway"), "{text}");
+        assert!(text.contains("allows the gateway Pods"), "{text}");
     }
 }
 
@@ -134,7 +137,7 @@ fn a_peer_without_a_pod_is_named() {
     assert!(judged(&found).starts_with("Warning: no Pod matches the podSelector app=shpo in"));
     let mut by_default = with_spec(&json!({}));
     by_default.policies.clients = Some(Vec::new());
-    assert!(judged(&by_default).contains("admit no application"));
+    assert!(judged(&by_default).contains("do not allow any existing application"));
 }
 
 #[test]
@@ -175,12 +178,12 @@ fn each_obstacle_of_a_client_has_its_next_step() {
             "valkey-demo.shop.svc:6379",
             Reach::Unresolved,
             Level::Failure,
-            "the DNS of the Kubernetes cluster",
+            "cluster DNS is running",
         ),
         (accepted(), outside, Reach::Unresolved, Level::Failure, "a DNS record for each load balancer"),
         (accepted(), outside, refused(), Level::Warning, "where its DNS record points"),
         (accepted(), "10.96.0.7:6379", refused(), Level::Failure, "kube-proxy"),
-        (accepted(), "10.96.0.7:6379", Reach::OtherNode, Level::Warning, "the selectors of the Services"),
+        (accepted(), "10.96.0.7:6379", Reach::OtherNode, Level::Warning, "the Service selectors"),
         (LoginTrial::Refused, inside, Reach::Replied, Level::Failure, "unless the cluster is paused"),
         (LoginTrial::WithoutTopology, inside, Reach::Replied, Level::Warning, "cluster|slots"),
     ] {

@@ -40,7 +40,7 @@ fn what_others_have_changed_is_named() {
             },
             "the deleted Service a is held by the finalizer a.io/b",
         ),
-        (|f| f.cluster.metadata.generation = Some(2), "does not describe the newest spec"),
+        (|f| f.cluster.metadata.generation = Some(2), "does not reflect the latest spec"),
         (
             |f| {
                 let names = ["valkey-demo.default.svc", "*.svc"].map(str::to_owned).into();
@@ -59,11 +59,11 @@ fn an_earlier_backup_proves_neither_the_storage_nor_a_newer_secret() {
     let backup = json!({ "name": "a", "finishedAt": "2026-01-01T02:00:00Z", "keys": 1, "bytes": 1 });
     found.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
     found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T01:00:00Z".parse().unwrap());
-    assert_eq!(judged(&found), "Unchecked: whether the storage still answers, and still has that backup");
+    assert_eq!(judged(&found), "Unchecked: whether the storage is reachable and still has that backup");
     assert!(printed(&found).contains("kubectl valkey backup verify demo -n shop a"));
 
     found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T09:30:00Z".parse().unwrap());
-    assert!(judged(&found).contains("Warning: the Secret bucket was written at 09:30"));
+    assert!(judged(&found).contains("Warning: the Secret bucket was updated at 09:30"));
 }
 
 #[test]
@@ -117,7 +117,10 @@ fn during_a_refill_nobody_is_told_to_back_up_or_to_load_the_data() {
     let loss = json!({ "time": now(), "reason": "ShardLost", "slots": "0-99", "message": "" });
     status.last_loss = from_value(loss).unwrap();
     let text = printed(&found);
-    assert!(text.contains("let the operator load these slots") && !text.contains("backup now"), "{text}");
+    assert!(
+        text.contains("wait for the operator to reload these slots") && !text.contains("backup now"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -130,6 +133,7 @@ fn the_remedy_of_a_notice_comes_last() {
 
 #[test]
 fn without_the_pods_the_path_of_a_client_is_unchecked() {
-    let found = ClusterFacts { pods: Err("needs list pods".to_owned()), ..facts(&json!([])) };
-    assert_eq!(judged(&found), "Unchecked: Pods, and the path of a client: needs list pods");
+    let found =
+        ClusterFacts { pods: Err("requires permission to list pods".to_owned()), ..facts(&json!([])) };
+    assert_eq!(judged(&found), "Unchecked: Pods and client connectivity: requires permission to list pods");
 }

@@ -32,7 +32,7 @@ fn values_mean_what_they_mean_to_kubectl() {
     assert_eq!(read("{\"a\": 1}\n{\"a\": 2}"), [json!({ "a": 1 }), json!({ "a": 2 })]);
     assert_eq!(read("a: [2.0, 1e1, 0.5]"), [json!({ "a": [2, 10, 0.5] })]);
     let error = parse_documents(b"a:\n  b: 1\n c: [").unwrap_err().to_string();
-    assert!(error.starts_with("it is no valid YAML") && error.contains("line 3"), "{error}");
+    assert!(error.starts_with("invalid YAML") && error.contains("line 3"), "{error}");
 }
 
 #[test]
@@ -93,6 +93,6 @@ fn a_name_that_is_none_is_a_mistake_of_the_user() {
         [&["plan", "my cache", "--set", "shards=2"][..], &["status", "a?b"], &["check", "-n", "my shop"]]
     {
         let (code, text) = server.run(words);
-        assert!(code == Some(2) && text.contains("write lower-case letters"), "{words:?}: {code:?} {text}");
+        assert!(code == Some(2) && text.contains("use lowercase letters"), "{words:?}: {code:?} {text}");
     }
 }

@@ -43,11 +43,11 @@ fn a_new_cluster_has_to_fit_with_all_its_pods_and_services() {
     let new = |resource, amounts| judge(resource, amounts, &Footprint::default(), &spec, false);
     assert_eq!(
         new("services.nodeports", ["10", "1"]).refused,
-        ["the ResourceQuota team has room for 9 more of services.nodeports, and this needs 10; raise it"]
+        ["the ResourceQuota team has 9 left for services.nodeports, but this requires 10; raise it"]
     );
     assert_eq!(new("services.nodeports", ["10", "0"]), QuotaVerdict::default());
     let full = new("pods", ["6", "0"]);
-    assert!(full.refused.is_empty() && full.notes[0].contains("one more Pod"), "{full:?}");
+    assert!(full.refused.is_empty() && full.notes[0].contains("the replacement Pod"), "{full:?}");
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_replacement_needs_room_beside_the_pod_that_it_replaces() {
     let refused = |hard| {
         judge("limits.memory", [hard, "2Gi"], &footprint(&spec("1Gi")), &spec("2Gi"), true).refused.concat()
     };
-    assert!(refused("4Gi").contains("has room for 2Gi more of limits.memory, and this needs 3Gi"));
+    assert!(refused("4Gi").contains("has 2Gi left for limits.memory, but this requires 3Gi"));
     assert_eq!(refused("5Gi"), "");
 }
 
@@ -90,7 +90,11 @@ fn the_plan_names_each_missing_object_of_the_members() {
         ),
         ("serviceAccountName=missing", 1, "the ServiceAccount missing does not exist"),
         (r#"imagePullSecrets=[{"name":"missing"}]"#, 0, "the Secret missing does not exist"),
-        ("serviceAccountName=hidden", 0, "the ServiceAccount hidden: needs get serviceaccounts"),
+        (
+            "serviceAccountName=hidden",
+            0,
+            "the ServiceAccount hidden: requires permission to get serviceaccounts",
+        ),
     ] {
         let (found, text) = server.run(&["plan", "demo", "--set", setting]);
         assert!(found == Some(code) && text.contains(expected), "{setting}: {found:?} {text}");
@@ -158,5 +162,5 @@ fn the_certificate_needs_the_external_domain() {
         )
     };
     assert_eq!(obstacle("*.example.com"), None);
-    assert!(obstacle("example.com").unwrap().contains("lacks the DNS name *.example.com"));
+    assert!(obstacle("example.com").unwrap().contains("is missing the DNS name *.example.com"));
 }

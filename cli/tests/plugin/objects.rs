@@ -98,7 +98,7 @@ fn access_from_outside_is_shown_and_its_mistakes_are_named() {
     };
     let obstacles = |cluster| spec_obstacles(&valkey_cluster_core::api::desired(&cluster).unwrap()).concat();
     let closed = || json!([{ "name": "default" }]);
-    assert!(obstacles(cluster("valkey:9.1", json!([]))).contains("open to everybody"));
+    assert!(obstacles(cluster("valkey:9.1", json!([]))).contains("exposed without authentication"));
     assert!(obstacles(cluster("valkey:8.1", closed())).contains("needs Valkey 9.0"));
     let exposed = cluster("valkey:9.1", closed());
     let lines = render_status(&exposed, None, &Style::plain(Timestamp::UNIX_EPOCH));

@@ -108,8 +108,8 @@ fn a_wrong_command_line_is_2_and_an_unreadable_cluster_3() {
         (&["rights", "foo"][..], 2, "rotate-passwords"),
         (&["gone", "demo", "abc"], 2, "40 hexadecimal digits"),
         (&["plan", "-f", "missing.yaml"], 2, "missing.yaml: No such file"),
-        (&["check"], 3, "needs list valkeyclusters"),
-        (&["status", "demo"], 3, "not allowed in namespace shop"),
+        (&["check"], 3, "requires permission to list valkeyclusters"),
+        (&["status", "demo"], 3, "access denied in namespace shop"),
         (&["rights", "status"], 0, "namespace: shop"),
         (&["rights", "status", "-n", "other"], 0, "namespace: other"),
     ] {
@@ -130,7 +130,7 @@ fn a_command_without_the_login_that_it_needs_names_the_users() {
     for words in [&["cli", "demo", "--pod", "a", "--", "get", "a"][..], &["probe", "demo", "--for", "1s"]] {
         let (code, text) = server.run(words);
         assert!(
-            code != Some(0) && text.contains("this cluster needs a login; add --user app\n"),
+            code != Some(0) && text.contains("this cluster requires authentication; add --user app\n"),
             "{code:?} {text}"
         );
     }

@@ -104,12 +104,14 @@ fn readiness() -> Value {
 }
 
 fn with_silent_source() -> Value {
-    let import = json!({ "sourceProblem": "the source does not reply (old:6379: no reply in time)" });
+    let import =
+        json!({ "sourceProblem": "the source is not responding (old:6379: timed out waiting for a reply)" });
     merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }))
 }
 
 fn importing(follow: bool) -> Value {
-    let import = json!({ "readiness": readiness(), "lastRestart": "the source has run SWAPDB, which cannot be repeated" });
+    let import =
+        json!({ "readiness": readiness(), "lastRestart": "the source ran SWAPDB, which cannot be replayed" });
     let restore =
         json!({ "reason": "Create", "shards": [0], "since": TIME, "lagBytes": 2048, "import": import });
     let spec = json!({ "restore": { "server": { "address": "old:6379", "follow": follow } } });
@@ -125,13 +127,13 @@ fn a_backup_ends_with_its_name_or_its_failure() {
         })
     };
     let server = answer(json!({ "recent": backups("new") }));
-    expect(&server, "backup now demo", 0, "backup new has 1200 keys in 1.5 KiB\n");
+    expect(&server, "backup now demo", 0, "backup new has 1200 keys (1.5 KiB)\n");
     expect(&server, "backup list demo", 0, "\nnew ");
     expect(&server, "backup list demo -o json", 0, r#""name": "new""#);
     let server = answer(json!({ "lastError": "no such bucket" }));
-    expect(&server, "backup now demo", 1, "error: the backup has failed: no such bucket");
-    expect(&server, "backup list demo", 0, "the last backup has failed: no such bucket");
-    expect(&serve(backed_up(), |_| json!({})), "backup now demo --timeout 1", 1, "not reached in time");
+    expect(&server, "backup now demo", 1, "error: the backup failed: no such bucket");
+    expect(&server, "backup list demo", 0, "the last backup failed: no such bucket");
+    expect(&serve(backed_up(), |_| json!({})), "backup now demo --timeout 1", 1, "timed out waiting");
 }
 
 #[test]
@@ -188,7 +190,7 @@ fn the_plan_refuses_a_backup_that_cannot_work() {
     for refusal in [
         "the Secret half has no key AWS_SECRET_ACCESS_KEY",
         "the Secret missing does not exist, and no encrypted backup",
-        "the Pod of the backup is not admitted: serviceaccount",
+        "the backup Pod cannot be created: serviceaccount",
         "spec.backup.schedule \"0 24 * * *\" cannot be used",
         "whether s3://b/shop/demo accepts a backup",
     ] {
@@ -224,7 +226,7 @@ fn a_restart_does_not_wait_for_a_backup() {
         serve(backed_up(), move |_| json!({ "operation": operation }))
     };
     expect(&during("BackingUp"), "restart demo --timeout 1", 0, "BackingUp");
-    expect(&during("Upgrading"), "restart demo --timeout 1", 1, "not reached in time");
+    expect(&during("Upgrading"), "restart demo --timeout 1", 1, "timed out waiting");
 }
 
 #[test]
@@ -239,11 +241,11 @@ fn a_cut_over_prints_its_seconds_and_needs_an_import_that_follows() {
         })
     };
     let server = opening(None);
-    expect(&server, "import cut demo", 0, "the cut-over from old:6379 took ");
-    expect(&server, "import cut demo", 1, "no import follows in demo: it is open to users already");
+    expect(&server, "import cut demo", 0, "the cutover from old:6379 took ");
+    expect(&server, "import cut demo", 1, "demo has no import to cut over: it is already open to clients");
     expect(&opening(Some("3 were evicted")), "import cut demo", 1, "keys may be missing: 3 were evicted");
     expect(&serve(demo(), |_| panic!("a change")), "import cut demo", 1, "no spec.restore.server");
-    expect(&serve(importing(false), |_| panic!("a change")), "import cut demo", 1, "is false already");
+    expect(&serve(importing(false), |_| panic!("a change")), "import cut demo", 1, "is already false");
 }
 
 #[test]
@@ -262,15 +264,30 @@ fn a_refused_cut_over_is_called_off_and_only_force_opens_the_cluster() {
     };
     let server = serve(importing(true), operator);
     // The second command finds an import that follows again.
-    expect(&server, "import cut demo", 1, "the import keeps following: the source is still being written to");
-    expect(&server, "import cut demo", 1, "3 cross-slot commands, 1 cross-slot transaction; give the keys");
+    expect(
+        &server,
+        "import cut demo",
+        1,
+        "the import keeps following the source: the source is still being written to",
+    );
+    expect(
+        &server,
+        "import cut demo",
+        1,
+        "3 cross-slot commands, 1 cross-slot transaction; use the same hash tag",
+    );
     expect(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
     expect(&serve(importing(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
     let silent = serve(with_silent_source(), |_| panic!("a change"));
-    expect(&silent, "import cut demo", 1, "the import keeps following: the source does not reply");
+    expect(
+        &silent,
+        "import cut demo",
+        1,
+        "the import keeps following the source: the source is not responding",
+    );
     let early =
         merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": null } } }));
-    expect(&serve(early, |_| panic!("a change")), "import cut demo", 1, "has not begun to copy");
+    expect(&serve(early, |_| panic!("a change")), "import cut demo", 1, "has not started copying");
     let old = merged(importing(true), &json!({ "status": { "restore": { "import": null } } }));
     expect(&serve(old, |_| panic!("a change")), "import cut demo", 1, "started by an earlier release");
 }
@@ -283,7 +300,7 @@ fn the_plan_says_what_a_change_does_to_a_running_import() {
         of(json!({ "server": { "follow": false, "forceCutOver": true } })).contains("may be left behind")
     );
     assert!(of(json!({ "excludeKeys": ["tmp:*"] })).contains("the data is loaded again"));
-    assert!(of(Value::Null).contains("only the keys that it has"));
+    assert!(of(Value::Null).contains("only the keys loaded so far"));
 }
 
 #[test]
@@ -327,7 +344,7 @@ fn forecast(object: Value, spec: &Value) -> Forecast {
 fn the_plan_of_a_new_cluster_does_not_promise_that_its_restore_fits() {
     let with = remarks(&forecast_creation(&parsed(importing(false))));
     assert!(
-        with.contains("clients are refused until") && with.contains("fits in some slot layout"),
+        with.contains("clients are rejected until") && with.contains("fits in any slot layout"),
         "{with}"
     );
     assert!(!remarks(&forecast_creation(&parsed(demo()))).contains("restore"));
@@ -338,8 +355,8 @@ fn the_plan_of_a_scale_out_does_not_go_by_the_sizes_of_closed_shards() {
     let more_shards = json!({ "shards": 2 });
     let closed = forecast(importing(false), &more_shards);
     assert_eq!(closed.bytes, None);
-    assert!(remarks(&closed).contains("slot layout is chosen by its size"), "{closed:?}");
-    assert!(remarks(&closed).contains("not loaded yet fits"), "{closed:?}");
+    assert!(remarks(&closed).contains("slot layout depends on its size"), "{closed:?}");
+    assert!(remarks(&closed).contains("still to be loaded fits"), "{closed:?}");
     let open = forecast(backed_up(), &more_shards);
     assert_eq!(open.bytes, Some((1 << 19, 1 << 20)));
     assert!(!remarks(&open).contains("slot layout"), "{open:?}");
