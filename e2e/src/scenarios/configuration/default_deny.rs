@@ -100,7 +100,7 @@ async fn keeps_working(context: &TestContext, sandbox: &Sandbox, cluster: &Clust
     let value = plugin.run(&["cli", "demo", "--", "get", "a"])?;
     ensure!(value.trim() == "kept", "the key has the value {value:?}");
     let checked = plugin.run(&["check", "demo"])?;
-    ensure!(checked.contains("follows a redirect"), "{checked}");
+    ensure!(checked.contains("follow a redirect"), "{checked}");
     Ok(())
 }
 

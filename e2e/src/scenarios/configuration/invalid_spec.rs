@@ -87,7 +87,7 @@ fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
         (
             "a node-timeout of 1 ms",
             config("cluster-node-timeout", "1"),
-            "cluster-node-timeout is in milliseconds",
+            "cluster-node-timeout must be in milliseconds",
         ),
         (
             "a memory limit of 2Mi",
@@ -113,7 +113,7 @@ fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
         (
             "an amount that is none",
             json!({ "shards": 3, "resources": { "limits": { "memory": "plenty", "cpu": 2 } } }),
-            "amounts are quantities",
+            "values must be quantities",
         ),
         (
             "fields of acl.users in users",

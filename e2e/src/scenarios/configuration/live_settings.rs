@@ -98,7 +98,7 @@ async fn check_refused_settings(context: &TestContext, cluster: &Cluster) -> Res
     let config = json!({ "notify-keyspace-events": "xe", "maxmemory-policy": "lru", "maxmemory": "100Mi", "hz": "abc",
         "no-such-thing": "1" });
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
-    let words = ["must be one of the following", "write 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
+    let words = ["must be one of the following", "use 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
     let took = cluster
         .says("all refused settings in the status", context.bound(REPORTED), |cr| {
             let status = cr.status.clone().unwrap_or_default();

@@ -78,7 +78,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
     wait_for_password(context, &cluster, THREE_SAVED, true).await?;
     let named = |cr: &ValkeyCluster| {
         let conditions = cr.status.iter().flat_map(|s| &s.conditions);
-        let named = |text: &str| text.contains("key second of the Secret logins ends with a newline");
+        let named = |text: &str| text.contains("key second of Secret logins ends with a newline");
         conditions.into_iter().any(|c| c.type_ == "UsersReady" && c.status == "True" && named(&c.message))
     };
     cluster.says("the status to name the newline", context.bound(APPLIED), named).await?;

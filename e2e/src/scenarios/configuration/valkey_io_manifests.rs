@@ -52,8 +52,8 @@ spec:
 
 /// What cannot work, and a part of the refusal.
 const REFUSED: [(&str, &str); 5] = [
-    ("networking: {preferredEndpointType: Hostname}", "write spec.networking.discovery"),
-    ("scheduling: {node: {spread: {shards: {mode: Required}}}}", "write spec.scheduling.node.spread.shard"),
+    ("networking: {preferredEndpointType: Hostname}", "use spec.networking.discovery"),
+    ("scheduling: {node: {spread: {shards: {mode: Required}}}}", "use spec.scheduling.node.spread.shard"),
     ("persistence: {size: 1Gi}", "persistence is not supported"),
     ("acl: {systemUsers: {passwordRotation: {intervalDays: 30}}}", "valkey.io/rotate-passwords"),
     ("workloadType: Deployment", "remove spec.workloadType"),

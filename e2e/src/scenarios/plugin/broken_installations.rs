@@ -38,7 +38,7 @@ const WARNINGS: [&str; 4] =
 /// Changes of the installation by kubectl, and what `check` says then. They add up: the operator is
 /// installed again afterwards.
 const CHANGES: [(&[&str], &str); 5] = [
-    (&["delete", "clusterrolebinding", "valkey-cluster-operator"], "the operator lacks rights"),
+    (&["delete", "clusterrolebinding", "valkey-cluster-operator"], "the operator is missing permissions"),
     (
         &[
             "patch",
@@ -48,7 +48,7 @@ const CHANGES: [(&[&str], &str); 5] = [
         ],
         "the CustomResourceDefinition is too old",
     ),
-    (&["cordon", "w1", "w2", "w3"], "members are on cordoned workers"),
+    (&["cordon", "w1", "w2", "w3"], "Pods are on cordoned workers"),
     (&["delete", "-n", NAMESPACE, "deployment", DEPLOYMENT], "no operator is installed"),
     (&["label", DEFINITION, "--overwrite", "valkey.io/operator=other"], "belongs to another operator"),
 ];
@@ -63,7 +63,7 @@ async fn run(context: &TestContext) -> Result<()> {
     eventually("Kubernetes to count the members as Ready", FOUND, async || {
         let all = findings(&plugin)?;
         ensure!(all.iter().all(is_expected), "a healthy installation: {all:?}");
-        ensure!(all.iter().any(|f| f.text.ends_with("follows a redirect")), "no client was tried: {all:?}");
+        ensure!(all.iter().any(|f| f.text.ends_with("follow a redirect")), "no client was tried: {all:?}");
         Ok(())
     })
     .await?;
@@ -115,10 +115,9 @@ pub(super) async fn names(context: &TestContext, plugin: &Plugin, text: &str) ->
 /// Adds objects that leave the cluster healthy, and would stop its next repair and its next drain.
 async fn next_repair(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let budget = ["pdb", "other", "--selector=valkey.io/cluster=demo", "--max-unavailable=1"];
-    for (object, text) in [
-        (&["quota", "other", "--hard=pods=2"][..], "cannot create its Pod"),
-        (&budget, "cannot evict a member"),
-    ] {
+    for (object, text) in
+        [(&["quota", "other", "--hard=pods=2"][..], "cannot create its Pod"), (&budget, "cannot evict a Pod")]
+    {
         context.kubectl(&[&["create", "-n", &plugin.namespace], object].concat()).await?;
         names(context, plugin, text).await?;
     }
@@ -133,7 +132,7 @@ async fn broken_cluster(
 ) -> Result<()> {
     let error = write_keys(context, cluster, 50_000, 1000).await.err().context("50 MB fit into 32 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
-    names(context, plugin, "of maxmemory or more are in use").await?;
+    names(context, plugin, "of maxmemory is in use").await?;
 
     let mut wrong = spec("128mb");
     let fields = wrong.as_object_mut().context("a spec is an object")?;
@@ -145,7 +144,7 @@ async fn broken_cluster(
 
     let pki = cluster.pki.as_ref().context("the cluster has no TLS")?;
     pki.issue_until(&context.client, pki.first(), -1).await?;
-    names(context, plugin, "has expired").await?;
+    names(context, plugin, "tls.crt expired on").await?;
     pki.issue(&context.client, pki.first()).await?;
 
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;

@@ -89,7 +89,8 @@ async fn with_its_rights(
     let words = [&[command, "demo"], more].concat();
     let refused = plugin.visit(&words)?;
     let said = String::from_utf8_lossy(&refused.stderr);
-    let explained = said.contains("needs get valkeyclusters") && said.contains("kubectl valkey rights");
+    let explained =
+        said.contains("requires permission to get valkeyclusters") && said.contains("kubectl valkey rights");
     ensure!(refused.status.code() == Some(UNREADABLE) && explained, "without rights: {said}");
     let roles: Api<Role> = Api::namespaced(context.client.clone(), &plugin.namespace);
     let mut role: Role = serde_saphyr::from_str(&plugin.run(&["rights", command])?)?;
@@ -125,7 +126,12 @@ fn wrong_names(plugin: &Plugin) -> Result<()> {
 
 /// The API server accepts the options of kubectl, and `valkey-cli` gets all of a pipe.
 fn like_kubectl(plugin: &Plugin) -> Result<()> {
-    ends_with(plugin, &["status", "demo", "--as", "nobody"], UNREADABLE, "needs get valkeyclusters")?;
+    ends_with(
+        plugin,
+        &["status", "demo", "--as", "nobody"],
+        UNREADABLE,
+        "requires permission to get valkeyclusters",
+    )?;
     plugin.run(&["status", "demo", "--as", "nobody", "--as-group", "system:masters", "--as-uid", "7"])?;
     let echoed =
         plugin.shell("echo 'echo piped' | KUBECONFIG=missing:$KUBECONFIG kubectl valkey cli demo")?;

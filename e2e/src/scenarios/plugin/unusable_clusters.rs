@@ -47,7 +47,7 @@ fn mistakes() -> Vec<(Value, &'static [&'static str])> {
         (json!({ "imagePullSecrets": [{ "name": "absent" }] }), &["the Secret absent does not exist"]),
         (
             json!({ "networking": { "external": external, "allowedClients": misspelt } }),
-            &["no Pod matches", "allowedClients admits only Pods", "does not resolve"],
+            &["no Pod matches", "allowedClients only allows Pods", "does not resolve"],
         ),
     ]
 }
@@ -61,7 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.apply(&namespace, "demo", spec()).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    is_usable(&plugin, &["logs in as app", "follows a redirect", "all primaries accept writes"]).await?;
+    is_usable(&plugin, &["can log in as app", "follow a redirect", "all primaries accept writes"]).await?;
     hot_slots_without_the_operator(context, &plugin).await?;
     password_that_no_node_has(context, &plugin, &cluster).await?;
     for (change, texts) in mistakes() {
@@ -123,7 +123,7 @@ async fn stable_addresses_with_tls(
     let cluster = context.apply(&namespace, "demo", json!({ "shards": 2, "networking": networking })).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    is_usable(&plugin, &["a client reaches 3 endpoints"]).await?;
+    is_usable(&plugin, &["a client can reach 3 endpoints"]).await?;
 
     patch(&cluster, json!({ "spec": { "paused": true } })).await?;
     names(context, &plugin, "the cluster is paused").await?;
@@ -164,6 +164,6 @@ async fn password_that_no_node_has(context: &TestContext, plugin: &Plugin, clust
     names(context, plugin, "the cluster is paused").await?;
     let changed = r#"{"stringData": {"app": "second"}}"#;
     context.kubectl(&["patch", "secret", "demo-users", "-p", changed, "-n", &plugin.namespace]).await?;
-    names(context, plugin, "refuses the password in the Secret of the user app").await?;
+    names(context, plugin, "rejects the password in the Secret for user app").await?;
     patch(cluster, json!({ "spec": { "paused": null } })).await
 }

@@ -119,7 +119,7 @@ async fn check_missing_certificate(cluster: &Cluster) -> Result<()> {
     let named = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         let conditions = cr.status.iter().flat_map(|s| &s.conditions);
         conditions.into_iter().any(|c| {
-            c.reason == "CertificateRefused" && c.message.contains("the cluster goes on in plain text")
+            c.reason == "CertificateRefused" && c.message.contains("the cluster keeps running without TLS")
         })
     };
     cluster.says("the status to ask for the certificate", LIMIT, named).await.map(drop)
