@@ -112,10 +112,10 @@ async fn a_node_that_asks_for_a_login_is_read_with_one() {
         patient().with_login(credentials)
     };
     let refused = ClusterCheck::run(&login("wrong"), &processes.addrs()).await.problems();
-    assert!(refused[0].contains("login refused: WRONGPASS"), "{refused:?}");
+    assert!(refused[0].contains("authentication failed: WRONGPASS"), "{refused:?}");
     let check = ClusterCheck::run(&login("open"), &processes.addrs()).await;
     assert_eq!(check.answered().count(), 1);
-    assert!(check.problems()[0].contains("16384 slots have no owner"), "{:?}", check.problems());
+    assert!(check.problems()[0].contains("16384 slots have no responsive owner"), "{:?}", check.problems());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

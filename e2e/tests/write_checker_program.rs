@@ -92,5 +92,5 @@ async fn what_cannot_run_says_why_and_exits_with_1() {
     let output = output(program(&["--seeds", "127.0.0.1:1"]).spawn().unwrap()).await;
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("no seed gave a slot map") && said.contains("connection refused"), "{said}");
+    assert!(said.contains("no seed returned a slot map") && said.contains("connection refused"), "{said}");
 }

@@ -53,13 +53,13 @@ const LIMIT: Duration = Duration::from_mins(15);
 /// The command line of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub struct BenchmarkOptions {
-    /// Names of measurements; a wrong name lists all of them.
+    /// Measurements to run (all by default). An unknown name lists the available measurements.
     #[arg(value_name = "MEASUREMENT")]
     names: Vec<String>,
-    /// Measure the build that the scenarios use, instead of compiling the release build.
+    /// Benchmark the development build used by the scenarios instead of compiling a release build.
     #[arg(long)]
     dev: bool,
-    /// Measure this static program of the operator, instead of compiling the release build.
+    /// Benchmark this statically linked operator binary instead of compiling a release build.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "dev")]
     operator: Option<PathBuf>,
 }

@@ -40,19 +40,18 @@ const SHORT: Duration = Duration::from_secs(20);
 /// Selects a cluster, and the images that run there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct Options {
-    /// Use this cluster instead of the sandbox: a context of your kubeconfig (KUBECONFIG, or
-    /// --kubeconfig).
+    /// Kubeconfig context to use instead of the sandbox (read from KUBECONFIG or --kubeconfig).
     #[arg(long, value_name = "NAME")]
     pub context: Option<String>,
-    /// Use the cluster of this kubeconfig instead of the sandbox.
+    /// Path to the kubeconfig for a cluster to use instead of the sandbox.
     #[arg(long, value_name = "PATH")]
     pub kubeconfig: Option<PathBuf>,
-    /// Image of the operator; replaces an operator that is already installed. Without this option
-    /// an installed operator stays as it is, and a missing one is installed with the image of
+    /// Operator image to install, replacing any existing operator. By default, an existing operator
+    /// is left unchanged; if there is none, one is installed using the image in
     /// manifests/install.yaml.
     #[arg(long, value_name = "IMAGE")]
     pub operator_image: Option<String>,
-    /// Image of the write checker [default: localhost/valkey-ledger:dev].
+    /// Write checker image [default: localhost/valkey-ledger:dev].
     #[arg(long, value_name = "IMAGE")]
     pub ledger_image: Option<String>,
 }

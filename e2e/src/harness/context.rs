@@ -393,8 +393,8 @@ impl TestContext {
 /// figures need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Suite {
-    /// Counts are exact, times are judged at ten times the figure.
+    /// Check counts exactly, and allow timings of up to ten times the target.
     Ci,
-    /// Repetitions as the figures need; medians are judged.
+    /// Repeat as often as the measurements require, and check the medians.
     Full,
 }

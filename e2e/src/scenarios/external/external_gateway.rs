@@ -64,7 +64,10 @@ async fn refuse_open_clusters(context: &TestContext, namespace: &str) -> Result<
     let Err(refusal) = open.change(json!({ "shards": 1, "networking": networking })).await else {
         bail!("an open cluster without TLS is accepted");
     };
-    ensure!(format!("{refusal:#}").contains("open to everybody"), "it is refused with {refusal:#}");
+    ensure!(
+        format!("{refusal:#}").contains("exposed without authentication"),
+        "it is refused with {refusal:#}"
+    );
 
     open.certify().await?;
     let pki = open.pki.clone().context("it has no certificate")?;
@@ -72,7 +75,7 @@ async fn refuse_open_clusters(context: &TestContext, namespace: &str) -> Result<
     networking.extend(pki.networking().as_object().cloned().unwrap_or_default());
     open.change(json!({ "shards": 1, "replicas": 0, "networking": networking })).await?;
     open.ready(open.applied, LIMIT).await?;
-    ensure_refused(&open, "ExternalRefused", "open to everybody").await?;
+    ensure_refused(&open, "ExternalRefused", "exposed without authentication").await?;
     let types = context.kubectl(&["get", "services", "-n", namespace, "-ojsonpath={..spec.type}"]).await?;
     ensure!(!types.contains("NodePort"), "the open cluster has a Service of the type NodePort");
     open.api().delete(&open.name, &DeleteParams::default()).await?;

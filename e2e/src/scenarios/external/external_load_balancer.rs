@@ -120,7 +120,7 @@ async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, serv
 async fn ensure_says_that_it_waits(exposed: &ExposedCluster<'_>) -> Result<()> {
     let status = exposed.status().await?;
     let is_ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
-    let named = status.waiting.iter().find(|step| step.message.contains("address of Service"));
+    let named = status.waiting.iter().find(|step| step.message.contains("address to be assigned to Service"));
     ensure!(!is_ready && named.is_some(), "the status is {}", serde_json::to_string(&status)?);
     exposed.context.say(format_args!("{}: {}", status.reason, status.message));
     Ok(())

@@ -90,7 +90,7 @@ async fn withdraw_with_the_password(exposed: &mut ExposedCluster<'_>) -> Result<
     let mut users = sample_spec()?.get("users").and_then(Value::as_array).cloned().context("no users")?;
     users.retain(|user| user.get("name").is_some_and(|name| name != "default"));
     exposed.apply(json!({ "users": users })).await?;
-    wait_for_reason(&exposed.cluster, "ExternalRefused", "open to everybody").await?;
+    wait_for_reason(&exposed.cluster, "ExternalRefused", "exposed without authentication").await?;
     ensure_open_nodes(&exposed.cluster, 0).await?;
 
     exposed.apply(json!({ "networking": { "external": null, "perNodeServices": {} } })).await?;

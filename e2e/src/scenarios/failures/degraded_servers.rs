@@ -63,7 +63,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let server = running_server(context, &cluster, &slow).await?;
     let script = begin_script(&cluster, &busy).await?;
     let mut helper = disable_operator(&cluster, &closed).await?;
-    let words = [(&slow, "slow responses"), (&busy, "busy with a script"), (&closed, "authentication of")];
+    let words =
+        [(&slow, "slow responses"), (&busy, "busy with a script"), (&closed, "failed to authenticate")];
     let named = cluster.says("all three to be named", LIMIT, |cr| {
         words.iter().all(|(pod, what)| is_named_as_degraded(cr, pod, what))
     });

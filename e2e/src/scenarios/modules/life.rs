@@ -134,7 +134,7 @@ async fn hand_over_awaits_indexes(subject: &Subject<'_>) -> Result<()> {
         cr.status
             .iter()
             .flat_map(|status| &status.waiting)
-            .any(|step| step.message.ends_with("has filled its search indexes"))
+            .any(|step| step.message.ends_with("to build its search indexes"))
     };
     cluster.says("the hand-over to wait for the indexes", limit, waits).await?;
     ensure!(cluster.primary_of(0).await? == primary, "{replica} leads with incomplete indexes");

@@ -90,7 +90,7 @@ async fn unmatched_workers(context: &TestContext, cluster: &Cluster) -> Result<(
     for (more, words) in [
         (
             json!({ "nodeSelector": { "disk": "scenario" } }),
-            "spec.scheduling.nodeSelector asks for disk=scenario",
+            "spec.scheduling.nodeSelector requires disk=scenario",
         ),
         (json!({ "zone": { "pinning": { "zones": ["scenario"] } } }), "spec.scheduling.zone.pinning"),
     ] {

@@ -51,7 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
     before.equal(&contents_when_ready(&cluster).await?)?;
     back_up(&cluster).await?;
-    expect(&plugin, &["check", "demo"], &format!("newer backups up to {damaged} were passed over"))?;
+    expect(&plugin, &["check", "demo"], &format!("newer backups up to {damaged} were skipped"))?;
     expect(&plugin, &["backup", "release", "demo", &damaged], "is released")?;
     ensure!(condition(&cluster.get().await?, "BackupHeld").is_none(), "a backup is still held");
 

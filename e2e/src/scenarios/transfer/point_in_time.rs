@@ -185,10 +185,7 @@ async fn undo_a_flush(
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     let (list, verified) =
         (plugin.run(&["backup", "list", "demo"])?, plugin.run(&["backup", "verify", "demo"])?);
-    ensure!(
-        list.contains(&time) && verified.contains("segments of its journal are intact"),
-        "{list}\n{verified}"
-    );
+    ensure!(list.contains(&time) && verified.contains("journal segments are intact"), "{list}\n{verified}");
     context.say(format_args!("\n{list}\n{verified}\n{}", plugin.run(&["status", "demo"])?));
     delete_cluster(context, cluster).await?;
 
