@@ -298,7 +298,7 @@ mod tests {
         let only = Namespaces::Only(vec!["a".into(), "b-1".into()]);
         assert_eq!(parse(&["--namespaces", "b-1, a,,a"]).unwrap().namespaces, only);
         let refusal = parse(&["--namespaces", "a;b"]).unwrap_err();
-        assert!(refusal.contains("separated by commas"), "{refusal}");
+        assert!(refusal.contains("comma-separated"), "{refusal}");
     }
 
     #[test]

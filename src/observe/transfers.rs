@@ -177,7 +177,7 @@ mod tests {
             failure(ended(json!({ "exitCode": 0, "message": "a\nb\n" }))),
             "Pod p exited with code 0: b"
         );
-        assert_eq!(failure(json!({ "phase": "Failed", "reason": "Evicted" })), "Pod p has failed: Evicted");
+        assert_eq!(failure(json!({ "phase": "Failed", "reason": "Evicted" })), "Pod p failed: Evicted");
     }
 
     #[test]
@@ -191,8 +191,11 @@ mod tests {
     fn a_pod_without_a_worker_has_a_next_step() {
         for (cause, next) in [
             ("pod has unbound immediate PersistentVolumeClaims", "kubectl describe pvc"),
-            ("1 node(s) didn't match PersistentVolume's node affinity", "the volume is only on workers"),
-            ("1 node(s) had volume node affinity conflict", "the volume is only on workers"),
+            (
+                "1 node(s) didn't match PersistentVolume's node affinity",
+                "the volume is only available on workers",
+            ),
+            ("1 node(s) had volume node affinity conflict", "the volume is only available on workers"),
             ("3 Insufficient memory", "lower resources.requests"),
             ("3 node(s) had untolerated taint {a: b}", "add a worker"),
         ] {

@@ -102,7 +102,7 @@ fn the_version_and_the_help_say_what_there_is() {
 fn a_wrong_command_line_and_a_missing_api_server_are_refused_with_a_sentence() {
     let refused = command().args(["--log-level", "loud,x=y"]).output().unwrap();
     assert_eq!(refused.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("write error, warn, info"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("use error, warn, info"), "{refused:?}");
 
     let refused = command().args(["--listen", "127.0.0.1:0"]).env("KUBECONFIG", "/nowhere").output().unwrap();
     assert_eq!(refused.status.code(), Some(1));

@@ -105,7 +105,7 @@ impl Large {
     pub(super) fn execute(&mut self, step: &Step) {
         match step {
             Step::Api(ApiStep::CreatePod { name, shard, index, worker, failures, constraints }) => {
-                assert!(!self.s.kubernetes.pods.contains_key(name), "{name} exists already");
+                assert!(!self.s.kubernetes.pods.contains_key(name), "{name} already exists");
                 self.next += 1;
                 let pod = Pod {
                     name: name.clone(),

@@ -106,7 +106,7 @@ fn a_storage_that_changes_a_byte_fails_the_backup_and_loses_no_older_one() {
     let (_, good) = (make().unwrap(), make().unwrap().recent);
     for file in [".zst", "manifest.json"] {
         *changed.lock().unwrap() = file;
-        assert_refused(make(), "could not be read back as it was written");
+        assert_refused(make(), "could not be read back intact");
         let catalog = bucket.archive().catalog().unwrap();
         assert!(catalog.newest_first().map(|backup| &backup.name).eq(good.iter().map(|backup| &backup.name)));
         assert_eq!(bucket.count_objects(), 4);
@@ -234,13 +234,13 @@ fn each_refusal_is_one_sentence_with_a_remedy_and_without_a_secret() {
         ),
         (
             Fault::Reply(405, "<html><body>No</body></html>".to_owned()),
-            "(405 Method Not Allowed); check that the endpoint has the scheme and the port of the API, not of a web console",
+            "(405 Method Not Allowed); check that the endpoint uses the scheme and port of the API, not of a web console",
         ),
     ] {
         let bucket = Bucket::start(move |_| Some(fault.clone()));
         let host = bucket.endpoint.trim_start_matches("http://");
         let error = bucket.archive().storage.get("file").unwrap_err().to_string();
-        assert_eq!(error, format!("{host} has refused to read file {sentence}"));
+        assert_eq!(error, format!("{host} rejected the request to read file {sentence}"));
     }
 }
 
@@ -250,7 +250,7 @@ fn an_endpoint_with_another_protocol_is_named_without_the_words_of_a_library() {
     let console = Bucket::start(move |_| Some(Fault::Reply(200, page.to_owned())));
     assert_refused(
         console.archive().storage.list("").map(drop),
-        "the response is not that of a storage; check",
+        "the response is not from a storage API; check",
     );
 
     let plain = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -261,7 +261,7 @@ fn an_endpoint_with_another_protocol_is_named_without_the_words_of_a_library() {
         stream
     });
     let storage = s3_login().open(&s3_storage(s3_bucket(&endpoint))).unwrap().storage;
-    assert_refused(storage.get("file").map(drop), "does not answer with TLS; name its TLS port");
+    assert_refused(storage.get("file").map(drop), "did not respond with TLS; specify its TLS port");
     server.join().unwrap();
 }
 
@@ -285,14 +285,14 @@ fn a_name_or_a_secret_that_cannot_be_sent_is_refused_before_any_request() {
         (transfer::Bucket { name: "s3://b".to_owned(), ..usual() }, "storage.s3.bucket"),
         (transfer::Bucket { region: Some("eu\n".to_owned()), ..usual() }, "storage.s3.region"),
         (transfer::Bucket { is_virtual_hosted: true, ..usual() }, "set storage.s3.addressingStyle to Path"),
-        (s3_bucket("http://127.0.0.1:99999"), "is no URL"),
+        (s3_bucket("http://127.0.0.1:99999"), "is not a valid URL"),
     ] {
         assert_refused(s3_login().open(&s3_storage(bucket)).map(drop), words);
     }
     let pod = s3_login().with_file(folders::LOGIN, secret_keys::S3_TOKEN, "two\nlines");
     assert_refused(
         pod.open(&s3_storage(usual())).map(drop),
-        "AWS_SESSION_TOKEN of the Secret key is not one word",
+        "AWS_SESSION_TOKEN in the Secret key contains whitespace or invalid characters",
     );
     assert!(requests.lock().unwrap().is_empty());
 }

@@ -139,11 +139,14 @@ fn two_clusters_in_one_folder_notice_each_other_and_latest_takes_neither() {
     let (production, own) = (shop.task.clone(), shop.name_of_backup("paid"));
     shop.recreate("bbbbbbbb", LineageCause::Restored, Some(&own));
     "rehearsal".clone_into(&mut shop.task.cluster.name);
-    assert_refused(shop.restore(&BackupChoice::Latest), &format!("{own} (1 keys, the newest of shop/cache)"));
+    assert_refused(
+        shop.restore(&BackupChoice::Latest),
+        &format!("{own} (1 keys, the newest, from shop/cache)"),
+    );
     assert_eq!(shop.restore(&BackupChoice::LatestOfAny).unwrap().1.cluster.as_deref(), Some("shop/cache"));
     assert_eq!(shop.back_up("TEST").held[0].reason, HoldReason::OtherCluster);
     shop.task = production;
-    assert_refused(shop.restore(&BackupChoice::Latest), "of shop/rehearsal");
+    assert_refused(shop.restore(&BackupChoice::Latest), "from shop/rehearsal");
     let made = shop.back_up("paid");
     assert_eq!(
         (made.held[0].reason, made.recent[1].cluster.as_deref()),
@@ -160,7 +163,10 @@ fn a_name_from_the_future_is_reported_and_deletes_nothing() {
     let future = format!("2999{}", &newest[4..]);
     copy_folder(&shop.folder.path().join(&newest), &shop.folder.path().join(&future));
     let made = shop.back_up("third");
-    assert!(made.findings[0].starts_with(&format!("backup {future} has a name from the future")), "{made:?}");
+    assert!(
+        made.findings[0].starts_with(&format!("backup {future} has a future timestamp in its name")),
+        "{made:?}"
+    );
     assert!(shop.folder.names().len() == 4 && made.recent[0].name < future && made.held.is_empty());
     assert_eq!(shop.restore(&BackupChoice::Latest).unwrap().0, "third");
 }
@@ -196,7 +202,7 @@ fn verify_finds_a_damage_and_a_refill_then_takes_an_older_backup() {
         check(LATEST).map(|verified| (verified.name, verified.keys, verified.damage)),
         Ok((newest.clone(), 1, None))
     );
-    assert_refused(check("../cache"), "has no complete backup of this name");
+    assert_refused(check("../cache"), "has no complete backup with this name");
     fs::remove_file(file(&newest, "0/000000.zst")).unwrap();
     assert!(check(&newest).unwrap().damage.unwrap().ends_with("0/000000.zst is missing"));
     let (value, loaded) = shop.restore(&BackupChoice::LatestOwn).unwrap();

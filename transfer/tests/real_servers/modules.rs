@@ -11,9 +11,9 @@ use crate::support::{
     Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, fill, restore, valkey,
 };
 
-const LACKS_NOTE: &str = "keys of the type note-text, which needs a module that the cluster lacks (only the \
-                          source has the module note); add it to spec.modules";
-const LEFT_OUT: &str = "that of the type Vk-Search (the source has the modules note, search)";
+const LACKS_NOTE: &str = "keys of the type note-text, which requires a module that the cluster does not \
+                          have (only the source has the module note); add it to spec.modules";
+const LEFT_OUT: &str = "affected types: Vk-Search (the source has the modules note, search)";
 
 /// The files of the test module, and the lines of `valkey.conf` that load them.
 struct Modules {
@@ -149,7 +149,7 @@ fn an_import_without_the_module_is_refused_at_its_first_write_or_key() {
     let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), "import-mode yes")]);
     assert_refused(
         import_from(&source, &target, Some(&|| write_notes(&source, 0..1))),
-        "has no command NOTE.SET (spec.modules lacks the module note)",
+        "has no command NOTE.SET (spec.modules is missing the module note)",
     );
     assert_refused(import_from(&source, &target, None), &LACKS_NOTE.replace("keys of ", ""));
 }
@@ -166,7 +166,7 @@ fn a_value_beyond_the_limit_of_its_module_names_the_setting_of_the_backup() {
     cluster.call_all("CONFIG SET note.max-length 5");
     assert_refused(
         restore(&cluster.task(), &folder.plain()),
-        "the backup was made with note.max-length: 200",
+        "the backup was taken with note.max-length: 200",
     );
     cluster.call_all("CONFIG SET note.max-length 200");
     assert_eq!(restore(&cluster.task(), &folder.plain()).unwrap().keys, 1);

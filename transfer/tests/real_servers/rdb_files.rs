@@ -91,14 +91,14 @@ fn a_file_that_cannot_be_loaded_is_named_before_the_first_key() {
     let before = contents(&target);
     volume.put("good.rdb", &good);
     for (bytes, words) in [
-        (&good[..good.len() / 2], "bad.rdb: the file ends too early; copy or export it again"),
-        (&[], "bad.rdb: the file ends too early"),
+        (&good[..good.len() / 2], "bad.rdb: the file is truncated; copy or export it again"),
+        (&[], "bad.rdb: the file is truncated"),
         (&changed, "bad.rdb: the snapshot is damaged: its checksum is wrong"),
-        (b"PK\x03\x04 an archive", "does not begin with REDIS or VALKEY"),
+        (b"PK\x03\x04 an archive", "does not start with REDIS or VALKEY"),
         (&gzipped(&good)[..100], "bad.rdb: it cannot be decompressed"),
         (&[&good[..], b"*1\r\n$4\r\nPING\r\n"].concat(), "part of an append-only file"),
         (&base_of_aof(&newer), "part of an append-only file"),
-        (&[&good[..], &good].concat(), "it has several snapshots"),
+        (&[&good[..], &good].concat(), "it contains multiple snapshots"),
         (&saved(&source.primaries[0]), "keys in database 2"),
         (
             &saved(&newer.primaries[0]),

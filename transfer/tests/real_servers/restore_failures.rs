@@ -66,7 +66,7 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
             ("\"format\":1", "\"format\":3", "upgrade the operator"),
             ("\"rdbVersion\":80", "\"rdbVersion\":82", "RDB version 82"),
             ("\"parts\":7", "\"parts\":6", "is damaged"),
-            ("0-8191", "0-8190", "every slot once"),
+            ("0-8191", "0-8190", "every slot exactly once"),
             ("\"shard\":1", "\"shard\":0", "is damaged"),
         ];
         for (from, to, words) in edits.into_iter().chain(salt) {
@@ -79,7 +79,7 @@ fn a_damaged_backup_is_refused_before_the_first_key_and_no_older_one_is_taken() 
     }
     let other = b"another key that has enough characters";
     for archive in [folder.plain(), folder.encrypted(other, &[])] {
-        assert_refused_at_once(&target, &target.task(), &archive, "a key that is not given");
+        assert_refused_at_once(&target, &target.task(), &archive, "an unknown key");
     }
     restore(&target.task(), &folder.encrypted(other, &[[KEY, b"\n"].concat()])).unwrap();
     assert_equal(&target, &contents(&source));

@@ -80,7 +80,7 @@ fn a_refill_touches_only_its_shard_and_what_has_expired_stays_away() {
     wait_until("the empty hash is gone", || client.run("EXISTS {b}all") == Value::Number(0));
     assert_equal(&cluster, &expected);
     let part = Task { slots: Slots::share(0, 4), ..cluster.task() };
-    assert_refused(restore(&part, &folder.plain()), "has other slots than those to load");
+    assert_refused(restore(&part, &folder.plain()), "owns slots other than those being loaded");
 }
 
 #[test]

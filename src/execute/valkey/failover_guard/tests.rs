@@ -155,7 +155,7 @@ fn unreachable_host_needs_unanswered_pings_of_the_replicas_and_a_majority() {
     let mut migrating = with_waits([500; 4]);
     let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };
     migrating.others[1].0.own.open_slots.push(open);
-    assert!(go(&migrating).unwrap_err().ends_with("are migrating"));
+    assert!(go(&migrating).unwrap_err().starts_with("slots are migrating"));
     let is_back = FailoverFacts { there: AddressOwner::Itself, ..with_waits([500; 4]) };
     assert!(go(&is_back).unwrap_err().ends_with("it is alive"));
 }

@@ -61,7 +61,7 @@ impl World {
             if !known.is_awaited {
                 self.watch.broken(self.now, format!("{ip} is given up just before it is released"));
             }
-            return Err("its former address is not free".to_owned());
+            return Err("its previous address is not available".to_owned());
         }
         self.services.writes += 1;
         let version = self.services.writes;

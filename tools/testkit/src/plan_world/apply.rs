@@ -187,7 +187,7 @@ fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
         // selector=<label>=<value>: the spec asks for this label, and the worker does not have it
         "selector" => {
             entry.schedulable = false;
-            entry.excluded_by = Some(format!("spec.scheduling.nodeSelector asks for {value}"));
+            entry.excluded_by = Some(format!("spec.scheduling.nodeSelector requires {value}"));
         }
         "removed" => drop(s.kubernetes.workers.remove(&WorkerName::new(name))),
         _ => return Err(format!("unknown word {key:?}")),

@@ -35,8 +35,10 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
     match pair(word) {
         ("refused", "") => all.wanted = refused(),
         ("wanted", value) => all.wanted = Ok(trust(value)?),
-        ("nameless", "") => all.without_names = Some("tls.crt lacks the DNS name".to_owned()),
-        ("inside-only", "") => all.without_external_names = Some("tls.crt lacks the outside name".to_owned()),
+        ("nameless", "") => all.without_names = Some("tls.crt is missing the DNS name".to_owned()),
+        ("inside-only", "") => {
+            all.without_external_names = Some("tls.crt is missing the external name".to_owned());
+        }
         ("auth", "optional") => {
             s.desired.template.tls.as_mut().ok_or("TLS is off")?.client_auth = ClientAuth::Optional;
         }

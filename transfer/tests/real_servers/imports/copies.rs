@@ -157,7 +157,7 @@ fn an_import_begins_again_after_a_swap_and_after_a_gap_in_the_backlog() {
         wait_until("it begins again", || target.client().run("EXISTS deleted") == Value::Number(1));
         import.wait_until_following();
         assert_eq!(count(server, "sync_full"), 2);
-        assert!(import.report().last_restart.unwrap().contains("has run SWAPDB"));
+        assert!(import.report().last_restart.unwrap().contains("ran SWAPDB"));
         client.run("MULTI; CLIENT KILL TYPE replica; DEL deleted");
         (0..8).for_each(|at| drop(client.call(&["SET", &at.to_string(), &"x".repeat(100_000)])));
         client.run("EXEC");

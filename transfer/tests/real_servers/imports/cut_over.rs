@@ -72,7 +72,7 @@ fn a_forced_cut_over_says_what_it_has_ignored() {
     let (imported, idle) = (source_at(&source.primaries[0]), Duration::from_hours(1));
     let loaded = follow_with_idle_time(&target.task(), &imported, idle, force).unwrap();
     assert_eq!((loaded.keys, loaded.is_complete), (1, false));
-    assert!(loaded.warning.unwrap().contains("the source had a write within the last"));
+    assert!(loaded.warning.unwrap().contains("the source received a write within the last"));
 }
 
 #[test]
@@ -130,13 +130,13 @@ fn a_silent_source_has_no_lag_and_is_cut_over_only_by_force() {
     let freeze = |import: &Import| {
         wait_until("it has a lag", || import.progress.current().lag_bytes.is_some());
         source.primaries[0].signal("STOP");
-        import.expect_refusal("the source does not reply");
+        import.expect_refusal("the source is not responding");
         assert_eq!(import.progress.current().lag_bytes, None);
         import.tell(Follow::ForcedOff);
     };
     let loaded = follow(&target.task(), &source_at(&source.primaries[0]), freeze).unwrap();
     assert_eq!((loaded.keys, loaded.comparison), (1, None));
-    assert!(loaded.warning.unwrap().contains("does not reply"));
+    assert!(loaded.warning.unwrap().contains("is not responding"));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_source_shuts_down_without_waiting_and_wait_never_counts_the_import() {
             assert_eq!(source.client().run("SET last 1; WAIT 1 500"), Value::Number(0));
             source.primaries[0].signal("TERM");
             wait_until("the source has ended", || source.primaries[0].poll_exit().is_some());
-            import.expect_refusal("the source does not reply");
+            import.expect_refusal("the source is not responding");
             import.tell(Follow::ForcedOff);
         };
         assert_eq!(follow(&target.task(), &imported, stop).unwrap().keys, 1);

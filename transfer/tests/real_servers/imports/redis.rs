@@ -62,7 +62,7 @@ fn all_keys_of_redis_8_that_valkey_lacks_are_named_at_once_and_can_be_left_out()
             "spec.restore.excludeKeys",
             "\"array:1\"",
             "\"array:2\"",
-            "\"vectors\" (the type vectorset of a Redis module",
+            "\"vectors\" (the Redis module type vectorset",
         ] {
             assert!(refusal.contains(words) && !refusal.contains("spec.modules"), "{refusal}");
         }
@@ -73,7 +73,7 @@ fn all_keys_of_redis_8_that_valkey_lacks_are_named_at_once_and_can_be_left_out()
     let loaded = follow(&target.task(), &imported, write).unwrap();
     assert_eq!((loaded.keys, loaded.excluded_keys, loaded.warning), (1, 3, None));
     let refusal = follow(&target.task(), &imported, |_| drop(client.run("ARSET other 0 x")));
-    assert_refused(refusal, "has no command ARSET; it has changed \"other\"");
+    assert_refused(refusal, "has no command ARSET; it modified \"other\"");
 }
 
 #[test]

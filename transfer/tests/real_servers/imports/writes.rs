@@ -78,7 +78,7 @@ fn one_database_of_a_shared_server_becomes_database_0() {
     assert_eq!(["GET a", "GET b"].map(|read| target.client().run(read).text()), ["mine"; 2]);
 
     let mixes = |_: &Import| drop(source.client().run("SELECT 2; RENAME tmp:2 d"));
-    assert_refused(follow(&target.task(), &imported, mixes), r#"both "d" and "tmp:2""#);
+    assert_refused(follow(&target.task(), &imported, mixes), r#"both "d" and the excluded key "tmp:2""#);
     imported.settings.filter = filter(&[], &[2, 5]);
     assert_refused(
         import_once(&target.task(), &imported),

@@ -99,7 +99,7 @@ fn the_reader_is_no_replica_for_wait_for_min_replicas_or_for_a_shutdown() {
     };
     wait_until("writes are refused", is_refused);
     wait_until("the reason is reported", || {
-        pod.report().problem.is_some_and(|why| why.contains("lacks replicas"))
+        pod.report().problem.is_some_and(|why| why.contains("has too few replicas"))
     });
     assert!(is_refused() && count(&source.primaries[0], "connected_slaves") == 0);
     source.call_all("CONFIG SET min-replicas-to-write 0");

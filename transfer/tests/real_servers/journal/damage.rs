@@ -103,7 +103,7 @@ fn retention_keeps_the_segments_of_kept_backups_and_deletes_the_others() {
     assert!(segments_in(&folder.path()).len() < 200, "no segment was deleted");
     restore_at(&target, &folder.plain(), times[0].0).unwrap();
     assert_equal(&target, &times[0].1);
-    assert_refused(restore_at(&target, &folder.plain(), times[1].0), "outside the stored windows");
+    assert_refused(restore_at(&target, &folder.plain(), times[1].0), "outside the recovery windows");
     restore_at(&target, &folder.plain(), last).unwrap();
     assert_equal(&target, &contents(&source));
     let pinned = keep.pinned.first().unwrap();
@@ -166,7 +166,7 @@ fn a_pod_whose_nodes_are_gone_ends_so_that_the_next_gets_new_addresses() {
     let folder = Folder::new();
     assert_refused(
         JournalPod::start(&source, folder.plain(), Duration::from_secs(1)).join(),
-        "no node of the cluster",
+        "cannot read from any node in the cluster",
     );
 }
 

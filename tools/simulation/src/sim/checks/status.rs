@@ -107,7 +107,7 @@ impl World {
         let newest = self.kube.pods.values().map(|o| o.pod.created).max().unwrap_or_default();
         let about = |b: &&Blocked| match b.code {
             BlockReason::DisruptionBudget => (b.code, b.shard, format!("since the Pod of {newest:?}")),
-            _ => (b.code, b.shard, b.message.split(' ').next().unwrap_or_default().to_owned()),
+            _ => (b.code, b.shard, subject(b).to_owned()),
         };
         // Another problem explains why these steps wait.
         let silent = if degraded { Vec::new() } else { silent };
@@ -179,9 +179,14 @@ fn degraded(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True")
 }
 
+/// Returns the first word of the message, or the name of the Pod that is being kept.
+fn subject(blocked: &Blocked) -> &str {
+    blocked.message.trim_start_matches("Keeping ").split(' ').next().unwrap_or_default()
+}
+
 /// Whether the status contains the message, or has no room for it because of more severe ones.
 fn names(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
-    let steady = blocked.message.split(" (tried again").next().unwrap_or_default();
+    let steady = blocked.message.split(" (retrying in").next().unwrap_or_default();
     let full = |c: &&str| c.split("; ").count() >= SHOWN;
     let mut messages = status.conditions.iter().map(|c| (c.type_.as_str(), c.message.as_str()));
     messages.any(|(type_, m)| m.contains(steady) || (type_ == "Degraded" && full(&m)))

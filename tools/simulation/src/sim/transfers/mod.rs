@@ -36,7 +36,7 @@ impl World {
             return Err("the shards are open".to_owned());
         }
         if self.transfers.pods.of(kind).is_some() {
-            return Err(format!("the {kind} Pod exists already"));
+            return Err(format!("the {kind} Pod already exists"));
         }
         self.transfers.created += 1;
         *self.transfers.pod_mut(kind) = Some(TransferPod {

@@ -103,7 +103,7 @@ impl World {
             return Ok(());
         };
         if self.kube.pods.contains_key(name) {
-            return Err(No::Stale(format!("{name} exists already")));
+            return Err(No::Stale(format!("{name} already exists")));
         }
         self.kube.check_quota().map_err(No::Failed)?;
         if constraints.prestarted {

@@ -229,7 +229,7 @@ impl World {
 
     fn check_route(&self, service: IpAddr, to: &Target) -> Result<(), No> {
         let arrives = self.node_behind(service).is_some_and(|node| node.id == to.node);
-        if arrives { Ok(()) } else { Err(No::Stale(format!("{service} does not lead to {}", to.pod))) }
+        if arrives { Ok(()) } else { Err(No::Stale(format!("{service} does not route to {}", to.pod))) }
     }
 
     /// Reads the spec again, drops all keys, and records that in the status. The operator may crash
@@ -239,7 +239,7 @@ impl World {
         let (live, _) = self.secured(&pods);
         let now = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
         if !live.purge || live.paused || now != *shape || self.resource.shape.as_ref() == Some(shape) {
-            let said = Err("the spec does not request it any more".to_owned());
+            let said = Err("the spec no longer requests it".to_owned());
             self.unless("purge: the spec is read again", said, || ())?;
         }
         for target in on {
