@@ -50,8 +50,8 @@ pub struct BackupSpec {
     /// How a shard recovers from losing all copies. `StartEmpty` serves immediately, without keys.
     /// `Refill` first loads the latest intact backup and any journal; later writes and deletions
     /// are lost. Defaults to `Refill` with `continuous`, otherwise `StartEmpty`. `Refill` is
-    /// incompatible with `purgeKeysOnRebalance`. An existing `StartEmpty` must be changed when you
-    /// enable `continuous`.
+    /// incompatible with `purgeKeysOnRebalance`. The update that enables `continuous` must change
+    /// or remove an existing `StartEmpty`; you can set it again afterwards.
     #[serde(default, skip_serializing_if = "ShardLossSpec::is_unset")]
     pub on_shard_loss: ShardLossSpec,
 

@@ -17,7 +17,8 @@ use crate::model::{self, Scheduling, Zone};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct SchedulingSpec {
-    /// Labels a worker node must have to receive new Pods. Triggers a rolling update.
+    /// Labels a worker node must have to receive new Pods. Running Pods stay on a worker that loses
+    /// the labels. Changing the field triggers a rolling update.
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",

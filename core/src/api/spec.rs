@@ -252,8 +252,9 @@ pub struct ValkeyClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
 
-    /// Initial data for a new cluster. Only takes effect at creation, so it can safely stay in the
-    /// manifest.
+    /// Initial data for a new cluster. Only takes effect at creation. If it stays in the manifest,
+    /// a recreated cluster loads it again, which can mean stale data with `server`, `rdb`,
+    /// `pointInTime` or a fixed backup name.
     ///
     /// Set exactly one of `backup`, `rdb` and `server`. Until the data is loaded, the cluster is
     /// not Ready and users get `NOPERM`. Removing the field early opens the cluster with the keys

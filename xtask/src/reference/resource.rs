@@ -14,7 +14,9 @@ const SOURCE: &str = "the descriptions in core/src/api/";
 const SPEC: &str = "\
 This page lists every field you can set, as does `kubectl explain vkc.spec`. Linked fields have nested fields or more
 details. Parentheses give a number's range, or the size of a string, list or map. Capitalised types are Kubernetes types.
-Secrets and other referenced objects must be in the cluster's namespace.
+Secrets and other referenced objects must be in the cluster's namespace. The CRD also limits the length of list and map
+entries: 256 characters for patterns, module arguments and file names, 1024 for exporter arguments, and 4096 for
+annotation values.
 
 A change is either *applied live*, without replacing any Pod, or triggers a *rolling update*, which replaces the Pods
 shard by shard without data loss. `kubectl valkey plan` tells you which to expect.";
