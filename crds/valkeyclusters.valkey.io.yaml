@@ -23,28 +23,28 @@ spec:
       jsonPath: .status.reason
       name: Reason
       type: string
-    - description: The shards with a primary and every wanted replica in sync.
+    - description: Shards with a primary and all desired replicas in sync.
       jsonPath: .status.readyShards
       name: ReadyShards
       type: integer
-    - description: The change under way, if there is one.
+    - description: The operation in progress, if any.
       jsonPath: .status.operation.kind
       name: Operation
       type: string
-    - description: The stage of that change, with its counter.
+    - description: The operation's current stage and progress.
       jsonPath: .status.operation.progress
       name: Progress
       type: string
-    - description: The time since the creation.
+    - description: Time since creation.
       jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: The wanted number of shards.
+    - description: Desired number of shards.
       jsonPath: .spec.shards
       name: Shards
       priority: 1
       type: integer
-    - description: The wanted replicas of each shard.
+    - description: Desired replicas per shard.
       jsonPath: .spec['replicasPerShard','replicas']
       name: Replicas
       priority: 1
@@ -54,12 +54,12 @@ spec:
       name: Pods
       priority: 1
       type: integer
-    - description: The image of Valkey.
+    - description: The Valkey image.
       jsonPath: .spec.image
       name: Image
       priority: 1
       type: string
-    - description: The time since the newest backup.
+    - description: Time since the latest backup.
       jsonPath: .status.backup.recent[0].finishedAt
       name: Backup
       priority: 1
@@ -67,7 +67,9 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "A Valkey Cluster: shards of one primary and its replicas, each node a Pod that the operator owns. Data lives in memory only."
+        description: >-
+          A Valkey Cluster made up of shards, each with one primary and its replicas.
+          Every node runs in an operator-managed Pod. Data is kept in memory only.
         properties:
           spec:
             description: >-
@@ -80,7 +82,7 @@ spec:
                   `default` user is disabled unless listed.
                 properties:
                   systemUsers:
-                    description: "Always refused: systemUsers are not supported: the annotation valkey.io/rotate-passwords requests new passwords for them; remove spec.acl.systemUsers."
+                    description: "Always rejected: systemUsers are not supported: use the valkey.io/rotate-passwords annotation to rotate their passwords; remove spec.acl.systemUsers."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   users:
@@ -89,15 +91,13 @@ spec:
                       `enabled`, `password.secret` replaces `passwordSecret`, and `password.type` is
                       `Secret` (default), `Any` (`nopass`) or `Disabled` (`resetpass`).
                     items:
-                      description: One user.
+                      description: An ACL user.
                       properties:
                         channels:
-                          description: >-
-                            The channels that the user may publish and subscribe to. By default the user
-                            may access none.
+                          description: Channels the user can publish and subscribe to. Defaults to none.
                           properties:
                             patterns:
-                              description: The patterns of the channels, such as `news:*`.
+                              description: Channel patterns, such as `news:*`.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -108,12 +108,10 @@ spec:
                               x-kubernetes-list-type: atomic
                           type: object
                         commands:
-                          description: "The commands that the user may run: those in `allow` without those in `deny`. By default the user may run none."
+                          description: "Commands the user can run: everything in `allow` that is not in `deny`. Defaults to none."
                           properties:
                             allow:
-                              description: >-
-                                The commands (`get`), subcommands (`config|get`) and categories (`@read`) that
-                                the user may run.
+                              description: Commands (`get`), subcommands (`config|get`) and categories (`@read`) to allow.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -124,8 +122,8 @@ spec:
                               x-kubernetes-list-type: atomic
                             deny:
                               description: >-
-                                The commands, subcommands and categories that are removed from the allowed
-                                ones, such as `@dangerous`.
+                                Commands, subcommands and categories to exclude from `allow`, such as
+                                `@dangerous`.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -136,15 +134,15 @@ spec:
                               x-kubernetes-list-type: atomic
                           type: object
                         databases:
-                          description: "The databases that the user may access. By default the user may access all. Set at most one of the fields. A limit needs Valkey 9.1 or newer: on an older node that has other databases than the allowed ones, the user may run no command, and the cluster shows `UserRefused`."
+                          description: "Databases the user can access. Defaults to all. Set at most one field. Restricting access requires Valkey 9.1 or later: on an older node with databases outside the allowed set, the user is denied all commands and the cluster reports `UserRefused`."
                           properties:
                             allDbs:
-                              description: If this is true, the user may access all databases, as without this field.
+                              description: Allow access to all databases, which is the default behaviour.
                               type: boolean
                             ids:
                               description: >-
-                                The numbers of the databases. A cluster has only database 0 unless
-                                `spec.config` sets `cluster-databases`.
+                                Database numbers. A cluster has only database 0 unless `spec.config` sets
+                                `cluster-databases`.
                               items:
                                 format: int32
                                 maximum: 2147483647.0
@@ -155,19 +153,17 @@ spec:
                               type: array
                               x-kubernetes-list-type: atomic
                             resetDbs:
-                              description: If this is true, the user may access no database.
+                              description: Deny access to all databases.
                               type: boolean
                           type: object
                         enabled:
-                          description: "Always refused: write state and password instead."
+                          description: "Always rejected: use state and password instead."
                           type: boolean
                         keys:
-                          description: >-
-                            The keys that the user may access, as patterns such as `app:*`. By default the
-                            user may access none.
+                          description: Keys the user can access, as patterns such as `app:*`. Defaults to none.
                           properties:
                             readOnly:
-                              description: The patterns of the keys that the user may only read.
+                              description: Key patterns with read-only access.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -177,7 +173,7 @@ spec:
                               type: array
                               x-kubernetes-list-type: atomic
                             readWrite:
-                              description: The patterns of the keys that the user may read and write.
+                              description: Key patterns with read and write access.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -187,7 +183,7 @@ spec:
                               type: array
                               x-kubernetes-list-type: atomic
                             writeOnly:
-                              description: The patterns of the keys that the user may only write.
+                              description: Key patterns with write-only access.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -199,29 +195,28 @@ spec:
                           type: object
                         name:
                           description: >-
-                            The name of the user, made of letters, digits and the characters `._@+:/-`. It
-                            must not begin with `_`, as the names of the operator's own users do. A client
-                            that logs in without a name is the user `default`.
+                            Username, consisting of letters, digits and `._@+:/-`. Names starting with `_`
+                            are reserved for the operator. Clients that send no username authenticate as
+                            `default`.
                           maxLength: 128
                           minLength: 1
                           type: string
                         nopass:
-                          description: "Always refused: write state and password instead."
+                          description: "Always rejected: use state and password instead."
                           type: boolean
                         password:
-                          description: Which passwords are valid. By default they are those of the Secret.
+                          description: Which passwords are accepted. Defaults to the passwords in the Secret.
                           properties:
                             secret:
                               description: >-
-                                The Secret with the passwords of the user. Each listed key holds one valid
-                                password, so two can be valid while clients change over. A change of the Secret is
-                                applied within seconds.
+                                Secret containing the user's passwords. Each listed key holds one valid
+                                password, so two can be valid during a rotation. Changes to the Secret take effect
+                                within seconds.
                               properties:
                                 keys:
                                   description: >-
-                                    The keys in the Secret. Each holds a password, or `#` followed by the SHA-256
-                                    of a password in 64 hexadecimal digits. By default the only key is the name of the
-                                    user.
+                                    Keys in the Secret. Each holds a password, or `#` followed by its SHA-256 hash
+                                    (64 hex digits). Defaults to a single key named after the user.
                                   items:
                                     maxLength: 256
                                     minLength: 1
@@ -232,16 +227,13 @@ spec:
                                   x-kubernetes-list-type: atomic
                                 name:
                                   description: >-
-                                    The name of the Secret, in the namespace of the cluster. The default is
-                                    `NAME-users`, where `NAME` is the name of the cluster.
+                                    Name of a Secret in the cluster's namespace. Defaults to `NAME-users`, where
+                                    `NAME` is the cluster name.
                                   maxLength: 253
                                   type: string
                               type: object
                             type:
-                              description: >-
-                                With `Secret`, the default, the passwords in `secret` are valid. With `Any`,
-                                every password is valid. With `Disabled` none is, and the user can log in only with
-                                a certificate.
+                              description: "`Secret` (the default) accepts the passwords in `secret`. `Any` accepts any password. `Disabled` accepts none, so the user can authenticate only with a certificate."
                               enum:
                               - Secret
                               - Any
@@ -249,22 +241,22 @@ spec:
                               type: string
                           type: object
                         passwordSecret:
-                          description: "Always refused: write password.secret instead."
+                          description: "Always rejected: use password.secret instead."
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         permissions:
                           description: >-
-                            More rules in the syntax of `ACL SETUSER`, separated by spaces, such as `+@read
-                            ~app:*`. They are applied after all others, and must not contain passwords.
+                            Additional space-separated rules in `ACL SETUSER` syntax, such as `+@read
+                            ~app:*`. They are applied last and must not contain passwords.
                           maxLength: 2048
                           type: string
                         resetpass:
-                          description: "Always refused: write state and password instead."
+                          description: "Always rejected: use state and password instead."
                           type: boolean
                         state:
                           description: >-
-                            Whether the user may log in. The default is `Enabled`. When you set it to
-                            `Disabled`, open connections stay.
+                            Whether the user can authenticate. Defaults to `Enabled`. Setting it to
+                            `Disabled` does not close existing connections.
                           enum:
                           - Enabled
                           - Disabled
@@ -278,29 +270,29 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                     x-kubernetes-validations:
-                    - message: "users: a name consists of letters, digits and . _ @ + : / - and does not begin with '_': those are the operator's own users"
+                    - message: "users: a name must consist of letters, digits and . _ @ + : / - and must not start with '_', which is reserved for the operator"
                       rule: self.all(u, u.name.matches('^[A-Za-z0-9.@+:/-][A-Za-z0-9_.@+:/-]*$'))
-                    - message: "users: permissions are one line of rules without passwords (>…, <…, #…, !…); put passwords into a Secret and name it in passwordSecret"
+                    - message: "users: permissions must be one line of rules without passwords (>…, <…, #…, !…); store passwords in a Secret and reference it in passwordSecret"
                       rule: >-
                         self.all(u, !has(u.permissions) ||
                         !u.permissions.matches('(^|\\s)[><#!]|[\\x00-\\x1f\\x7f]'))
-                    - message: "acl.users: enabled, nopass, resetpass and passwordSecret are fields of spec.users: write state Disabled, password.type Any or Disabled, and password.secret"
+                    - message: "acl.users: enabled, nopass, resetpass and passwordSecret are valid only in spec.users; use state: Disabled, password.type: Any or Disabled, and password.secret"
                       rule: >-
                         self.all(u, !has(u.enabled) && !has(u.nopass) && !has(u.resetpass) &&
                         !has(u.passwordSecret))
-                    - message: "users: ids, allDbs and resetDbs of databases exclude each other; keep one of them"
+                    - message: "users: databases.ids, allDbs and resetDbs are mutually exclusive; keep one of them"
                       rule: "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)"
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .systemUsers
-                  message: "systemUsers are not supported: the annotation valkey.io/rotate-passwords requests new passwords for them; remove spec.acl.systemUsers"
+                  message: "systemUsers are not supported: use the valkey.io/rotate-passwords annotation to rotate their passwords; remove spec.acl.systemUsers"
                   rule: "!has(self.systemUsers)"
               affinity:
-                description: "Always refused: affinity is a part of scheduling here: write spec.scheduling.affinity."
+                description: "Always rejected: affinity belongs under scheduling: use spec.scheduling.affinity."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               auth:
-                description: "Always refused: auth is not supported: write each user into spec.users, with its passwords from the Secret that passwordSecret names."
+                description: "Always rejected: auth is not supported: define users in spec.users, and reference their passwords with passwordSecret."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               backup:
@@ -373,8 +365,8 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        backup.keep.pinned and released list the names of backups, such as
-                        20261225T060000Z-3f2a9c1e; kubectl valkey backup list shows them
+                        backup.keep.pinned and released must list backup names, such as
+                        20261225T060000Z-3f2a9c1e; see kubectl valkey backup list
                       rule: >-
                         (!has(self.pinned) || self.pinned.all(n,
                         n.matches('^[0-9]{8}T[0-9]{6}Z-[-0-9A-Za-z]{1,8}$'))) && (!has(self.released) || self.released.all(n,
@@ -384,8 +376,9 @@ spec:
                       How a shard recovers from losing all copies. `StartEmpty` serves immediately,
                       without keys. `Refill` first loads the latest intact backup and any journal; later
                       writes and deletions are lost. Defaults to `Refill` with `continuous`, otherwise
-                      `StartEmpty`. `Refill` is incompatible with `purgeKeysOnRebalance`. An existing
-                      `StartEmpty` must be changed when you enable `continuous`.
+                      `StartEmpty`. `Refill` is incompatible with `purgeKeysOnRebalance`. The update
+                      that enables `continuous` must change or remove an existing `StartEmpty`; you can
+                      set it again afterwards.
                     enum:
                     - StartEmpty
                     - Refill
@@ -395,25 +388,25 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
-                          description: Amount, such as 500m of cpu or 1Gi of memory.
+                          description: A quantity, such as 500m for cpu or 1Gi for memory.
                           maxLength: 32
                           x-kubernetes-int-or-string: true
-                        description: "The most that the container may use of each resource, such as `memory: 1Gi`. A container that exceeds its memory limit is killed. If that is `server`, the operator replaces the Pod."
+                        description: "Resource limits, such as `memory: 1Gi`. A container that exceeds its memory limit is OOMKilled. If this happens to `server`, the operator replaces the Pod."
                         maxProperties: 16
                         type: object
                         x-kubernetes-validations:
-                        - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                        - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                       requests:
                         additionalProperties:
-                          description: Amount, such as 500m of cpu or 1Gi of memory.
+                          description: A quantity, such as 500m for cpu or 1Gi for memory.
                           maxLength: 32
                           x-kubernetes-int-or-string: true
-                        description: "What the worker sets aside for the container of each resource, such as `cpu: 500m`. The requests default to the limits."
+                        description: "Resources reserved for the container, such as `cpu: 500m`. Requests default to the limits."
                         maxProperties: 16
                         type: object
                         x-kubernetes-validations:
-                        - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                        - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
                   schedule:
@@ -630,33 +623,33 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
+                    - message: storage requires exactly one of s3, gcs, azure and persistentVolumeClaim
                       rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                     - message: >-
-                        storage.path consists of folders with letters, digits, '-', '_' and '.',
-                        without a slash at either end, such as prod/demo
+                        storage.path segments must consist of letters, digits, '-', '_' and '.', with
+                        no leading or trailing slash, such as prod/demo
                       rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                     - message: >-
-                        storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
-                        without spaces, and needs the algorithm aws:kms
+                        storage.s3.serverSideEncryption.kmsKeyId must be a key ID, alias or ARN without
+                        spaces, and requires the aws:kms algorithm
                       rule: "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))"
-                    - message: "storage.gcs needs either secretName or workloadIdentity: true"
+                    - message: "storage.gcs requires either secretName or workloadIdentity: true"
                       rule: "!has(self.gcs) || has(self.gcs.secretName) != (has(self.gcs.workloadIdentity) && self.gcs.workloadIdentity)"
                     - message: >-
-                        storage.azure.account is the name of the storage account, with 3 to 24
-                        lower-case letters and digits; put a URL into endpoint
+                        storage.azure.account must be a storage account name of 3 to 24 lowercase
+                        letters and digits; use endpoint for a URL
                       rule: >-
                         (!has(self.azure) || !has(self.azure.account) ||
                         self.azure.account.matches('^([a-z0-9]{3,24})?$'))
                     - message: >-
-                        storage.azure.container is only the name of the container, with 3 to 63
-                        lower-case letters, digits and '-'; put a folder into storage.path
+                        storage.azure.container must be a plain container name of 3 to 63 lowercase
+                        letters, digits and '-'; use storage.path for a prefix
                       rule: >-
                         (!has(self.azure) || !has(self.azure.container) ||
                         self.azure.container.matches('^([a-z0-9][-a-z0-9]+[a-z0-9])?$'))
                     - message: >-
-                        storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
-                        put the login into a Secret
+                        storage.proxy.url must be a URL without credentials, such as
+                        http://proxy.example:3128; store the credentials in a Secret
                       rule: >-
                         (!has(self.proxy) || !has(self.proxy.url) ||
                         self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
@@ -664,14 +657,14 @@ spec:
                 - storage
                 type: object
                 x-kubernetes-validations:
-                - message: "backup needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or serviceAccountName"
+                - message: "backup requires bucket credentials: set secretName in storage.s3 or storage.azure, or set serviceAccountName"
                   rule: >-
                     has(self.serviceAccountName) || ((!has(self.storage.s3) ||
                     has(self.storage.s3.secretName)) && (!has(self.storage.azure) || has(self.storage.azure.secretName)))
                 - message: >-
-                    backup.onShardLoss is StartEmpty, so a lost shard would not come back from the
-                    continuous backup; set it to Refill together with continuous (you can change it
-                    back afterwards)
+                    backup.onShardLoss is StartEmpty, so a lost shard would not be recovered from
+                    the continuous backup; set it to Refill when you enable continuous (you can change
+                    it back afterwards)
                   rule: "!has(self.continuous) || !self.continuous || (has(oldSelf.continuous) && oldSelf.continuous) || !has(self.onShardLoss) || self.onShardLoss != 'StartEmpty' || !has(oldSelf.onShardLoss) || oldSelf.onShardLoss != 'StartEmpty'"
               balance:
                 description: >-
@@ -738,21 +731,21 @@ spec:
                 nullable: true
                 type: object
                 x-kubernetes-validations:
-                - message: "config: names of settings are lower case letters, digits and '-', as in valkey.conf, such as maxmemory-policy; those of modules have a dot, such as json.max-document-size"
+                - message: "config: setting names must consist of lowercase letters, digits and '-', as in valkey.conf (maxmemory-policy); module settings also contain a dot (json.max-document-size)"
                   rule: self.all(k, k.matches('^[a-z]([a-z0-9-]*|[a-z0-9_-]*[.][a-z0-9_.-]*[a-z0-9])$'))
-                - message: "config: names of settings have at most 64 characters; no setting of Valkey is longer"
+                - message: "config: setting names must be at most 64 characters; no Valkey setting has a longer name"
                   rule: self.all(k, k.size() <= 64)
-                - message: "config: this network setting must not be set: addresses and ports are managed by the operator (6379 for clients, 16379 for the cluster bus); remove it and use the Service of the cluster"
-                  messageExpression: "'config: ' + self.filter(k, k.startsWith('cluster-announce-') || k.startsWith('rdma-') || k.startsWith('replica-announce') || k.startsWith('slave-announce-') || k in ['availability-zone', 'bind', 'bind-source-addr', 'cluster-port', 'cluster-preferred-endpoint-type', 'port', 'protected-mode', 'unixsocket', 'unixsocketgroup', 'unixsocketperm'])[0] + \" must not be set: addresses and ports are managed by the operator (6379 for clients, 16379 for the cluster bus); remove it and use the Service of the cluster\""
+                - message: "config: this network setting must not be set: addresses and ports are managed by the operator (6379 for clients, 16379 for the cluster bus); remove it and use the cluster's Service"
+                  messageExpression: "'config: ' + self.filter(k, k.startsWith('cluster-announce-') || k.startsWith('rdma-') || k.startsWith('replica-announce') || k.startsWith('slave-announce-') || k in ['availability-zone', 'bind', 'bind-source-addr', 'cluster-port', 'cluster-preferred-endpoint-type', 'port', 'protected-mode', 'unixsocket', 'unixsocketgroup', 'unixsocketperm'])[0] + \" must not be set: addresses and ports are managed by the operator (6379 for clients, 16379 for the cluster bus); remove it and use the cluster's Service\""
                   rule: "!self.exists(k, k.startsWith('cluster-announce-') || k.startsWith('rdma-') || k.startsWith('replica-announce') || k.startsWith('slave-announce-') || k in ['availability-zone', 'bind', 'bind-source-addr', 'cluster-port', 'cluster-preferred-endpoint-type', 'port', 'protected-mode', 'unixsocket', 'unixsocketgroup', 'unixsocketperm'])"
                 - message: "config: this membership setting must not be set: membership and replication are managed by the operator; remove it and set spec.shards and spec.replicas"
                   messageExpression: "'config: ' + self.filter(k, k in ['cluster-allow-replica-migration', 'cluster-blacklist-ttl', 'cluster-config-file', 'cluster-config-save-behavior', 'cluster-enabled', 'cluster-manual-failover-timeout', 'cluster-migration-barrier', 'cluster-replica-no-failover', 'cluster-replica-validity-factor', 'cluster-slave-no-failover', 'cluster-slave-validity-factor', 'repl-ping-replica-period', 'repl-ping-slave-period', 'replica-priority', 'replica-read-only', 'replicaof', 'slave-priority', 'slave-read-only', 'slaveof'])[0] + \" must not be set: membership and replication are managed by the operator; remove it and set spec.shards and spec.replicas\""
                   rule: "!self.exists(k, k in ['cluster-allow-replica-migration', 'cluster-blacklist-ttl', 'cluster-config-file', 'cluster-config-save-behavior', 'cluster-enabled', 'cluster-manual-failover-timeout', 'cluster-migration-barrier', 'cluster-replica-no-failover', 'cluster-replica-validity-factor', 'cluster-slave-no-failover', 'cluster-slave-validity-factor', 'repl-ping-replica-period', 'repl-ping-slave-period', 'replica-priority', 'replica-read-only', 'replicaof', 'slave-priority', 'slave-read-only', 'slaveof'])"
-                - message: "config: this persistence setting must not be set: pods have no disk, data is kept in memory on several workers; remove it and raise spec.replicas for more copies"
-                  messageExpression: "'config: ' + self.filter(k, k.startsWith('aof-') || k.startsWith('auto-aof-') || k in ['appenddirname', 'appendfilename', 'appendfsync', 'appendonly', 'dbfilename', 'dir', 'no-appendfsync-on-rewrite', 'rdb-del-sync-files', 'repl-diskless-sync', 'save'])[0] + \" must not be set: pods have no disk, data is kept in memory on several workers; remove it and raise spec.replicas for more copies\""
+                - message: "config: this persistence setting must not be set: Pods have no disk, and data is kept in memory across workers; remove it and raise spec.replicas for more copies"
+                  messageExpression: "'config: ' + self.filter(k, k.startsWith('aof-') || k.startsWith('auto-aof-') || k in ['appenddirname', 'appendfilename', 'appendfsync', 'appendonly', 'dbfilename', 'dir', 'no-appendfsync-on-rewrite', 'rdb-del-sync-files', 'repl-diskless-sync', 'save'])[0] + \" must not be set: Pods have no disk, and data is kept in memory across workers; remove it and raise spec.replicas for more copies\""
                   rule: "!self.exists(k, k.startsWith('aof-') || k.startsWith('auto-aof-') || k in ['appenddirname', 'appendfilename', 'appendfsync', 'appendonly', 'dbfilename', 'dir', 'no-appendfsync-on-rewrite', 'rdb-del-sync-files', 'repl-diskless-sync', 'save'])"
-                - message: "config: this access setting must not be set: users and passwords of the nodes are managed by the operator; remove it"
-                  messageExpression: "'config: ' + self.filter(k, k in ['aclfile', 'enable-debug-command', 'enable-module-command', 'enable-protected-configs', 'masterauth', 'masteruser', 'primaryauth', 'primaryuser', 'requirepass', 'user'])[0] + \" must not be set: users and passwords of the nodes are managed by the operator; remove it\""
+                - message: "config: this access setting must not be set: users and passwords are managed by the operator; remove it"
+                  messageExpression: "'config: ' + self.filter(k, k in ['aclfile', 'enable-debug-command', 'enable-module-command', 'enable-protected-configs', 'masterauth', 'masteruser', 'primaryauth', 'primaryuser', 'requirepass', 'user'])[0] + \" must not be set: users and passwords are managed by the operator; remove it\""
                   rule: "!self.exists(k, k in ['aclfile', 'enable-debug-command', 'enable-module-command', 'enable-protected-configs', 'masterauth', 'masteruser', 'primaryauth', 'primaryuser', 'requirepass', 'user'])"
                 - message: "config: this process setting must not be set: the process, its log and its commands are managed by the operator; remove it, and list modules in spec.modules"
                   messageExpression: "'config: ' + self.filter(k, k.startsWith('syslog-') || k in ['daemonize', 'include', 'loadmodule', 'logfile', 'pidfile', 'rename-command', 'shutdown-on-sigint', 'shutdown-on-sigterm', 'supervised'])[0] + \" must not be set: the process, its log and its commands are managed by the operator; remove it, and list modules in spec.modules\""
@@ -760,9 +753,9 @@ spec:
                 - message: "config: this tls setting must not be set: TLS settings are managed by the operator; remove it and set spec.networking.tls"
                   messageExpression: "'config: ' + self.filter(k, k.startsWith('tls-'))[0] + \" must not be set: TLS settings are managed by the operator; remove it and set spec.networking.tls\""
                   rule: "!self.exists(k, k.startsWith('tls-'))"
-                - message: "config: cluster-node-timeout is in milliseconds, 500 to 60000, digits only; leave it out for a default that fits the cluster"
+                - message: "config: cluster-node-timeout must be in milliseconds, from 500 to 60000, digits only; omit it for a default suited to the cluster"
                   rule: "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{1,6}$') && int(self['cluster-node-timeout']) >= 500 && int(self['cluster-node-timeout']) <= 60000)"
-                - message: "config: repl-diskless-load is on-empty-db or swapdb: the others need a disk, or can lose a shard whose primary dies during a sync; leave it out"
+                - message: "config: repl-diskless-load must be on-empty-db or swapdb, or omitted; other values require a disk, or can lose a shard if its primary dies during a sync"
                   rule: "!('repl-diskless-load' in self) || self['repl-diskless-load'] in ['on-empty-db', 'swapdb']"
               containers:
                 description: |-
@@ -772,10 +765,10 @@ spec:
                   
                   Any other name adds a sidecar, which requires an `image` and cannot mount volumes. Sidecars, including the exporter, start before `server`, always restart and stop after it. A Pod cannot start until their images are pulled.
                 items:
-                  description: A container by its name.
+                  description: A container, identified by name.
                   properties:
                     args:
-                      description: Arguments of a container that is added.
+                      description: Entrypoint arguments. Sidecars only.
                       items:
                         maxLength: 1024
                         type: string
@@ -783,7 +776,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     command:
-                      description: Command of a container that is added.
+                      description: Entrypoint. Sidecars only.
                       items:
                         maxLength: 1024
                         type: string
@@ -791,12 +784,12 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     env:
-                      description: Variables, as in a Pod.
+                      description: Environment variables, as in a Pod.
                       items:
-                        description: One variable, as in a Pod.
+                        description: An environment variable.
                         properties:
                           name:
-                            description: Its name.
+                            description: Variable name.
                             maxLength: 256
                             type: string
                         required:
@@ -807,16 +800,16 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     envFrom:
-                      description: Variables from ConfigMaps and Secrets, as in a Pod.
+                      description: Environment variables from ConfigMaps and Secrets.
                       items:
-                        description: One source, as in a Pod.
+                        description: A ConfigMap or Secret source.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: atomic
                     image:
-                      description: Image of a container that is added.
+                      description: Container image. Sidecars only.
                       maxLength: 512
                       type: string
                     imagePullPolicy:
@@ -824,105 +817,105 @@ spec:
                       maxLength: 512
                       type: string
                     lifecycle:
-                      description: Hooks of a container that is added, as in a Pod.
+                      description: Lifecycle hooks. Sidecars only.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     livenessProbe:
-                      description: Probe of a container that is added, as in a Pod.
+                      description: Probe, as in a Pod. Sidecars only.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     name:
                       description: >-
-                        The name of the container. `server` and `metrics-exporter` are those of the
-                        operator, and any other name adds a container.
+                        Container name. `server` and `metrics-exporter` refer to the operator's
+                        containers; any other name adds a sidecar.
                       maxLength: 63
                       minLength: 1
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                       type: string
                     ports:
-                      description: Ports of a container that is added, as in a Pod.
+                      description: Container ports. Sidecars only.
                       items:
-                        description: One port, as in a Pod.
+                        description: A container port.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: atomic
                     readinessProbe:
-                      description: Probe of a container that is added, as in a Pod.
+                      description: Probe, as in a Pod. Sidecars only.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     resizePolicy:
-                      description: Resize policy of a container that is added, as in a Pod.
+                      description: Resize policy. Sidecars only.
                       items:
-                        description: One resource, as in a Pod.
+                        description: The policy for one resource.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: atomic
                     resources:
-                      description: CPU and memory of a container that is added, as in a Pod.
+                      description: CPU and memory resources. Sidecars only.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     restartPolicy:
-                      description: "Only `Always` is allowed, which is the default: a container that ends is started again."
+                      description: "Must be `Always` (the default): a container that exits is restarted."
                       maxLength: 512
                       type: string
                     restartPolicyRules:
-                      description: "Always refused: remove it, since Pods have no more volumes and containers always restart."
+                      description: "Always rejected: extra volumes are not supported and containers always restart; remove this field."
                       items:
-                        description: One of them.
+                        description: A list entry.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: atomic
                     securityContext:
-                      description: Security context; each field given replaces that of the operator.
+                      description: Security context. Each field you set overrides the operator's value.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     startupProbe:
-                      description: Probe of a container that is added, as in a Pod.
+                      description: Probe, as in a Pod. Sidecars only.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     stdin:
-                      description: As in a Pod. Only a container that is added can have this field.
+                      description: As in a Pod. Sidecars only.
                       type: boolean
                     stdinOnce:
-                      description: As in a Pod. Only a container that is added can have this field.
+                      description: As in a Pod. Sidecars only.
                       type: boolean
                     terminationMessagePath:
-                      description: As in a Pod. Only a container that is added can have this field.
+                      description: As in a Pod. Sidecars only.
                       maxLength: 512
                       type: string
                     terminationMessagePolicy:
-                      description: As in a Pod. Only a container that is added can have this field.
+                      description: As in a Pod. Sidecars only.
                       maxLength: 512
                       type: string
                     tty:
-                      description: As in a Pod. Only a container that is added can have this field.
+                      description: As in a Pod. Sidecars only.
                       type: boolean
                     volumeDevices:
-                      description: "Always refused: remove it, since Pods have no more volumes and containers always restart."
+                      description: "Always rejected: extra volumes are not supported and containers always restart; remove this field."
                       items:
-                        description: One of them.
+                        description: A list entry.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: atomic
                     volumeMounts:
-                      description: "Always refused: remove it, since Pods have no more volumes and containers always restart."
+                      description: "Always rejected: extra volumes are not supported and containers always restart; remove this field."
                       items:
-                        description: One of them.
+                        description: A list entry.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: atomic
                     workingDir:
-                      description: Working directory of a container that is added.
+                      description: Working directory. Sidecars only.
                       maxLength: 512
                       type: string
                   required:
@@ -934,20 +927,20 @@ spec:
                 - name
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
-                - message: "containers: of server and metrics-exporter only env, envFrom, imagePullPolicy and securityContext can be changed here; write spec.image, spec.resources, spec.config or spec.exporter for the rest (a failing probe would stop a node during a sync)"
+                - message: "containers: only env, envFrom, imagePullPolicy and securityContext can be overridden for server and metrics-exporter; use spec.image, spec.resources, spec.config or spec.exporter for the rest (a failing probe would stop a node during a sync)"
                   rule: >-
                     self.all(c, !(c.name in ['server', 'metrics-exporter']) || !(has(c.image) ||
                     has(c.command) || has(c.args) || has(c.workingDir) || has(c.ports) ||
                     has(c.resources) || has(c.resizePolicy) || has(c.lifecycle) || has(c.livenessProbe) ||
                     has(c.readinessProbe) || has(c.startupProbe) || has(c.terminationMessagePath) ||
                     has(c.terminationMessagePolicy) || has(c.stdin) || has(c.stdinOnce) || has(c.tty)))
-                - message: "containers: POD_IP, POD_NAME and POD_UID of server are set by the operator, which announces the node by them; give your variable another name"
+                - message: "containers: the operator sets POD_IP, POD_NAME and POD_UID in the server container to announce the node; rename your variable"
                   rule: >-
                     self.all(c, c.name != 'server' || !has(c.env) || c.env.all(e, !(e.name in
                     ['POD_IP', 'POD_NAME', 'POD_UID'])))
-                - message: "containers: one that is added needs an image; to change one of the operator's, its name is server or metrics-exporter"
+                - message: "containers: a sidecar requires an image; to override one of the operator's containers, use the name server or metrics-exporter"
                   rule: self.all(c, c.name in ['server', 'metrics-exporter'] || has(c.image))
-                - message: "containers: volumeMounts, volumeDevices, restartPolicyRules and a restartPolicy other than Always are not supported, since pods have no further volumes and a container that ends is started again; remove them, and bring files in the image"
+                - message: "containers: volumeMounts, volumeDevices, restartPolicyRules and a restartPolicy other than Always are not supported, because Pods have no extra volumes and containers always restart; remove them, and build any files into the image"
                   rule: >-
                     self.all(c, !has(c.volumeMounts) && !has(c.volumeDevices) &&
                     !has(c.restartPolicyRules) && (!has(c.restartPolicy) || c.restartPolicy == 'Always'))
@@ -990,39 +983,39 @@ spec:
                     description: Exporter CPU and memory. Unset by default.
                     properties:
                       claims:
-                        description: "Always refused: claims are not supported: write spec.exporter.resources.limits and requests alone."
+                        description: "Always rejected: claims are not supported: use only spec.exporter.resources.limits and requests."
                         items:
-                          description: One of them.
+                          description: A list entry.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         type: array
                         x-kubernetes-list-type: atomic
                       limits:
                         additionalProperties:
-                          description: Amount, such as 500m of cpu or 1Gi of memory.
+                          description: A quantity, such as 500m for cpu or 1Gi for memory.
                           maxLength: 32
                           x-kubernetes-int-or-string: true
-                        description: "The most that the container may use of each resource, such as `memory: 1Gi`. A container that exceeds its memory limit is killed. If that is `server`, the operator replaces the Pod."
+                        description: "Resource limits, such as `memory: 1Gi`. A container that exceeds its memory limit is OOMKilled. If this happens to `server`, the operator replaces the Pod."
                         maxProperties: 16
                         type: object
                         x-kubernetes-validations:
-                        - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                        - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                       requests:
                         additionalProperties:
-                          description: Amount, such as 500m of cpu or 1Gi of memory.
+                          description: A quantity, such as 500m for cpu or 1Gi for memory.
                           maxLength: 32
                           x-kubernetes-int-or-string: true
-                        description: "What the worker sets aside for the container of each resource, such as `cpu: 500m`. The requests default to the limits."
+                        description: "Resources reserved for the container, such as `cpu: 500m`. Requests default to the limits."
                         maxProperties: 16
                         type: object
                         x-kubernetes-validations:
-                        - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                        - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .claims
-                      message: "claims are not supported: write spec.exporter.resources.limits and requests alone"
+                      message: "claims are not supported: use only spec.exporter.resources.limits and requests"
                       rule: "!has(self.claims)"
                   securityContext:
                     description: "Overrides the defaults field by field: no privilege escalation, no capabilities and a read-only root filesystem."
@@ -1030,11 +1023,11 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
               externalAccess:
-                description: "Always refused: externalAccess is not supported: write spec.networking.external for clients outside Kubernetes; remove spec.externalAccess."
+                description: "Always rejected: externalAccess is not supported: use spec.networking.external for external clients; remove spec.externalAccess."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               failover:
-                description: "Always refused: failover is not supported: the operator keeps primaries spread by itself (spec.scheduling); remove spec.failover."
+                description: "Always rejected: failover is not supported: the operator spreads primaries automatically (spec.scheduling); remove spec.failover."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               failoverPolicy:
@@ -1077,7 +1070,7 @@ spec:
               imagePullSecrets:
                 description: "Registry credentials, such as `[{name: registry}]`. Triggers a rolling update."
                 items:
-                  description: Reference to a Secret of this namespace.
+                  description: Reference to a Secret in the same namespace.
                   properties:
                     name:
                       description: The name of the Secret.
@@ -1101,8 +1094,8 @@ spec:
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: >-
-                    maxDisruptedShards is a number of shards from 1 on, or a percentage of them
-                    such as 25%; leave it out for 1
+                    maxDisruptedShards must be a positive number or a percentage such as 25%; it
+                    defaults to 1
                   rule: string(self).matches('^([1-9][0-9]{0,3}|([1-9][0-9]?|100)%)$')
               modules:
                 description: |-
@@ -1117,7 +1110,7 @@ spec:
                         Module arguments, visible to anyone who can read the ValkeyCluster or its Pods. Quote
                         numbers. `--use-coordinator` is incompatible with external access.
                       items:
-                        description: "One argument: one line of text."
+                        description: An argument, on a single line.
                         maxLength: 256
                         pattern: ^[^\x00-\x1f\x7f]*$
                         type: string
@@ -1138,7 +1131,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
-                - message: "modules: name each path once; a node that loads a module twice does not start"
+                - message: "modules: list each path only once; a node that loads a module twice fails to start"
                   rule: self.all(m, self.exists_one(n, n.path == m.path))
               networking:
                 description: TLS, addressing, network policies and external access.
@@ -1161,13 +1154,13 @@ spec:
                       unless the installation overrides this. Cluster and operator Pods are always
                       allowed; an operator outside Kubernetes needs an `ipBlock`. Applied live.
                     items:
-                      description: One peer, as in a NetworkPolicy.
+                      description: A NetworkPolicy peer.
                       properties:
                         ipBlock:
                           description: A range of IP addresses.
                           properties:
                             cidr:
-                              description: The network, such as `192.0.2.0/24`.
+                              description: A CIDR block, such as `192.0.2.0/24`.
                               maxLength: 64
                               type: string
                           type: object
@@ -1213,12 +1206,12 @@ spec:
                       members:
                         description: Extra rules for Valkey Pods, such as for a sidecar.
                         items:
-                          description: One rule, as in a NetworkPolicy.
+                          description: A NetworkPolicy egress rule.
                           properties:
                             ports:
-                              description: The ports of these destinations.
+                              description: Allowed destination ports.
                               items:
-                                description: One port, or a range of ports.
+                                description: A port or port range.
                                 properties:
                                   endPort:
                                     description: The last port of a range.
@@ -1227,13 +1220,13 @@ spec:
                                     minimum: 1.0
                                     type: integer
                                   port:
-                                    description: The number of the port.
+                                    description: Port number.
                                     format: int32
                                     maximum: 65535.0
                                     minimum: 1.0
                                     type: integer
                                   protocol:
-                                    description: The protocol. The default is `TCP`.
+                                    description: Protocol. Defaults to `TCP`.
                                     enum:
                                     - TCP
                                     - UDP
@@ -1247,15 +1240,15 @@ spec:
                               type: array
                               x-kubernetes-list-type: atomic
                             to:
-                              description: The destinations.
+                              description: Allowed destinations.
                               items:
-                                description: One peer, as in a NetworkPolicy.
+                                description: A NetworkPolicy peer.
                                 properties:
                                   ipBlock:
                                     description: A range of IP addresses.
                                     properties:
                                       cidr:
-                                        description: The network, such as `192.0.2.0/24`.
+                                        description: A CIDR block, such as `192.0.2.0/24`.
                                         maxLength: 64
                                         type: string
                                     type: object
@@ -1276,12 +1269,12 @@ spec:
                       transfers:
                         description: Extra rules for backup and restore Pods, to reach a bucket or import source.
                         items:
-                          description: One rule, as in a NetworkPolicy.
+                          description: A NetworkPolicy egress rule.
                           properties:
                             ports:
-                              description: The ports of these destinations.
+                              description: Allowed destination ports.
                               items:
-                                description: One port, or a range of ports.
+                                description: A port or port range.
                                 properties:
                                   endPort:
                                     description: The last port of a range.
@@ -1290,13 +1283,13 @@ spec:
                                     minimum: 1.0
                                     type: integer
                                   port:
-                                    description: The number of the port.
+                                    description: Port number.
                                     format: int32
                                     maximum: 65535.0
                                     minimum: 1.0
                                     type: integer
                                   protocol:
-                                    description: The protocol. The default is `TCP`.
+                                    description: Protocol. Defaults to `TCP`.
                                     enum:
                                     - TCP
                                     - UDP
@@ -1310,15 +1303,15 @@ spec:
                               type: array
                               x-kubernetes-list-type: atomic
                             to:
-                              description: The destinations.
+                              description: Allowed destinations.
                               items:
-                                description: One peer, as in a NetworkPolicy.
+                                description: A NetworkPolicy peer.
                                 properties:
                                   ipBlock:
                                     description: A range of IP addresses.
                                     properties:
                                       cidr:
-                                        description: The network, such as `192.0.2.0/24`.
+                                        description: A CIDR block, such as `192.0.2.0/24`.
                                         maxLength: 64
                                         type: string
                                     type: object
@@ -1341,7 +1334,7 @@ spec:
                     type: object
                   external:
                     description: |-
-                      Access from outside Kubernetes. Applied live.
+                      External access Kubernetes. Applied live.
                       
                       Requires `Hostname` discovery, and either mutual TLS or passwords for all enabled users, including `default`. Internal clients are also redirected to the external hostnames. Connect to `status.endpoints`.
                     nullable: true
@@ -1363,8 +1356,8 @@ spec:
                         type: string
                         x-kubernetes-validations:
                         - message: >-
-                            networking.external.loadBalancerClass is a name such as example.com/internal;
-                            take it from the manual of your load balancer
+                            networking.external.loadBalancerClass must be a name such as
+                            example.com/internal; see your load balancer's documentation
                           rule: >-
                             self.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')
                       loadBalancerSourceRanges:
@@ -1392,7 +1385,7 @@ spec:
                         type: integer
                       serviceAnnotations:
                         additionalProperties:
-                          description: The value.
+                          description: Annotation value.
                           maxLength: 4096
                           type: string
                         description: Service annotations, for `NodePort` and `LoadBalancer` only.
@@ -1403,13 +1396,13 @@ spec:
                     - mode
                     type: object
                     x-kubernetes-validations:
-                    - message: "networking.external: port is only for mode SNI, since Kubernetes chooses node ports and load balancers listen on 6379; remove it"
+                    - message: "networking.external: port applies only to mode SNI, because Kubernetes assigns node ports and load balancers listen on 6379; remove it"
                       rule: "!has(self.port) || self.mode == 'SNI'"
-                    - message: "networking.external: serviceAnnotations are only for the modes NodePort and LoadBalancer; remove them, and annotate the Service of your gateway"
+                    - message: "networking.external: serviceAnnotations apply only to modes NodePort and LoadBalancer; annotate your gateway's Service instead"
                       rule: "!has(self.serviceAnnotations) || self.serviceAnnotations.size() == 0 || self.mode != 'SNI'"
-                    - message: "networking.external: loadBalancerSourceRanges are only for mode LoadBalancer, and would restrict nothing here; remove them"
+                    - message: "networking.external: loadBalancerSourceRanges apply only to mode LoadBalancer and would not restrict access in this mode; remove them"
                       rule: "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'"
-                    - message: "networking.external: loadBalancerClass is only for mode LoadBalancer; remove it"
+                    - message: "networking.external: loadBalancerClass applies only to mode LoadBalancer; remove it"
                       rule: "!has(self.loadBalancerClass) || self.mode == 'LoadBalancer'"
                     - message: "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again"
                       rule: "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))"
@@ -1428,7 +1421,7 @@ spec:
                     nullable: true
                     type: object
                   preferredEndpointType:
-                    description: "Always refused: preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType."
+                    description: "Always rejected: preferredEndpointType belongs under discovery: use spec.networking.discovery.preferredEndpointType."
                     type: string
                   tls:
                     description: >-
@@ -1473,27 +1466,25 @@ spec:
                           ca:
                             default: []
                             description: >-
-                              More CAs for client certificates, each from a Secret or a ConfigMap. Nodes
-                              trust them for each other, too, but the operator does not.
+                              Additional CAs for client certificates, each from a Secret or ConfigMap. They
+                              are also trusted between nodes, but not by the operator.
                             items:
-                              description: "One source: secretName or configMapName."
+                              description: "A CA source: secretName or configMapName."
                               properties:
                                 configMapName:
                                   description: >-
-                                    The name of a ConfigMap with the CAs. The operator reads a change within two
+                                    Name of a ConfigMap containing the CAs. Changes are picked up within two
                                     minutes.
                                   maxLength: 253
                                   minLength: 1
                                   type: string
                                 key:
-                                  description: >-
-                                    The key that holds the certificates in PEM, or a SPIFFE bundle. The default is
-                                    `ca.crt`.
+                                  description: Key that holds the PEM certificates or a SPIFFE bundle. Defaults to `ca.crt`.
                                   maxLength: 253
                                   minLength: 1
                                   type: string
                                 secretName:
-                                  description: The name of a Secret with the CAs.
+                                  description: Name of a Secret containing the CAs.
                                   maxLength: 253
                                   minLength: 1
                                   type: string
@@ -1504,9 +1495,9 @@ spec:
                           certificateUser:
                             default: Disabled
                             description: >-
-                              Logs a client in as the user that its certificate names. `CN` uses the common
-                              name and needs Valkey 9.0. `URI` uses a URI among the subject alternative names
-                              and needs Valkey 9.1. The default is `Disabled`.
+                              Authenticates a client as the user named in its certificate. `CN` uses the
+                              common name and requires Valkey 9.0. `URI` uses a URI subject alternative name and
+                              requires Valkey 9.1. Defaults to `Disabled`.
                             enum:
                             - Disabled
                             - CN
@@ -1515,8 +1506,8 @@ spec:
                           mode:
                             default: Optional
                             description: >-
-                              Whether clients present a certificate. The words mean the same as in
-                              `spec.networking.tls.clientAuth`, and the default is `Optional`.
+                              Whether clients must present a certificate. Takes the same values as
+                              `spec.networking.tls.clientAuth`. Defaults to `Optional`.
                             enum:
                             - Optional
                             - Required
@@ -1524,7 +1515,7 @@ spec:
                             type: string
                         x-kubernetes-preserve-unknown-fields: true
                       serverName:
-                        description: "Always refused: serverName is not needed: the operator identifies the nodes by their certificates, regardless of the names in them; remove spec.networking.tls.serverName."
+                        description: "Always rejected: serverName is not needed: the operator identifies the nodes by their certificates, regardless of the names in them; remove spec.networking.tls.serverName."
                         type: string
                     required:
                     - certificates
@@ -1536,29 +1527,29 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .preferredEndpointType
-                  message: "preferredEndpointType is a part of discovery here: write spec.networking.discovery.preferredEndpointType"
+                  message: "preferredEndpointType belongs under discovery: use spec.networking.discovery.preferredEndpointType"
                   rule: "!has(self.preferredEndpointType)"
-                - message: "networking.external needs discovery.preferredEndpointType: Hostname, because clients outside cannot reach the addresses of Pods; set it"
+                - message: "networking.external requires discovery.preferredEndpointType: Hostname, because external clients cannot reach Pod IPs"
                   rule: "!has(self.external) || (has(self.discovery) && has(self.discovery.preferredEndpointType) && self.discovery.preferredEndpointType == 'Hostname')"
-                - message: "networking.external: mode SNI needs networking.tls, because the gateway routes by the TLS server name; add it, or choose another mode"
+                - message: "networking.external: mode SNI requires networking.tls, because the gateway routes by TLS server name; enable TLS or choose another mode"
                   rule: "!has(self.external) || self.external.mode != 'SNI' || has(self.tls)"
                 - message: >-
                     networking.tls cannot be added or removed while networking.external is set;
-                    remove external with this change, and add it again afterwards
+                    remove external in the same update, and add it back afterwards
                   rule: "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)"
               nodeSelector:
-                description: "Always refused: nodeSelector is a part of scheduling here: write spec.scheduling.nodeSelector."
+                description: "Always rejected: nodeSelector belongs under scheduling: use spec.scheduling.nodeSelector."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               password:
-                description: "Always refused: password is not supported: put it into a Secret, and name that in passwordSecret of a user of spec.users (clients that log in without a name are the user default)."
+                description: "Always rejected: password is not supported: store it in a Secret and reference that in spec.users[].passwordSecret (clients that send no username authenticate as the default user)."
                 type: string
               paused:
                 default: false
                 description: "Suspends all changes, including repairs; the status is still updated. A deleted Pod is not replaced, so without replicas its data is lost. Equivalent to the `valkey.io/pause-reconciliation: \"true\"` annotation."
                 type: boolean
               persistence:
-                description: "Always refused: persistence is not supported: this operator keeps data in memory on several workers; remove spec.persistence."
+                description: "Always rejected: persistence is not supported: this operator keeps data in memory on several workers; remove spec.persistence."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               podDisruptionBudget:
@@ -1575,9 +1566,7 @@ spec:
                 properties:
                   mode:
                     default: Cluster
-                    description: >-
-                      With `Cluster`, the default, evictions remove one Pod of a shard at a time, and
-                      never its last copy. With `Disabled`, the cluster has no PodDisruptionBudgets.
+                    description: "`Cluster` (the default) allows one eviction per shard at a time and protects the shard's last copy. `Disabled` creates no PodDisruptionBudgets."
                     enum:
                     - Cluster
                     - Disabled
@@ -1589,7 +1578,7 @@ spec:
                 properties:
                   annotations:
                     additionalProperties:
-                      description: Value of the annotation.
+                      description: Annotation value.
                       maxLength: 4096
                       type: string
                     description: Annotations to add. The `valkey.io/` prefix is reserved.
@@ -1598,22 +1587,21 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key of pod-annotations belongs to the operator, which tells members by it;
-                        give yours another prefix
+                        a key in pod-annotations is reserved for the operator to identify members; use
+                        a different prefix
                       messageExpression: >-
                         self.filter(k, k.startsWith('valkey.io/') ||
-                        k.startsWith('before.valkey.io/'))[0] + " belongs to the operator, which tells members by it; give yours another
-                        prefix"
+                        k.startsWith('before.valkey.io/'))[0] + " is reserved for the operator to identify members; use a different prefix"
                       rule: "!self.exists(k, k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'))"
                     - message: >-
-                        keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-                        63, after a prefix such as example.com/ if you like
+                        label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+                        and '.', with an optional prefix such as example.com/
                       rule: >-
                         self.all(k,
                         k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                   labels:
                     additionalProperties:
-                      description: Value of the label.
+                      description: Label value.
                       maxLength: 63
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                       type: string
@@ -1625,16 +1613,16 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key of pod-labels belongs to the operator, which tells members by it; give
-                        yours another prefix
+                        a key in pod-labels is reserved for the operator to identify members; use a
+                        different prefix
                       messageExpression: >-
                         self.filter(k, k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/')
                         || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version')[0] + "
-                        belongs to the operator, which tells members by it; give yours another prefix"
+                        is reserved for the operator to identify members; use a different prefix"
                       rule: "!self.exists(k, k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/') || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version')"
                     - message: >-
-                        keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-                        63, after a prefix such as example.com/ if you like
+                        label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+                        and '.', with an optional prefix such as example.com/
                       rule: >-
                         self.all(k,
                         k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
@@ -1829,10 +1817,10 @@ spec:
                     type: object
                 type: object
               priorityClassName:
-                description: "Always refused: priorityClassName is a part of scheduling here: write spec.scheduling.priorityClassName."
+                description: "Always rejected: priorityClassName belongs under scheduling: use spec.scheduling.priorityClassName."
                 type: string
               probes:
-                description: "Always refused: probes are not supported: the operator sets them, since a failing probe would stop a node during a sync; remove spec.probes."
+                description: "Always rejected: probes are not supported: the operator sets them, since a failing probe would stop a node during a sync; remove spec.probes."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               purgeKeysOnRebalance:
@@ -1867,43 +1855,43 @@ spec:
                   The `server` container has no defaults. It keeps all data in memory, so set `limits.memory` (at least 32Mi). A third of that is needed for replication buffers and full syncs. A limit too small for a shard's data is blocked with `WouldNotFit`.
                 properties:
                   claims:
-                    description: "Always refused: claims are not supported: write spec.resources.limits and requests alone."
+                    description: "Always rejected: claims are not supported: use only spec.resources.limits and requests."
                     items:
-                      description: One of them.
+                      description: A list entry.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     type: array
                     x-kubernetes-list-type: atomic
                   limits:
                     additionalProperties:
-                      description: Amount, such as 500m of cpu or 1Gi of memory.
+                      description: A quantity, such as 500m for cpu or 1Gi for memory.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
-                    description: "The most that the container may use of each resource, such as `memory: 1Gi`. A container that exceeds its memory limit is killed. If that is `server`, the operator replaces the Pod."
+                    description: "Resource limits, such as `memory: 1Gi`. A container that exceeds its memory limit is OOMKilled. If this happens to `server`, the operator replaces the Pod."
                     maxProperties: 16
                     type: object
                     x-kubernetes-validations:
-                    - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                    - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                       rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                   requests:
                     additionalProperties:
-                      description: Amount, such as 500m of cpu or 1Gi of memory.
+                      description: A quantity, such as 500m for cpu or 1Gi for memory.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
-                    description: "What the worker sets aside for the container of each resource, such as `cpu: 500m`. The requests default to the limits."
+                    description: "Resources reserved for the container, such as `cpu: 500m`. Requests default to the limits."
                     maxProperties: 16
                     type: object
                     x-kubernetes-validations:
-                    - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                    - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                       rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .claims
-                  message: "claims are not supported: write spec.resources.limits and requests alone"
+                  message: "claims are not supported: use only spec.resources.limits and requests"
                   rule: "!has(self.claims)"
-                - message: "resources: limits.memory must be at least 32Mi: with less a node is killed while it starts or copies; raise it (the suffix is Mi or Gi, not m)"
+                - message: "resources: limits.memory must be at least 32Mi, or nodes are OOMKilled during startup or a full sync; raise it (the suffix is Mi or Gi, not m)"
                   rule: "!(has(self.limits) && 'memory' in self.limits && (type(self.limits['memory']) == int || isQuantity(self.limits['memory']))) || quantity(string(self.limits['memory'])).compareTo(quantity('32Mi')) >= 0"
-                - message: "resources: requests.memory must not be above limits.memory; lower the request or raise the limit"
+                - message: "resources: requests.memory must not exceed limits.memory; lower the request or raise the limit"
                   rule: >-
                     (!(has(self.requests) && 'memory' in self.requests &&
                     (type(self.requests['memory']) == int || isQuantity(self.requests['memory'])) && has(self.limits) &&
@@ -1919,7 +1907,7 @@ spec:
                 type: string
               restore:
                 description: |-
-                  Initial data for a new cluster. Only takes effect at creation, so it can safely stay in the manifest.
+                  Initial data for a new cluster. Only takes effect at creation. If it stays in the manifest, a recreated cluster loads it again, which can mean stale data with `server`, `rdb`, `pointInTime` or a fixed backup name.
                   
                   Set exactly one of `backup`, `rdb` and `server`. Until the data is loaded, the cluster is not Ready and users get `NOPERM`. Removing the field early opens the cluster with the keys loaded so far.
                 nullable: true
@@ -2155,33 +2143,33 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
+                        - message: storage requires exactly one of s3, gcs, azure and persistentVolumeClaim
                           rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                         - message: >-
-                            storage.path consists of folders with letters, digits, '-', '_' and '.',
-                            without a slash at either end, such as prod/demo
+                            storage.path segments must consist of letters, digits, '-', '_' and '.', with
+                            no leading or trailing slash, such as prod/demo
                           rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                         - message: >-
-                            storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
-                            without spaces, and needs the algorithm aws:kms
+                            storage.s3.serverSideEncryption.kmsKeyId must be a key ID, alias or ARN without
+                            spaces, and requires the aws:kms algorithm
                           rule: "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))"
-                        - message: "storage.gcs needs either secretName or workloadIdentity: true"
+                        - message: "storage.gcs requires either secretName or workloadIdentity: true"
                           rule: "!has(self.gcs) || has(self.gcs.secretName) != (has(self.gcs.workloadIdentity) && self.gcs.workloadIdentity)"
                         - message: >-
-                            storage.azure.account is the name of the storage account, with 3 to 24
-                            lower-case letters and digits; put a URL into endpoint
+                            storage.azure.account must be a storage account name of 3 to 24 lowercase
+                            letters and digits; use endpoint for a URL
                           rule: >-
                             (!has(self.azure) || !has(self.azure.account) ||
                             self.azure.account.matches('^([a-z0-9]{3,24})?$'))
                         - message: >-
-                            storage.azure.container is only the name of the container, with 3 to 63
-                            lower-case letters, digits and '-'; put a folder into storage.path
+                            storage.azure.container must be a plain container name of 3 to 63 lowercase
+                            letters, digits and '-'; use storage.path for a prefix
                           rule: >-
                             (!has(self.azure) || !has(self.azure.container) ||
                             self.azure.container.matches('^([a-z0-9][-a-z0-9]+[a-z0-9])?$'))
                         - message: >-
-                            storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
-                            put the login into a Secret
+                            storage.proxy.url must be a URL without credentials, such as
+                            http://proxy.example:3128; store the credentials in a Secret
                           rule: >-
                             (!has(self.proxy) || !has(self.proxy.url) ||
                             self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
@@ -2408,12 +2396,11 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: storage needs exactly one of s3, gcs, azure and persistentVolumeClaim
+                        - message: storage requires exactly one of s3, gcs, azure and persistentVolumeClaim
                           rule: "(has(self.s3) ? 1 : 0) + (has(self.gcs) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1"
                         - message: >-
-                            secretName, caSecretName and claimName are the name of an object in the
-                            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
-                            a namespace
+                            secretName, caSecretName and claimName must be object names (lowercase letters,
+                            digits, '-' and '.') without a namespace; the cluster's namespace is used
                           rule: >-
                             (!has(self.s3) || !has(self.s3.secretName) ||
                             self.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.s3) || !has(self.s3.caSecretName)
@@ -2431,49 +2418,49 @@ spec:
                             !has(self.persistentVolumeClaim.claimName) ||
                             self.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))
                         - message: >-
-                            storage.path consists of folders with letters, digits, '-', '_' and '.',
-                            without a slash at either end, such as prod/demo
+                            storage.path segments must consist of letters, digits, '-', '_' and '.', with
+                            no leading or trailing slash, such as prod/demo
                           rule: "!has(self.path) || self.path.matches('^[A-Za-z0-9_][-A-Za-z0-9_.]*(/[A-Za-z0-9_][-A-Za-z0-9_.]*)*$')"
                         - message: >-
-                            the endpoint of a storage is a URL without a login, with a port up to 65535,
-                            such as https://s3.example; put the access key into a Secret
+                            the storage endpoint must be a URL without credentials, such as
+                            https://s3.example, and any port must be at most 65535; store the access key in a Secret
                           rule: >-
                             (!has(self.s3) || !has(self.s3.endpoint) ||
                             self.s3.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.gcs) || !has(self.gcs.endpoint) || self.gcs.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$')) && (!has(self.azure) || !has(self.azure.endpoint) || self.azure.endpoint.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
                         - message: >-
-                            bucket is only the name of the bucket, such as backups, without s3:// or a
-                            slash; put a folder into storage.path
+                            bucket must be a plain bucket name, such as backups, without s3:// or slashes;
+                            use storage.path for a prefix
                           rule: >-
                             (!has(self.s3) || !has(self.s3.bucket) ||
                             self.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.gcs) || !has(self.gcs.bucket) ||
                             self.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$'))
                         - message: >-
-                            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
-                            put a host name into endpoint
+                            storage.s3.region must consist of letters, digits and '-', such as
+                            eu-central-1; use endpoint for a hostname
                           rule: >-
                             (!has(self.s3) || !has(self.s3.region) ||
                             self.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$'))
                         - message: >-
-                            storage.s3.serverSideEncryption.kmsKeyId is the id, alias or ARN of a key,
-                            without spaces, and needs the algorithm aws:kms
+                            storage.s3.serverSideEncryption.kmsKeyId must be a key ID, alias or ARN without
+                            spaces, and requires the aws:kms algorithm
                           rule: "!has(self.s3) || !has(self.s3.serverSideEncryption) || !has(self.s3.serverSideEncryption.kmsKeyId) || (self.s3.serverSideEncryption.algorithm == 'aws:kms' && self.s3.serverSideEncryption.kmsKeyId.matches('^[!-~]+$'))"
-                        - message: "storage.gcs needs either secretName or workloadIdentity: true"
+                        - message: "storage.gcs requires either secretName or workloadIdentity: true"
                           rule: "!has(self.gcs) || has(self.gcs.secretName) != (has(self.gcs.workloadIdentity) && self.gcs.workloadIdentity)"
                         - message: >-
-                            storage.azure.account is the name of the storage account, with 3 to 24
-                            lower-case letters and digits; put a URL into endpoint
+                            storage.azure.account must be a storage account name of 3 to 24 lowercase
+                            letters and digits; use endpoint for a URL
                           rule: >-
                             (!has(self.azure) || !has(self.azure.account) ||
                             self.azure.account.matches('^([a-z0-9]{3,24})?$'))
                         - message: >-
-                            storage.azure.container is only the name of the container, with 3 to 63
-                            lower-case letters, digits and '-'; put a folder into storage.path
+                            storage.azure.container must be a plain container name of 3 to 63 lowercase
+                            letters, digits and '-'; use storage.path for a prefix
                           rule: >-
                             (!has(self.azure) || !has(self.azure.container) ||
                             self.azure.container.matches('^([a-z0-9][-a-z0-9]+[a-z0-9])?$'))
                         - message: >-
-                            storage.proxy.url is a URL without a login, such as http://proxy.example:3128;
-                            put the login into a Secret
+                            storage.proxy.url must be a URL without credentials, such as
+                            http://proxy.example:3128; store the credentials in a Secret
                           rule: >-
                             (!has(self.proxy) || !has(self.proxy.url) ||
                             self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
@@ -2484,7 +2471,7 @@ spec:
                     x-kubernetes-validations:
                     - message: >-
                         restore.rdb.storage.encryption applies only to backups; remove it, and store
-                        the RDB files plain or compressed with gzip
+                        the RDB files unencrypted (gzip is supported)
                       rule: "!has(self.storage.encryption)"
                   resources:
                     description: >-
@@ -2493,25 +2480,25 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
-                          description: Amount, such as 500m of cpu or 1Gi of memory.
+                          description: A quantity, such as 500m for cpu or 1Gi for memory.
                           maxLength: 32
                           x-kubernetes-int-or-string: true
-                        description: "The most that the container may use of each resource, such as `memory: 1Gi`. A container that exceeds its memory limit is killed. If that is `server`, the operator replaces the Pod."
+                        description: "Resource limits, such as `memory: 1Gi`. A container that exceeds its memory limit is OOMKilled. If this happens to `server`, the operator replaces the Pod."
                         maxProperties: 16
                         type: object
                         x-kubernetes-validations:
-                        - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                        - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                       requests:
                         additionalProperties:
-                          description: Amount, such as 500m of cpu or 1Gi of memory.
+                          description: A quantity, such as 500m for cpu or 1Gi for memory.
                           maxLength: 32
                           x-kubernetes-int-or-string: true
-                        description: "What the worker sets aside for the container of each resource, such as `cpu: 500m`. The requests default to the limits."
+                        description: "Resources reserved for the container, such as `cpu: 500m`. Requests default to the limits."
                         maxProperties: 16
                         type: object
                         x-kubernetes-validations:
-                        - message: "resources: amounts are quantities such as 500m, 2, 512Mi or 1Gi"
+                        - message: "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi"
                           rule: self.all(r, type(self[r]) == int || isQuantity(self[r]))
                     type: object
                   server:
@@ -2595,19 +2582,19 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-validations:
-                - message: restore needs exactly one of backup, rdb and server
+                - message: restore requires exactly one of backup, rdb and server
                   rule: "(has(self.backup) ? 1 : 0) + (has(self.rdb) ? 1 : 0) + (has(self.server) ? 1 : 0) == 1"
                 - message: >-
                     restore.excludeKeys and sourceDatabases apply only to rdb and server, because a
-                    backup is always loaded whole; remove them
+                    backup is always restored in full; remove them
                   rule: "!has(self.backup) || ((!has(self.excludeKeys) || size(self.excludeKeys) == 0) && (!has(self.sourceDatabases) || size(self.sourceDatabases) == 0))"
                 - message: >-
-                    restore.sourceDatabases takes only one database while an import follows,
-                    because later writes to keys of the same name would overwrite each other; list one, or
-                    set server.follow to false
+                    restore.sourceDatabases allows only one database when an import follows its
+                    source, because later writes to keys with the same name would overwrite each other;
+                    list one, or set server.follow to false
                   rule: "!has(self.server) || !has(self.server.follow) || !self.server.follow || !has(self.sourceDatabases) || size(self.sourceDatabases) <= 1"
               restoreFrom:
-                description: "Always refused: restoreFrom is not supported: write spec.restore to load a backup or to import a server; remove spec.restoreFrom."
+                description: "Always rejected: restoreFrom is not supported: use spec.restore to load a backup or import from a server; remove spec.restoreFrom."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               scheduling:
@@ -2675,21 +2662,23 @@ spec:
                                 type: string
                             type: object
                           shards:
-                            description: "Always refused: shards is called shard here: write spec.scheduling.node.spread.shard."
+                            description: "Always rejected: shards is called shard in this operator: use spec.scheduling.node.spread.shard."
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .shards
-                          message: "shards is called shard here: write spec.scheduling.node.spread.shard"
+                          message: "shards is called shard in this operator: use spec.scheduling.node.spread.shard"
                           rule: "!has(self.shards)"
                     type: object
                   nodeSelector:
                     additionalProperties:
-                      description: Value of the label.
+                      description: Label value.
                       maxLength: 63
                       type: string
-                    description: Labels a worker node must have to receive new Pods. Triggers a rolling update.
+                    description: >-
+                      Labels a worker node must have to receive new Pods. Running Pods stay on a
+                      worker that loses the labels. Changing the field triggers a rolling update.
                     maxProperties: 32
                     nullable: true
                     type: object
@@ -2704,17 +2693,17 @@ spec:
                       Pod tolerations. Members still leave workers that are cordoned or tainted for
                       removal by an autoscaler. Triggers a rolling update.
                     items:
-                      description: One toleration, as in a Pod.
+                      description: A toleration, as in a Pod.
                       properties:
                         effect:
-                          description: Effect of the taint; none is any.
+                          description: Taint effect. Omit to match all effects.
                           enum:
                           - NoSchedule
                           - PreferNoSchedule
                           - NoExecute
                           type: string
                         key:
-                          description: Key of the taint; none with operator Exists tolerates all.
+                          description: Taint key. An empty key with operator Exists matches all taints.
                           type: string
                         operator:
                           description: Equal (default) compares the value, Exists does not.
@@ -2723,11 +2712,11 @@ spec:
                           - Equal
                           type: string
                         tolerationSeconds:
-                          description: How long a NoExecute taint is tolerated; none is for ever.
+                          description: How long to tolerate a NoExecute taint. Unset means forever.
                           format: int64
                           type: integer
                         value:
-                          description: Value of the taint.
+                          description: Taint value.
                           type: string
                       type: object
                     maxItems: 32
@@ -2736,7 +2725,7 @@ spec:
                   topologySpreadConstraints:
                     description: Pod spread constraints. Triggers a rolling update.
                     items:
-                      description: One constraint, as in a Pod.
+                      description: A constraint, as in a Pod.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
@@ -2770,7 +2759,7 @@ spec:
                         - zones
                         type: object
                         x-kubernetes-validations:
-                        - message: "scheduling.zone.pinning: name each zone once; copies are assigned to the zones in turn"
+                        - message: "scheduling.zone.pinning: list each zone only once; copies are assigned to zones round-robin"
                           rule: self.zones.all(z, self.zones.exists_one(y, y == z))
                       spread:
                         description: What to spread across zones.
@@ -2825,11 +2814,11 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: "scheduling.zone: pinning gives every copy its zone already; leave out spread.shard and spread.pods beside it, or set their mode to Disabled"
+                    - message: "scheduling.zone: pinning already assigns each copy to a zone; omit spread.shard and spread.pods, or set their mode to Disabled"
                       rule: "!has(self.pinning) || !has(self.spread) || ((!has(self.spread.shard) || !has(self.spread.shard.mode) || self.spread.shard.mode == 'Disabled') && (!has(self.spread.pods) || !has(self.spread.pods.mode) || self.spread.pods.mode == 'Disabled'))"
                 type: object
                 x-kubernetes-validations:
-                - message: "scheduling: nodeSelector cannot name topology.kubernetes.io/zone beside zone.pinning, which names the zone of each copy; remove one of them"
+                - message: "scheduling: a topology.kubernetes.io/zone nodeSelector conflicts with zone.pinning, which sets each copy's zone; remove one of them"
                   rule: "!has(self.zone) || !has(self.zone.pinning) || !has(self.nodeSelector) || !('topology.kubernetes.io/zone' in self.nodeSelector)"
               serviceAccountName:
                 description: >-
@@ -2845,7 +2834,7 @@ spec:
                 properties:
                   annotations:
                     additionalProperties:
-                      description: Value of the annotation.
+                      description: Annotation value.
                       maxLength: 4096
                       type: string
                     description: Annotations to add. The `valkey.io/` prefix is reserved.
@@ -2854,22 +2843,21 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key of service-annotations belongs to the operator, which tells members by
-                        it; give yours another prefix
+                        a key in service-annotations is reserved for the operator to identify members;
+                        use a different prefix
                       messageExpression: >-
                         self.filter(k, k.startsWith('valkey.io/') ||
-                        k.startsWith('before.valkey.io/'))[0] + " belongs to the operator, which tells members by it; give yours another
-                        prefix"
+                        k.startsWith('before.valkey.io/'))[0] + " is reserved for the operator to identify members; use a different prefix"
                       rule: "!self.exists(k, k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'))"
                     - message: >-
-                        keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-                        63, after a prefix such as example.com/ if you like
+                        label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+                        and '.', with an optional prefix such as example.com/
                       rule: >-
                         self.all(k,
                         k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                   labels:
                     additionalProperties:
-                      description: Value of the label.
+                      description: Label value.
                       maxLength: 63
                       pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                       type: string
@@ -2881,16 +2869,16 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key of service-labels belongs to the operator, which tells members by it;
-                        give yours another prefix
+                        a key in service-labels is reserved for the operator to identify members; use a
+                        different prefix
                       messageExpression: >-
                         self.filter(k, k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/')
                         || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version')[0] + "
-                        belongs to the operator, which tells members by it; give yours another prefix"
+                        is reserved for the operator to identify members; use a different prefix"
                       rule: "!self.exists(k, k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/') || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version')"
                     - message: >-
-                        keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-                        63, after a prefix such as example.com/ if you like
+                        label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+                        and '.', with an optional prefix such as example.com/
                       rule: >-
                         self.all(k,
                         k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
@@ -2915,21 +2903,21 @@ spec:
                 minimum: 1.0
                 type: integer
               tls:
-                description: "Always refused: tls is a part of networking here: write spec.networking.tls."
+                description: "Always rejected: tls belongs under networking: use spec.networking.tls."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               tolerations:
-                description: "Always refused: tolerations are a part of scheduling here: write spec.scheduling.tolerations."
+                description: "Always rejected: tolerations belong under scheduling: use spec.scheduling.tolerations."
                 items:
-                  description: One of them.
+                  description: A list entry.
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                 type: array
                 x-kubernetes-list-type: atomic
               topologySpreadConstraints:
-                description: "Always refused: topologySpreadConstraints are a part of scheduling here: write spec.scheduling.topologySpreadConstraints."
+                description: "Always rejected: topologySpreadConstraints belong under scheduling: use spec.scheduling.topologySpreadConstraints."
                 items:
-                  description: One of them.
+                  description: A list entry.
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                 type: array
@@ -2940,15 +2928,13 @@ spec:
                   
                   Unlisted users are removed, except `default`, which is open to all clients unless you list it. Add `{name: default, enabled: false}` once clients have their own users.
                 items:
-                  description: One user.
+                  description: An ACL user.
                   properties:
                     channels:
-                      description: >-
-                        The channels that the user may publish and subscribe to. By default the user
-                        may access none.
+                      description: Channels the user can publish and subscribe to. Defaults to none.
                       properties:
                         patterns:
-                          description: The patterns of the channels, such as `news:*`.
+                          description: Channel patterns, such as `news:*`.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -2959,12 +2945,10 @@ spec:
                           x-kubernetes-list-type: atomic
                       type: object
                     commands:
-                      description: "The commands that the user may run: those in `allow` without those in `deny`. By default the user may run none."
+                      description: "Commands the user can run: everything in `allow` that is not in `deny`. Defaults to none."
                       properties:
                         allow:
-                          description: >-
-                            The commands (`get`), subcommands (`config|get`) and categories (`@read`) that
-                            the user may run.
+                          description: Commands (`get`), subcommands (`config|get`) and categories (`@read`) to allow.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -2975,8 +2959,8 @@ spec:
                           x-kubernetes-list-type: atomic
                         deny:
                           description: >-
-                            The commands, subcommands and categories that are removed from the allowed
-                            ones, such as `@dangerous`.
+                            Commands, subcommands and categories to exclude from `allow`, such as
+                            `@dangerous`.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -2987,15 +2971,15 @@ spec:
                           x-kubernetes-list-type: atomic
                       type: object
                     databases:
-                      description: "The databases that the user may access. By default the user may access all. Set at most one of the fields. A limit needs Valkey 9.1 or newer: on an older node that has other databases than the allowed ones, the user may run no command, and the cluster shows `UserRefused`."
+                      description: "Databases the user can access. Defaults to all. Set at most one field. Restricting access requires Valkey 9.1 or later: on an older node with databases outside the allowed set, the user is denied all commands and the cluster reports `UserRefused`."
                       properties:
                         allDbs:
-                          description: If this is true, the user may access all databases, as without this field.
+                          description: Allow access to all databases, which is the default behaviour.
                           type: boolean
                         ids:
                           description: >-
-                            The numbers of the databases. A cluster has only database 0 unless
-                            `spec.config` sets `cluster-databases`.
+                            Database numbers. A cluster has only database 0 unless `spec.config` sets
+                            `cluster-databases`.
                           items:
                             format: int32
                             maximum: 2147483647.0
@@ -3006,21 +2990,19 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         resetDbs:
-                          description: If this is true, the user may access no database.
+                          description: Deny access to all databases.
                           type: boolean
                       type: object
                     enabled:
                       description: >-
-                        Whether the user may log in. The default is true. When you set it to false,
-                        open connections stay.
+                        Whether the user can authenticate. Defaults to true. Disabling a user does not
+                        close existing connections.
                       type: boolean
                     keys:
-                      description: >-
-                        The keys that the user may access, as patterns such as `app:*`. By default the
-                        user may access none.
+                      description: Keys the user can access, as patterns such as `app:*`. Defaults to none.
                       properties:
                         readOnly:
-                          description: The patterns of the keys that the user may only read.
+                          description: Key patterns with read-only access.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -3030,7 +3012,7 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         readWrite:
-                          description: The patterns of the keys that the user may read and write.
+                          description: Key patterns with read and write access.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -3040,7 +3022,7 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         writeOnly:
-                          description: The patterns of the keys that the user may only write.
+                          description: Key patterns with write-only access.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -3052,30 +3034,29 @@ spec:
                       type: object
                     name:
                       description: >-
-                        The name of the user, made of letters, digits and the characters `._@+:/-`. It
-                        must not begin with `_`, as the names of the operator's own users do. A client
-                        that logs in without a name is the user `default`.
+                        Username, consisting of letters, digits and `._@+:/-`. Names starting with `_`
+                        are reserved for the operator. Clients that send no username authenticate as
+                        `default`.
                       maxLength: 128
                       minLength: 1
                       type: string
                     nopass:
-                      description: If this is true, any password is valid. The default is false.
+                      description: Accept any password. Defaults to false.
                       type: boolean
                     password:
-                      description: "Always refused: write passwordSecret instead."
+                      description: "Always rejected: use passwordSecret instead."
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     passwordSecret:
                       description: >-
-                        The Secret with the passwords of the user. Each listed key holds one valid
-                        password, so two can be valid while clients change over. A change of the Secret is
-                        applied within seconds.
+                        Secret containing the user's passwords. Each listed key holds one valid
+                        password, so two can be valid during a rotation. Changes to the Secret take effect
+                        within seconds.
                       properties:
                         keys:
                           description: >-
-                            The keys in the Secret. Each holds a password, or `#` followed by the SHA-256
-                            of a password in 64 hexadecimal digits. By default the only key is the name of the
-                            user.
+                            Keys in the Secret. Each holds a password, or `#` followed by its SHA-256 hash
+                            (64 hex digits). Defaults to a single key named after the user.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -3086,24 +3067,24 @@ spec:
                           x-kubernetes-list-type: atomic
                         name:
                           description: >-
-                            The name of the Secret, in the namespace of the cluster. The default is
-                            `NAME-users`, where `NAME` is the name of the cluster.
+                            Name of a Secret in the cluster's namespace. Defaults to `NAME-users`, where
+                            `NAME` is the cluster name.
                           maxLength: 253
                           type: string
                       type: object
                     permissions:
                       description: >-
-                        More rules in the syntax of `ACL SETUSER`, separated by spaces, such as `+@read
-                        ~app:*`. They are applied after all others, and must not contain passwords.
+                        Additional space-separated rules in `ACL SETUSER` syntax, such as `+@read
+                        ~app:*`. They are applied last and must not contain passwords.
                       maxLength: 2048
                       type: string
                     resetpass:
                       description: >-
-                        If this is true, no password is valid, and the user can log in only with a
-                        certificate. The default is false.
+                        Reject all passwords, so that the user can authenticate only with a
+                        certificate. Defaults to false.
                       type: boolean
                     state:
-                      description: "Always refused: write enabled instead."
+                      description: "Always rejected: use enabled instead."
                       type: string
                   required:
                   - name
@@ -3114,21 +3095,21 @@ spec:
                 - name
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
-                - message: "users: a name consists of letters, digits and . _ @ + : / - and does not begin with '_': those are the operator's own users"
+                - message: "users: a name must consist of letters, digits and . _ @ + : / - and must not start with '_', which is reserved for the operator"
                   rule: self.all(u, u.name.matches('^[A-Za-z0-9.@+:/-][A-Za-z0-9_.@+:/-]*$'))
-                - message: "users: permissions are one line of rules without passwords (>…, <…, #…, !…); put passwords into a Secret and name it in passwordSecret"
+                - message: "users: permissions must be one line of rules without passwords (>…, <…, #…, !…); store passwords in a Secret and reference it in passwordSecret"
                   rule: >-
                     self.all(u, !has(u.permissions) ||
                     !u.permissions.matches('(^|\\s)[><#!]|[\\x00-\\x1f\\x7f]'))
-                - message: "users: password and state are not supported: write passwordSecret with name and keys (or nopass, or resetpass), and enabled false for a user that may not log in"
+                - message: "users: password and state are not supported: use passwordSecret with name and keys (or nopass or resetpass), and enabled: false to disable a user"
                   rule: self.all(u, !has(u.password) && !has(u.state))
-                - message: "users: ids, allDbs and resetDbs of databases exclude each other; keep one of them"
+                - message: "users: databases.ids, allDbs and resetDbs are mutually exclusive; keep one of them"
                   rule: "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)"
               valkeyConfig:
-                description: "Always refused: valkeyConfig is called config here: write each of its lines as an entry of spec.config."
+                description: "Always rejected: valkeyConfig is not supported: add each line as an entry in spec.config."
                 type: string
               workloadType:
-                description: "Only StatefulSet, which has no effect: workloadType is not supported: this operator manages the pods itself, without StatefulSets or Deployments; remove spec.workloadType."
+                description: "Accepts only StatefulSet, which has no effect: workloadType is not supported: this operator manages Pods directly, without StatefulSets or Deployments; remove spec.workloadType."
                 type: string
             required:
             - shards
@@ -3138,67 +3119,67 @@ spec:
               message: "persistence is not supported: this operator keeps data in memory on several workers; remove spec.persistence"
               rule: "!has(self.persistence)"
             - fieldPath: .workloadType
-              message: "workloadType is not supported: this operator manages the pods itself, without StatefulSets or Deployments; remove spec.workloadType"
+              message: "workloadType is not supported: this operator manages Pods directly, without StatefulSets or Deployments; remove spec.workloadType"
               rule: "!has(self.workloadType) || self.workloadType == 'StatefulSet'"
             - fieldPath: .failover
-              message: "failover is not supported: the operator keeps primaries spread by itself (spec.scheduling); remove spec.failover"
+              message: "failover is not supported: the operator spreads primaries automatically (spec.scheduling); remove spec.failover"
               rule: "!has(self.failover)"
             - fieldPath: .externalAccess
-              message: "externalAccess is not supported: write spec.networking.external for clients outside Kubernetes; remove spec.externalAccess"
+              message: "externalAccess is not supported: use spec.networking.external for external clients; remove spec.externalAccess"
               rule: "!has(self.externalAccess)"
             - fieldPath: .restoreFrom
-              message: "restoreFrom is not supported: write spec.restore to load a backup or to import a server; remove spec.restoreFrom"
+              message: "restoreFrom is not supported: use spec.restore to load a backup or import from a server; remove spec.restoreFrom"
               rule: "!has(self.restoreFrom)"
             - fieldPath: .valkeyConfig
-              message: "valkeyConfig is called config here: write each of its lines as an entry of spec.config"
+              message: "valkeyConfig is not supported: add each line as an entry in spec.config"
               rule: "!has(self.valkeyConfig)"
             - fieldPath: .auth
-              message: "auth is not supported: write each user into spec.users, with its passwords from the Secret that passwordSecret names"
+              message: "auth is not supported: define users in spec.users, and reference their passwords with passwordSecret"
               rule: "!has(self.auth)"
             - fieldPath: .password
-              message: "password is not supported: put it into a Secret, and name that in passwordSecret of a user of spec.users (clients that log in without a name are the user default)"
+              message: "password is not supported: store it in a Secret and reference that in spec.users[].passwordSecret (clients that send no username authenticate as the default user)"
               rule: "!has(self.password)"
             - fieldPath: .tls
-              message: "tls is a part of networking here: write spec.networking.tls"
+              message: "tls belongs under networking: use spec.networking.tls"
               rule: "!has(self.tls)"
             - fieldPath: .probes
               message: "probes are not supported: the operator sets them, since a failing probe would stop a node during a sync; remove spec.probes"
               rule: "!has(self.probes)"
             - fieldPath: .affinity
-              message: "affinity is a part of scheduling here: write spec.scheduling.affinity"
+              message: "affinity belongs under scheduling: use spec.scheduling.affinity"
               rule: "!has(self.affinity)"
             - fieldPath: .nodeSelector
-              message: "nodeSelector is a part of scheduling here: write spec.scheduling.nodeSelector"
+              message: "nodeSelector belongs under scheduling: use spec.scheduling.nodeSelector"
               rule: "!has(self.nodeSelector)"
             - fieldPath: .tolerations
-              message: "tolerations are a part of scheduling here: write spec.scheduling.tolerations"
+              message: "tolerations belong under scheduling: use spec.scheduling.tolerations"
               rule: "!has(self.tolerations)"
             - fieldPath: .topologySpreadConstraints
-              message: "topologySpreadConstraints are a part of scheduling here: write spec.scheduling.topologySpreadConstraints"
+              message: "topologySpreadConstraints belong under scheduling: use spec.scheduling.topologySpreadConstraints"
               rule: "!has(self.topologySpreadConstraints)"
             - fieldPath: .priorityClassName
-              message: "priorityClassName is a part of scheduling here: write spec.scheduling.priorityClassName"
+              message: "priorityClassName belongs under scheduling: use spec.scheduling.priorityClassName"
               rule: "!has(self.priorityClassName)"
-            - message: "containers: metrics-exporter is changed, but it is not enabled; set spec.exporter.enabled to true, or give your container another name"
+            - message: "containers: metrics-exporter is overridden but not enabled; set spec.exporter.enabled to true, or rename your container"
               rule: "!has(self.containers) || !self.containers.exists(c, c.name == 'metrics-exporter') || (has(self.exporter) && has(self.exporter.enabled) && self.exporter.enabled)"
-            - message: "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their outside names; remove one of them"
+            - message: "modules: --use-coordinator does not work with networking.external, because the nodes would query each other by their external hostnames; remove one of them"
               rule: "!has(self.modules) || !has(self.networking) || !has(self.networking.external) || !self.modules.exists(m, has(m.args) && '--use-coordinator' in m.args)"
             - message: >-
-                failoverPolicy.mode Safe needs a cluster-node-timeout of 5000 or more, or
+                failoverPolicy.mode Safe requires a cluster-node-timeout of at least 5000, or
                 Valkey could elect a replica before its primary is fenced; raise it in config, or
-                leave it out
+                omit it
               rule: "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' || !has(self.config) || !('cluster-node-timeout' in self.config) || !string(self.config['cluster-node-timeout']).matches('^0*[0-4]?[0-9]{1,3}$')"
-            - message: replicas and replicasPerShard mean the same; remove one of them
+            - message: replicas and replicasPerShard are aliases; remove one of them
               rule: "!has(self.replicasPerShard) || !has(self.replicas) || self.replicas == 0 || self.replicas == self.replicasPerShard"
-            - message: users and acl.users both have users; move all of them to one list
+            - message: users and acl.users both define users; move all of them to one list
               rule: "!has(self.users) || self.users.size() == 0 || !has(self.acl) || !has(self.acl.users) || self.acl.users.size() == 0"
             - message: "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance"
               rule: "!has(self.backup) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance || (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)"
-            - message: "restore.rdb needs credentials for the bucket: set the secretName of storage.s3 or storage.azure, or restore.serviceAccountName"
+            - message: "restore.rdb requires bucket credentials: set secretName in storage.s3 or storage.azure, or set restore.serviceAccountName"
               rule: "!has(self.restore) || !has(self.restore.rdb) || has(self.restore.serviceAccountName) || (has(self.backup) && has(self.backup.serviceAccountName)) || ((!has(self.restore.rdb.storage.s3) || has(self.restore.rdb.storage.s3.secretName)) && (!has(self.restore.rdb.storage.azure) || has(self.restore.rdb.storage.azure.secretName)))"
-            - message: "restore.backup needs a storage: set spec.restore.backup.storage or spec.backup.storage"
+            - message: "restore.backup requires storage: set spec.restore.backup.storage or spec.backup.storage"
               rule: "!has(self.restore) || !has(self.restore.backup) || has(self.restore.backup.storage) || has(self.backup)"
-            - message: "networking.external: the cluster would be open to everybody; list the user default in spec.users with a password or with enabled false, and no user with nopass, or set networking.tls.clientAuth to Required"
+            - message: "networking.external: the cluster would be exposed without authentication; in spec.users, give the default user a password or enabled: false and remove nopass from all users, or set networking.tls.clientAuth to Required"
               rule: "!has(self.networking) || !has(self.networking.external) || has(self.networking.tls) || ((has(self.acl) || (has(self.users) && self.users.exists(u, u.name == 'default'))) && (!has(self.users) || self.users.all(u, !has(u.nopass) || !u.nopass || (has(u.enabled) && !u.enabled) || (has(u.resetpass) && u.resetpass))) && (!has(self.acl) || !has(self.acl.users) || self.acl.users.all(u, !has(u.password) || !has(u.password.type) || u.password.type != 'Any' || (has(u.state) && u.state == 'Disabled'))))"
           status:
             default:
@@ -3548,7 +3529,7 @@ spec:
                 type: boolean
               functions:
                 additionalProperties:
-                  description: First 16 digits of the SHA-256 of its text.
+                  description: First 16 hex digits of the SHA-256 of the library's code.
                   type: string
                 description: >-
                   Function libraries present on all primaries, each with the first 16 hex digits
@@ -3943,7 +3924,7 @@ spec:
                         type: string
                       sourceReplicas:
                         additionalProperties:
-                          description: The number.
+                          description: Replica count.
                           format: int32
                           type: integer
                         description: >-
@@ -4139,271 +4120,269 @@ spec:
         title: ValkeyCluster
         type: object
         x-kubernetes-validations:
-        - message: "metadata.name must consist of lower case letters, digits and '-' (no dots): it becomes part of host names"
+        - message: >-
+            metadata.name must consist of lowercase letters, digits and '-' (no dots),
+            because it is used in hostnames
           rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-        - message: "metadata.name must be at most 40 characters: pods are named valkey-<name>-<shard>-<n> and host names end at 63"
+        - message: "metadata.name must be at most 40 characters: Pods are named valkey-<name>-<shard>-<n> and hostnames are limited to 63"
           rule: self.metadata.name.size() <= 40
         - fieldPath: .spec.image
           message: >-
-            image must be one image reference without spaces and without https://, with its
-            repository in lower case, such as docker.io/valkey/valkey:9.1
+            image must be one image reference without spaces or https:// and with a
+            lowercase repository, such as docker.io/valkey/valkey:9.1
           rule: "!has(self.spec) || !has(self.spec.image) || has(self.status) || (!self.spec.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
         - fieldPath: .spec.image
           message: >-
-            image must be one image reference without spaces and without https://, with its
-            repository in lower case, such as docker.io/valkey/valkey:9.1
+            image must be one image reference without spaces or https:// and with a
+            lowercase repository, such as docker.io/valkey/valkey:9.1
           rule: "!has(self.spec) || !has(self.spec.image) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.image)) && self.spec.image == oldSelf.spec.image) || (!self.spec.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
         - fieldPath: .spec.exporter.image
           message: >-
-            image must be one image reference without spaces and without https://, with its
-            repository in lower case, such as docker.io/valkey/valkey:9.1
+            image must be one image reference without spaces or https:// and with a
+            lowercase repository, such as docker.io/valkey/valkey:9.1
           rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.image) || has(self.status) || (!self.spec.exporter.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
         - fieldPath: .spec.exporter.image
           message: >-
-            image must be one image reference without spaces and without https://, with its
-            repository in lower case, such as docker.io/valkey/valkey:9.1
+            image must be one image reference without spaces or https:// and with a
+            lowercase repository, such as docker.io/valkey/valkey:9.1
           rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.image) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.exporter) || !has(oldSelf.spec.exporter.image)) && self.spec.exporter.image == oldSelf.spec.exporter.image) || (!self.spec.exporter.image.matches('\\\\s|://|[:/@]$|/[^:@]*[A-Z]'))"
         - fieldPath: .spec.networking.clusterDomain
           message: >-
-            networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower
-            case and without a dot at its end; leave it out for cluster.local
+            networking.clusterDomain must be the Kubernetes cluster's DNS domain, in
+            lowercase and without a trailing dot; it defaults to cluster.local
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.clusterDomain) || has(self.status) || (self.spec.networking.clusterDomain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.clusterDomain.matches('(^|[.])[0-9]+$'))"
         - fieldPath: .spec.networking.clusterDomain
           message: >-
-            networking.clusterDomain is the DNS domain of the Kubernetes cluster, in lower
-            case and without a dot at its end; leave it out for cluster.local
+            networking.clusterDomain must be the Kubernetes cluster's DNS domain, in
+            lowercase and without a trailing dot; it defaults to cluster.local
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.clusterDomain) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.clusterDomain)) && self.spec.networking.clusterDomain == oldSelf.spec.networking.clusterDomain) || (self.spec.networking.clusterDomain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.clusterDomain.matches('(^|[.])[0-9]+$'))"
         - fieldPath: .spec.resources
-          message: "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit"
+          message: "resources: requests.cpu must not exceed limits.cpu; lower the request or raise the limit"
           rule: "!has(self.spec) || !has(self.spec.resources) || has(self.status) || ((!(has(self.spec.resources.requests) && 'cpu' in self.spec.resources.requests && (type(self.spec.resources.requests['cpu']) == int || isQuantity(self.spec.resources.requests['cpu'])) && has(self.spec.resources.limits) && 'cpu' in self.spec.resources.limits && (type(self.spec.resources.limits['cpu']) == int || isQuantity(self.spec.resources.limits['cpu']))) || quantity(string(self.spec.resources.requests['cpu'])).compareTo(quantity(string(self.spec.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.resources
-          message: "resources: requests.cpu must not be above limits.cpu; lower the request or raise the limit"
+          message: "resources: requests.cpu must not exceed limits.cpu; lower the request or raise the limit"
           rule: "!has(self.spec) || !has(self.spec.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.resources)) && self.spec.resources == oldSelf.spec.resources) || ((!(has(self.spec.resources.requests) && 'cpu' in self.spec.resources.requests && (type(self.spec.resources.requests['cpu']) == int || isQuantity(self.spec.resources.requests['cpu'])) && has(self.spec.resources.limits) && 'cpu' in self.spec.resources.limits && (type(self.spec.resources.limits['cpu']) == int || isQuantity(self.spec.resources.limits['cpu']))) || quantity(string(self.spec.resources.requests['cpu'])).compareTo(quantity(string(self.spec.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.exporter.resources
-          message: "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit"
+          message: "exporter.resources: limits.memory must use the suffix Mi or Gi, not m, and a request must not exceed its limit"
           rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.resources) || has(self.status) || ((!(has(self.spec.exporter.resources.limits) && 'memory' in self.spec.exporter.resources.limits && (type(self.spec.exporter.resources.limits['memory']) == int || isQuantity(self.spec.exporter.resources.limits['memory']))) || quantity(string(self.spec.exporter.resources.limits['memory'])).compareTo(quantity('1Mi')) >= 0) && (!(has(self.spec.exporter.resources.requests) && 'memory' in self.spec.exporter.resources.requests && (type(self.spec.exporter.resources.requests['memory']) == int || isQuantity(self.spec.exporter.resources.requests['memory'])) && has(self.spec.exporter.resources.limits) && 'memory' in self.spec.exporter.resources.limits && (type(self.spec.exporter.resources.limits['memory']) == int || isQuantity(self.spec.exporter.resources.limits['memory']))) || quantity(string(self.spec.exporter.resources.requests['memory'])).compareTo(quantity(string(self.spec.exporter.resources.limits['memory']))) <= 0) && (!(has(self.spec.exporter.resources.requests) && 'cpu' in self.spec.exporter.resources.requests && (type(self.spec.exporter.resources.requests['cpu']) == int || isQuantity(self.spec.exporter.resources.requests['cpu'])) && has(self.spec.exporter.resources.limits) && 'cpu' in self.spec.exporter.resources.limits && (type(self.spec.exporter.resources.limits['cpu']) == int || isQuantity(self.spec.exporter.resources.limits['cpu']))) || quantity(string(self.spec.exporter.resources.requests['cpu'])).compareTo(quantity(string(self.spec.exporter.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.exporter.resources
-          message: "exporter.resources: limits.memory needs the suffix Mi or Gi, not m, and a request must not be above its limit"
+          message: "exporter.resources: limits.memory must use the suffix Mi or Gi, not m, and a request must not exceed its limit"
           rule: "!has(self.spec) || !has(self.spec.exporter) || !has(self.spec.exporter.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.exporter) || !has(oldSelf.spec.exporter.resources)) && self.spec.exporter.resources == oldSelf.spec.exporter.resources) || ((!(has(self.spec.exporter.resources.limits) && 'memory' in self.spec.exporter.resources.limits && (type(self.spec.exporter.resources.limits['memory']) == int || isQuantity(self.spec.exporter.resources.limits['memory']))) || quantity(string(self.spec.exporter.resources.limits['memory'])).compareTo(quantity('1Mi')) >= 0) && (!(has(self.spec.exporter.resources.requests) && 'memory' in self.spec.exporter.resources.requests && (type(self.spec.exporter.resources.requests['memory']) == int || isQuantity(self.spec.exporter.resources.requests['memory'])) && has(self.spec.exporter.resources.limits) && 'memory' in self.spec.exporter.resources.limits && (type(self.spec.exporter.resources.limits['memory']) == int || isQuantity(self.spec.exporter.resources.limits['memory']))) || quantity(string(self.spec.exporter.resources.requests['memory'])).compareTo(quantity(string(self.spec.exporter.resources.limits['memory']))) <= 0) && (!(has(self.spec.exporter.resources.requests) && 'cpu' in self.spec.exporter.resources.requests && (type(self.spec.exporter.resources.requests['cpu']) == int || isQuantity(self.spec.exporter.resources.requests['cpu'])) && has(self.spec.exporter.resources.limits) && 'cpu' in self.spec.exporter.resources.limits && (type(self.spec.exporter.resources.limits['cpu']) == int || isQuantity(self.spec.exporter.resources.limits['cpu']))) || quantity(string(self.spec.exporter.resources.requests['cpu'])).compareTo(quantity(string(self.spec.exporter.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.serviceAccountName
           message: >-
-            serviceAccountName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            serviceAccountName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.serviceAccountName) || has(self.status) || (self.spec.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.serviceAccountName
           message: >-
-            serviceAccountName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            serviceAccountName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.serviceAccountName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.serviceAccountName)) && self.spec.serviceAccountName == oldSelf.spec.serviceAccountName) || (self.spec.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.scheduling.priorityClassName
           message: >-
-            priorityClassName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            priorityClassName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.priorityClassName) || has(self.status) || (self.spec.scheduling.priorityClassName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.scheduling.priorityClassName
           message: >-
-            priorityClassName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            priorityClassName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.priorityClassName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.scheduling) || !has(oldSelf.spec.scheduling.priorityClassName)) && self.spec.scheduling.priorityClassName == oldSelf.spec.scheduling.priorityClassName) || (self.spec.scheduling.priorityClassName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.networking.tls.certificates.server.secretName
           message: >-
-            secretName is the name of an object, with lower-case letters, digits, '-' and
-            '.'; write it without a namespace
+            secretName must be a valid object name (lowercase letters, digits, '-' and '.')
+            without a namespace
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.tls) || !has(self.spec.networking.tls.certificates) || !has(self.spec.networking.tls.certificates.server) || !has(self.spec.networking.tls.certificates.server.secretName) || has(self.status) || (self.spec.networking.tls.certificates.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.networking.tls.certificates.server.secretName
           message: >-
-            secretName is the name of an object, with lower-case letters, digits, '-' and
-            '.'; write it without a namespace
+            secretName must be a valid object name (lowercase letters, digits, '-' and '.')
+            without a namespace
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.tls) || !has(self.spec.networking.tls.certificates) || !has(self.spec.networking.tls.certificates.server) || !has(self.spec.networking.tls.certificates.server.secretName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.tls) || !has(oldSelf.spec.networking.tls.certificates) || !has(oldSelf.spec.networking.tls.certificates.server) || !has(oldSelf.spec.networking.tls.certificates.server.secretName)) && self.spec.networking.tls.certificates.server.secretName == oldSelf.spec.networking.tls.certificates.server.secretName) || (self.spec.networking.tls.certificates.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.backup.serviceAccountName
           message: >-
-            serviceAccountName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            serviceAccountName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.serviceAccountName) || has(self.status) || (self.spec.backup.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.backup.serviceAccountName
           message: >-
-            serviceAccountName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            serviceAccountName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.serviceAccountName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.serviceAccountName)) && self.spec.backup.serviceAccountName == oldSelf.spec.backup.serviceAccountName) || (self.spec.backup.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.restore.serviceAccountName
           message: >-
-            serviceAccountName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            serviceAccountName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.serviceAccountName) || has(self.status) || (self.spec.restore.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.restore.serviceAccountName
           message: >-
-            serviceAccountName is the name of an object, with lower-case letters, digits,
-            '-' and '.'; write it without a namespace
+            serviceAccountName must be a valid object name (lowercase letters, digits, '-'
+            and '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.serviceAccountName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.serviceAccountName)) && self.spec.restore.serviceAccountName == oldSelf.spec.restore.serviceAccountName) || (self.spec.restore.serviceAccountName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.restore.server.secretName
           message: >-
-            secretName is the name of an object, with lower-case letters, digits, '-' and
-            '.'; write it without a namespace
+            secretName must be a valid object name (lowercase letters, digits, '-' and '.')
+            without a namespace
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.secretName) || has(self.status) || (self.spec.restore.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.restore.server.secretName
           message: >-
-            secretName is the name of an object, with lower-case letters, digits, '-' and
-            '.'; write it without a namespace
+            secretName must be a valid object name (lowercase letters, digits, '-' and '.')
+            without a namespace
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.secretName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.server) || !has(oldSelf.spec.restore.server.secretName)) && self.spec.restore.server.secretName == oldSelf.spec.restore.server.secretName) || (self.spec.restore.server.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.restore.server.tls.caSecretName
           message: >-
-            caSecretName is the name of an object, with lower-case letters, digits, '-' and
-            '.'; write it without a namespace
+            caSecretName must be a valid object name (lowercase letters, digits, '-' and
+            '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.tls) || !has(self.spec.restore.server.tls.caSecretName) || has(self.status) || (self.spec.restore.server.tls.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.restore.server.tls.caSecretName
           message: >-
-            caSecretName is the name of an object, with lower-case letters, digits, '-' and
-            '.'; write it without a namespace
+            caSecretName must be a valid object name (lowercase letters, digits, '-' and
+            '.') without a namespace
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.tls) || !has(self.spec.restore.server.tls.caSecretName) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.server) || !has(oldSelf.spec.restore.server.tls) || !has(oldSelf.spec.restore.server.tls.caSecretName)) && self.spec.restore.server.tls.caSecretName == oldSelf.spec.restore.server.tls.caSecretName) || (self.spec.restore.server.tls.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))"
         - fieldPath: .spec.imagePullSecrets
-          message: "imagePullSecrets: name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          message: "imagePullSecrets: name must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace"
           rule: "!has(self.spec) || !has(self.spec.imagePullSecrets) || has(self.status) || (self.spec.imagePullSecrets.all(i, (!has(i.name) || i.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
         - fieldPath: .spec.imagePullSecrets
-          message: "imagePullSecrets: name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          message: "imagePullSecrets: name must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace"
           rule: "!has(self.spec) || !has(self.spec.imagePullSecrets) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.imagePullSecrets)) && self.spec.imagePullSecrets == oldSelf.spec.imagePullSecrets) || (self.spec.imagePullSecrets.all(i, (!has(i.name) || i.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
         - fieldPath: .spec.users
-          message: "users: passwordSecret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          message: "users: passwordSecret.name must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace"
           rule: "!has(self.spec) || !has(self.spec.users) || has(self.status) || (self.spec.users.all(i, (!has(i.passwordSecret) || !has(i.passwordSecret.name) || i.passwordSecret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
         - fieldPath: .spec.users
-          message: "users: passwordSecret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          message: "users: passwordSecret.name must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace"
           rule: "!has(self.spec) || !has(self.spec.users) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.users)) && self.spec.users == oldSelf.spec.users) || (self.spec.users.all(i, (!has(i.passwordSecret) || !has(i.passwordSecret.name) || i.passwordSecret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
         - fieldPath: .spec.acl.users
-          message: "acl.users: password.secret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          message: "acl.users: password.secret.name must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace"
           rule: "!has(self.spec) || !has(self.spec.acl) || !has(self.spec.acl.users) || has(self.status) || (self.spec.acl.users.all(i, (!has(i.password) || !has(i.password.secret) || !has(i.password.secret.name) || i.password.secret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
         - fieldPath: .spec.acl.users
-          message: "acl.users: password.secret.name is the name of an object, with lower-case letters, digits, '-' and '.'; write it without a namespace"
+          message: "acl.users: password.secret.name must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace"
           rule: "!has(self.spec) || !has(self.spec.acl) || !has(self.spec.acl.users) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.acl) || !has(oldSelf.spec.acl.users)) && self.spec.acl.users == oldSelf.spec.acl.users) || (self.spec.acl.users.all(i, (!has(i.password) || !has(i.password.secret) || !has(i.password.secret.name) || i.password.secret.name.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'))))"
         - fieldPath: .spec.scheduling.nodeSelector
           message: >-
-            keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-            63, after a prefix such as example.com/ if you like
+            label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+            and '.', with an optional prefix such as example.com/
           rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.nodeSelector) || has(self.status) || (self.spec.scheduling.nodeSelector.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
         - fieldPath: .spec.scheduling.nodeSelector
           message: >-
-            keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-            63, after a prefix such as example.com/ if you like
+            label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+            and '.', with an optional prefix such as example.com/
           rule: "!has(self.spec) || !has(self.spec.scheduling) || !has(self.spec.scheduling.nodeSelector) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.scheduling) || !has(oldSelf.spec.scheduling.nodeSelector)) && self.spec.scheduling.nodeSelector == oldSelf.spec.scheduling.nodeSelector) || (self.spec.scheduling.nodeSelector.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
         - fieldPath: .spec.networking.external.serviceAnnotations
           message: >-
-            keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-            63, after a prefix such as example.com/ if you like
+            label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+            and '.', with an optional prefix such as example.com/
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.serviceAnnotations) || has(self.status) || (self.spec.networking.external.serviceAnnotations.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
         - fieldPath: .spec.networking.external.serviceAnnotations
           message: >-
-            keys of labels and annotations are letters, digits, '-', '_' and '.', at most
-            63, after a prefix such as example.com/ if you like
+            label and annotation keys must consist of up to 63 letters, digits, '-', '_'
+            and '.', with an optional prefix such as example.com/
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.serviceAnnotations) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.external) || !has(oldSelf.spec.networking.external.serviceAnnotations)) && self.spec.networking.external.serviceAnnotations == oldSelf.spec.networking.external.serviceAnnotations) || (self.spec.networking.external.serviceAnnotations.all(k, k.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$')))"
         - fieldPath: .spec.networking.external.loadBalancerSourceRanges
           message: >-
-            networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
-            with a prefix length up to 32, or up to 128 for IPv6
+            networking.external.loadBalancerSourceRanges must be CIDR blocks such as
+            192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.loadBalancerSourceRanges) || has(self.status) || (self.spec.networking.external.loadBalancerSourceRanges.all(r, r.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$')))"
         - fieldPath: .spec.networking.external.loadBalancerSourceRanges
           message: >-
-            networking.external.loadBalancerSourceRanges are networks such as 192.0.2.0/24,
-            with a prefix length up to 32, or up to 128 for IPv6
+            networking.external.loadBalancerSourceRanges must be CIDR blocks such as
+            192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.loadBalancerSourceRanges) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.external) || !has(oldSelf.spec.networking.external.loadBalancerSourceRanges)) && self.spec.networking.external.loadBalancerSourceRanges == oldSelf.spec.networking.external.loadBalancerSourceRanges) || (self.spec.networking.external.loadBalancerSourceRanges.all(r, r.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$')))"
         - fieldPath: .spec.networking.allowedClients
-          message: "networking.allowedClients: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+          message: "networking.allowedClients: ipBlock.cidr must be a CIDR block such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.allowedClients) || has(self.status) || (self.spec.networking.allowedClients.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))"
         - fieldPath: .spec.networking.allowedClients
-          message: "networking.allowedClients: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+          message: "networking.allowedClients: ipBlock.cidr must be a CIDR block such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.allowedClients) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.allowedClients)) && self.spec.networking.allowedClients == oldSelf.spec.networking.allowedClients) || (self.spec.networking.allowedClients.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))"
         - fieldPath: .spec.networking.egress
-          message: "networking.egress: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+          message: "networking.egress: ipBlock.cidr must be a CIDR block such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || has(self.status) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))))"
         - fieldPath: .spec.networking.egress
-          message: "networking.egress: the cidr of an ipBlock is a network such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
+          message: "networking.egress: ipBlock.cidr must be a CIDR block such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6"
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.egress)) && self.spec.networking.egress == oldSelf.spec.networking.egress) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.to.all(p, !has(p.ipBlock) || (has(p.ipBlock.cidr) && p.ipBlock.cidr.matches('^(((25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])/(3[0-2]|[12]?[0-9])|[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9]))$'))))))"
         - fieldPath: .spec.networking.egress
-          message: "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them"
+          message: "networking.egress: endPort is the end of the range and must not be less than port; swap them"
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || has(self.status) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))))"
         - fieldPath: .spec.networking.egress
-          message: "networking.egress: endPort is the last port of a range, and cannot be below port; exchange them"
+          message: "networking.egress: endPort is the end of the range and must not be less than port; swap them"
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.egress) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.egress)) && self.spec.networking.egress == oldSelf.spec.networking.egress) || ((!has(self.spec.networking.egress.members) || self.spec.networking.egress.members.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))) && (!has(self.spec.networking.egress.transfers) || self.spec.networking.egress.transfers.all(r, r.ports.all(p, !has(p.endPort) || p.endPort >= p.port))))"
         - fieldPath: .spec.backup.storage
           message: >-
-            secretName, caSecretName and claimName are the name of an object in the
-            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
-            a namespace
+            secretName, caSecretName and claimName must be object names (lowercase letters,
+            digits, '-' and '.') without a namespace; the cluster's namespace is used
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.secretName) || self.spec.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.caSecretName) || self.spec.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.secretName) || self.spec.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.caSecretName) || self.spec.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.secretName) || self.spec.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.caSecretName) || self.spec.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.encryption) || !has(self.spec.backup.storage.encryption.secretName) || self.spec.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.proxy) || !has(self.spec.backup.storage.proxy.secretName) || self.spec.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.persistentVolumeClaim) || !has(self.spec.backup.storage.persistentVolumeClaim.claimName) || self.spec.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
         - fieldPath: .spec.backup.storage
           message: >-
-            secretName, caSecretName and claimName are the name of an object in the
-            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
-            a namespace
+            secretName, caSecretName and claimName must be object names (lowercase letters,
+            digits, '-' and '.') without a namespace; the cluster's namespace is used
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.secretName) || self.spec.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.caSecretName) || self.spec.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.secretName) || self.spec.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.caSecretName) || self.spec.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.secretName) || self.spec.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.caSecretName) || self.spec.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.encryption) || !has(self.spec.backup.storage.encryption.secretName) || self.spec.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.proxy) || !has(self.spec.backup.storage.proxy.secretName) || self.spec.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.backup.storage.persistentVolumeClaim) || !has(self.spec.backup.storage.persistentVolumeClaim.claimName) || self.spec.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
         - fieldPath: .spec.backup.storage
           message: >-
-            the endpoint of a storage is a URL without a login, with a port up to 65535,
-            such as https://s3.example; put the access key into a Secret
+            the storage endpoint must be a URL without credentials, such as
+            https://s3.example, and any port must be at most 65535; store the access key in a Secret
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.endpoint) || self.spec.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.endpoint) || self.spec.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.endpoint) || self.spec.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
         - fieldPath: .spec.backup.storage
           message: >-
-            the endpoint of a storage is a URL without a login, with a port up to 65535,
-            such as https://s3.example; put the access key into a Secret
+            the storage endpoint must be a URL without credentials, such as
+            https://s3.example, and any port must be at most 65535; store the access key in a Secret
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.endpoint) || self.spec.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.endpoint) || self.spec.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.backup.storage.azure) || !has(self.spec.backup.storage.azure.endpoint) || self.spec.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
         - fieldPath: .spec.backup.storage
           message: >-
-            bucket is only the name of the bucket, such as backups, without s3:// or a
-            slash; put a folder into storage.path
+            bucket must be a plain bucket name, such as backups, without s3:// or slashes;
+            use storage.path for a prefix
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.bucket) || self.spec.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.bucket) || self.spec.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
         - fieldPath: .spec.backup.storage
           message: >-
-            bucket is only the name of the bucket, such as backups, without s3:// or a
-            slash; put a folder into storage.path
+            bucket must be a plain bucket name, such as backups, without s3:// or slashes;
+            use storage.path for a prefix
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.bucket) || self.spec.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.backup.storage.gcs) || !has(self.spec.backup.storage.gcs.bucket) || self.spec.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
         - fieldPath: .spec.backup.storage
           message: >-
-            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
-            put a host name into endpoint
+            storage.s3.region must consist of letters, digits and '-', such as
+            eu-central-1; use endpoint for a hostname
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || has(self.status) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.region) || self.spec.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
         - fieldPath: .spec.backup.storage
           message: >-
-            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
-            put a host name into endpoint
+            storage.s3.region must consist of letters, digits and '-', such as
+            eu-central-1; use endpoint for a hostname
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.storage)) && self.spec.backup.storage == oldSelf.spec.backup.storage) || ((!has(self.spec.backup.storage.s3) || !has(self.spec.backup.storage.s3.region) || self.spec.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            secretName, caSecretName and claimName are the name of an object in the
-            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
-            a namespace
+            secretName, caSecretName and claimName must be object names (lowercase letters,
+            digits, '-' and '.') without a namespace; the cluster's namespace is used
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.secretName) || self.spec.restore.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.caSecretName) || self.spec.restore.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.secretName) || self.spec.restore.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.caSecretName) || self.spec.restore.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.secretName) || self.spec.restore.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.caSecretName) || self.spec.restore.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.encryption) || !has(self.spec.restore.backup.storage.encryption.secretName) || self.spec.restore.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.proxy) || !has(self.spec.restore.backup.storage.proxy.secretName) || self.spec.restore.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.persistentVolumeClaim) || !has(self.spec.restore.backup.storage.persistentVolumeClaim.claimName) || self.spec.restore.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            secretName, caSecretName and claimName are the name of an object in the
-            namespace of the cluster, with lower-case letters, digits, '-' and '.'; write it without
-            a namespace
+            secretName, caSecretName and claimName must be object names (lowercase letters,
+            digits, '-' and '.') without a namespace; the cluster's namespace is used
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.secretName) || self.spec.restore.backup.storage.s3.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.caSecretName) || self.spec.restore.backup.storage.s3.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.secretName) || self.spec.restore.backup.storage.gcs.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.caSecretName) || self.spec.restore.backup.storage.gcs.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.secretName) || self.spec.restore.backup.storage.azure.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.caSecretName) || self.spec.restore.backup.storage.azure.caSecretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.encryption) || !has(self.spec.restore.backup.storage.encryption.secretName) || self.spec.restore.backup.storage.encryption.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.proxy) || !has(self.spec.restore.backup.storage.proxy.secretName) || self.spec.restore.backup.storage.proxy.secretName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')) && (!has(self.spec.restore.backup.storage.persistentVolumeClaim) || !has(self.spec.restore.backup.storage.persistentVolumeClaim.claimName) || self.spec.restore.backup.storage.persistentVolumeClaim.claimName.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            the endpoint of a storage is a URL without a login, with a port up to 65535,
-            such as https://s3.example; put the access key into a Secret
+            the storage endpoint must be a URL without credentials, such as
+            https://s3.example, and any port must be at most 65535; store the access key in a Secret
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.endpoint) || self.spec.restore.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.endpoint) || self.spec.restore.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.endpoint) || self.spec.restore.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            the endpoint of a storage is a URL without a login, with a port up to 65535,
-            such as https://s3.example; put the access key into a Secret
+            the storage endpoint must be a URL without credentials, such as
+            https://s3.example, and any port must be at most 65535; store the access key in a Secret
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.endpoint) || self.spec.restore.backup.storage.s3.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.endpoint) || self.spec.restore.backup.storage.gcs.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')) && (!has(self.spec.restore.backup.storage.azure) || !has(self.spec.restore.backup.storage.azure.endpoint) || self.spec.restore.backup.storage.azure.endpoint.matches('^(https?://([^@?#\\\\s/:,]+|[\\\\[][0-9A-Fa-f:.]+[\\\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\\\s]*)?)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            bucket is only the name of the bucket, such as backups, without s3:// or a
-            slash; put a folder into storage.path
+            bucket must be a plain bucket name, such as backups, without s3:// or slashes;
+            use storage.path for a prefix
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.bucket) || self.spec.restore.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.bucket) || self.spec.restore.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            bucket is only the name of the bucket, such as backups, without s3:// or a
-            slash; put a folder into storage.path
+            bucket must be a plain bucket name, such as backups, without s3:// or slashes;
+            use storage.path for a prefix
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.bucket) || self.spec.restore.backup.storage.s3.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')) && (!has(self.spec.restore.backup.storage.gcs) || !has(self.spec.restore.backup.storage.gcs.bucket) || self.spec.restore.backup.storage.gcs.bucket.matches('^([A-Za-z0-9][-A-Za-z0-9_.]*)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
-            put a host name into endpoint
+            storage.s3.region must consist of letters, digits and '-', such as
+            eu-central-1; use endpoint for a hostname
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || has(self.status) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.region) || self.spec.restore.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
         - fieldPath: .spec.restore.backup.storage
           message: >-
-            storage.s3.region is a name with letters, digits and '-', such as eu-central-1;
-            put a host name into endpoint
+            storage.s3.region must consist of letters, digits and '-', such as
+            eu-central-1; use endpoint for a hostname
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.backup) || !has(self.spec.restore.backup.storage) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.backup) || !has(oldSelf.spec.restore.backup.storage)) && self.spec.restore.backup.storage == oldSelf.spec.restore.backup.storage) || ((!has(self.spec.restore.backup.storage.s3) || !has(self.spec.restore.backup.storage.s3.region) || self.spec.restore.backup.storage.s3.region.matches('^([A-Za-z0-9][-A-Za-z0-9_]*)?$')))"
         - fieldPath: .spec.backup.resources
           message: "backup.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
@@ -4412,10 +4391,10 @@ spec:
           message: "backup.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.resources)) && self.spec.backup.resources == oldSelf.spec.backup.resources) || (!(has(self.spec.backup.resources.limits) && 'memory' in self.spec.backup.resources.limits && (type(self.spec.backup.resources.limits['memory']) == int || isQuantity(self.spec.backup.resources.limits['memory']))) || quantity(string(self.spec.backup.resources.limits['memory'])).compareTo(quantity('32Mi')) >= 0)"
         - fieldPath: .spec.backup.resources
-          message: "backup.resources: a request must not be above its limit; lower the request or raise the limit"
+          message: "backup.resources: a request must not exceed its limit; lower the request or raise the limit"
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.resources) || has(self.status) || ((!(has(self.spec.backup.resources.requests) && 'memory' in self.spec.backup.resources.requests && (type(self.spec.backup.resources.requests['memory']) == int || isQuantity(self.spec.backup.resources.requests['memory'])) && has(self.spec.backup.resources.limits) && 'memory' in self.spec.backup.resources.limits && (type(self.spec.backup.resources.limits['memory']) == int || isQuantity(self.spec.backup.resources.limits['memory']))) || quantity(string(self.spec.backup.resources.requests['memory'])).compareTo(quantity(string(self.spec.backup.resources.limits['memory']))) <= 0) && (!(has(self.spec.backup.resources.requests) && 'cpu' in self.spec.backup.resources.requests && (type(self.spec.backup.resources.requests['cpu']) == int || isQuantity(self.spec.backup.resources.requests['cpu'])) && has(self.spec.backup.resources.limits) && 'cpu' in self.spec.backup.resources.limits && (type(self.spec.backup.resources.limits['cpu']) == int || isQuantity(self.spec.backup.resources.limits['cpu']))) || quantity(string(self.spec.backup.resources.requests['cpu'])).compareTo(quantity(string(self.spec.backup.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.backup.resources
-          message: "backup.resources: a request must not be above its limit; lower the request or raise the limit"
+          message: "backup.resources: a request must not exceed its limit; lower the request or raise the limit"
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.resources)) && self.spec.backup.resources == oldSelf.spec.backup.resources) || ((!(has(self.spec.backup.resources.requests) && 'memory' in self.spec.backup.resources.requests && (type(self.spec.backup.resources.requests['memory']) == int || isQuantity(self.spec.backup.resources.requests['memory'])) && has(self.spec.backup.resources.limits) && 'memory' in self.spec.backup.resources.limits && (type(self.spec.backup.resources.limits['memory']) == int || isQuantity(self.spec.backup.resources.limits['memory']))) || quantity(string(self.spec.backup.resources.requests['memory'])).compareTo(quantity(string(self.spec.backup.resources.limits['memory']))) <= 0) && (!(has(self.spec.backup.resources.requests) && 'cpu' in self.spec.backup.resources.requests && (type(self.spec.backup.resources.requests['cpu']) == int || isQuantity(self.spec.backup.resources.requests['cpu'])) && has(self.spec.backup.resources.limits) && 'cpu' in self.spec.backup.resources.limits && (type(self.spec.backup.resources.limits['cpu']) == int || isQuantity(self.spec.backup.resources.limits['cpu']))) || quantity(string(self.spec.backup.resources.requests['cpu'])).compareTo(quantity(string(self.spec.backup.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.restore.resources
           message: "restore.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
@@ -4424,52 +4403,56 @@ spec:
           message: "restore.resources: limits.memory must be at least 32Mi, or the Pod cannot start; raise it (the suffix is Mi or Gi, not m)"
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.resources)) && self.spec.restore.resources == oldSelf.spec.restore.resources) || (!(has(self.spec.restore.resources.limits) && 'memory' in self.spec.restore.resources.limits && (type(self.spec.restore.resources.limits['memory']) == int || isQuantity(self.spec.restore.resources.limits['memory']))) || quantity(string(self.spec.restore.resources.limits['memory'])).compareTo(quantity('32Mi')) >= 0)"
         - fieldPath: .spec.restore.resources
-          message: "restore.resources: a request must not be above its limit; lower the request or raise the limit"
+          message: "restore.resources: a request must not exceed its limit; lower the request or raise the limit"
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.resources) || has(self.status) || ((!(has(self.spec.restore.resources.requests) && 'memory' in self.spec.restore.resources.requests && (type(self.spec.restore.resources.requests['memory']) == int || isQuantity(self.spec.restore.resources.requests['memory'])) && has(self.spec.restore.resources.limits) && 'memory' in self.spec.restore.resources.limits && (type(self.spec.restore.resources.limits['memory']) == int || isQuantity(self.spec.restore.resources.limits['memory']))) || quantity(string(self.spec.restore.resources.requests['memory'])).compareTo(quantity(string(self.spec.restore.resources.limits['memory']))) <= 0) && (!(has(self.spec.restore.resources.requests) && 'cpu' in self.spec.restore.resources.requests && (type(self.spec.restore.resources.requests['cpu']) == int || isQuantity(self.spec.restore.resources.requests['cpu'])) && has(self.spec.restore.resources.limits) && 'cpu' in self.spec.restore.resources.limits && (type(self.spec.restore.resources.limits['cpu']) == int || isQuantity(self.spec.restore.resources.limits['cpu']))) || quantity(string(self.spec.restore.resources.requests['cpu'])).compareTo(quantity(string(self.spec.restore.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.restore.resources
-          message: "restore.resources: a request must not be above its limit; lower the request or raise the limit"
+          message: "restore.resources: a request must not exceed its limit; lower the request or raise the limit"
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.resources) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.resources)) && self.spec.restore.resources == oldSelf.spec.restore.resources) || ((!(has(self.spec.restore.resources.requests) && 'memory' in self.spec.restore.resources.requests && (type(self.spec.restore.resources.requests['memory']) == int || isQuantity(self.spec.restore.resources.requests['memory'])) && has(self.spec.restore.resources.limits) && 'memory' in self.spec.restore.resources.limits && (type(self.spec.restore.resources.limits['memory']) == int || isQuantity(self.spec.restore.resources.limits['memory']))) || quantity(string(self.spec.restore.resources.requests['memory'])).compareTo(quantity(string(self.spec.restore.resources.limits['memory']))) <= 0) && (!(has(self.spec.restore.resources.requests) && 'cpu' in self.spec.restore.resources.requests && (type(self.spec.restore.resources.requests['cpu']) == int || isQuantity(self.spec.restore.resources.requests['cpu'])) && has(self.spec.restore.resources.limits) && 'cpu' in self.spec.restore.resources.limits && (type(self.spec.restore.resources.limits['cpu']) == int || isQuantity(self.spec.restore.resources.limits['cpu']))) || quantity(string(self.spec.restore.resources.requests['cpu'])).compareTo(quantity(string(self.spec.restore.resources.limits['cpu']))) <= 0))"
         - fieldPath: .spec.backup.schedule
           message: >-
-            backup.schedule has five fields in UTC (minute, hour, day, month, weekday),
-            such as "0 */6 * * *", or is like @hourly, @daily, @weekly or "@every 90m"
+            backup.schedule must have five cron fields in UTC (minute, hour, day, month,
+            weekday), such as "0 */6 * * *", or be a shorthand such as @hourly, @daily, @weekly
+            or "@every 90m"
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || has(self.status) || (self.spec.backup.schedule.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every \\\\S+|\\\\s*\\\\S+(\\\\s+\\\\S+){4}\\\\s*)$'))"
         - fieldPath: .spec.backup.schedule
           message: >-
-            backup.schedule has five fields in UTC (minute, hour, day, month, weekday),
-            such as "0 */6 * * *", or is like @hourly, @daily, @weekly or "@every 90m"
+            backup.schedule must have five cron fields in UTC (minute, hour, day, month,
+            weekday), such as "0 */6 * * *", or be a shorthand such as @hourly, @daily, @weekly
+            or "@every 90m"
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.schedule)) && self.spec.backup.schedule == oldSelf.spec.backup.schedule) || (self.spec.backup.schedule.matches('^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|@every \\\\S+|\\\\s*\\\\S+(\\\\s+\\\\S+){4}\\\\s*)$'))"
         - fieldPath: .spec.backup.schedule
           message: >-
-            backup.schedule names a time that never comes; write minutes 0-59, hours 0-23,
-            a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or
-            an interval in h, m and s
+            backup.schedule would never run; use minutes 0-59, hours 0-23, a day that
+            exists in the month, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or an
+            interval in h, m and s
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || has(self.status) || (self.spec.backup.schedule.matches('(?i)^(@.*|([^a-z]|l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)*)$') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){0}(\\\\S*[,-])?0*([6-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){1}(\\\\S*[,-])?0*(2[4-9]|[3-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){2}(\\\\S*[,-])?0*(0|3[2-9]|[4-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){3}(\\\\S*[,-])?0*(0|1[3-9]|[2-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){4}(\\\\S*[,-])?0*([89]|[1-9][0-9]+)([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)/0+([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+)?[^@\\\\s]*[a-z]') && !self.spec.backup.schedule.matches('(?i)^\\\\s*(\\\\S+\\\\s+){2}(3[01]([,-]3[01])?\\\\s+(0?2|feb)|31\\\\s+(0?[469]|11|apr|jun|sep|nov))\\\\s+[*?]\\\\s*$') && !self.spec.backup.schedule.matches('(?i)^@every ([^0-9]*|[0-9.]+|.*[0-9][dwy].*)$'))"
         - fieldPath: .spec.backup.schedule
           message: >-
-            backup.schedule names a time that never comes; write minutes 0-59, hours 0-23,
-            a day that the month has, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or
-            an interval in h, m and s
+            backup.schedule would never run; use minutes 0-59, hours 0-23, a day that
+            exists in the month, months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or an
+            interval in h, m and s
           rule: "!has(self.spec) || !has(self.spec.backup) || !has(self.spec.backup.schedule) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.backup) || !has(oldSelf.spec.backup.schedule)) && self.spec.backup.schedule == oldSelf.spec.backup.schedule) || (self.spec.backup.schedule.matches('(?i)^(@.*|([^a-z]|l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)*)$') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){0}(\\\\S*[,-])?0*([6-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){1}(\\\\S*[,-])?0*(2[4-9]|[3-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){2}(\\\\S*[,-])?0*(0|3[2-9]|[4-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){3}(\\\\S*[,-])?0*(0|1[3-9]|[2-9][0-9]|[1-9][0-9]{2,})([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+){4}(\\\\S*[,-])?0*([89]|[1-9][0-9]+)([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)/0+([^0-9]|$)') && !self.spec.backup.schedule.matches('(?i)^\\\\s*([^@\\\\s]+\\\\s+)?[^@\\\\s]*[a-z]') && !self.spec.backup.schedule.matches('(?i)^\\\\s*(\\\\S+\\\\s+){2}(3[01]([,-]3[01])?\\\\s+(0?2|feb)|31\\\\s+(0?[469]|11|apr|jun|sep|nov))\\\\s+[*?]\\\\s*$') && !self.spec.backup.schedule.matches('(?i)^@every ([^0-9]*|[0-9.]+|.*[0-9][dwy].*)$'))"
         - fieldPath: .spec.restore.server.address
           message: >-
-            restore.server.address is one HOST:PORT without a scheme or a login, with a
-            port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret
+            restore.server.address must be a single HOST:PORT (port 1 to 65535) without a
+            scheme or credentials, such as redis-master.old:6379; store the password in a
+            Secret
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.address) || has(self.status) || (self.spec.restore.server.address.matches('^([-A-Za-z0-9_.]+|[\\\\[]?[0-9A-Fa-f:.]+[\\\\]]?):0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$'))"
         - fieldPath: .spec.restore.server.address
           message: >-
-            restore.server.address is one HOST:PORT without a scheme or a login, with a
-            port from 1 to 65535, such as redis-master.old:6379; put the password into a Secret
+            restore.server.address must be a single HOST:PORT (port 1 to 65535) without a
+            scheme or credentials, such as redis-master.old:6379; store the password in a
+            Secret
           rule: "!has(self.spec) || !has(self.spec.restore) || !has(self.spec.restore.server) || !has(self.spec.restore.server.address) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.restore) || !has(oldSelf.spec.restore.server) || !has(oldSelf.spec.restore.server.address)) && self.spec.restore.server.address == oldSelf.spec.restore.server.address) || (self.spec.restore.server.address.matches('^([-A-Za-z0-9_.]+|[\\\\[]?[0-9A-Fa-f:.]+[\\\\]]?):0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$'))"
         - fieldPath: .spec.networking.external.domain
           message: >-
-            networking.external.domain is a DNS domain and no IP address, in lower case,
-            without * and without a dot at its end, such as valkey.example.com
+            networking.external.domain must be a lowercase DNS domain (not an IP address)
+            without * or a trailing dot, such as valkey.example.com
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.domain) || has(self.status) || (self.spec.networking.external.domain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.external.domain.matches('(^|[.])[0-9]+$'))"
         - fieldPath: .spec.networking.external.domain
           message: >-
-            networking.external.domain is a DNS domain and no IP address, in lower case,
-            without * and without a dot at its end, such as valkey.example.com
+            networking.external.domain must be a lowercase DNS domain (not an IP address)
+            without * or a trailing dot, such as valkey.example.com
           rule: "!has(self.spec) || !has(self.spec.networking) || !has(self.spec.networking.external) || !has(self.spec.networking.external.domain) || (!(!has(oldSelf.spec) || !has(oldSelf.spec.networking) || !has(oldSelf.spec.networking.external) || !has(oldSelf.spec.networking.external.domain)) && self.spec.networking.external.domain == oldSelf.spec.networking.external.domain) || (self.spec.networking.external.domain.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$') && !self.spec.networking.external.domain.matches('(^|[.])[0-9]+$'))"
     served: true
     storage: true

@@ -1,5 +1,5 @@
-# Makes the API server refuse to delete a ValkeyCluster with spec.deletionProtection. It needs Kubernetes 1.30 or
-# newer, serves all operators, and stays after an uninstall. The Helm chart contains it. Without Helm, once:
+# Blocks deletion of a ValkeyCluster with spec.deletionProtection. Requires Kubernetes 1.30 or later, covers
+# all operators, and is kept on uninstall. The Helm chart includes it. Without Helm, apply it once:
 # kubectl apply --server-side -f manifests/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-deletion-protection
 spec:
   failurePolicy: Fail
@@ -31,8 +31,8 @@ spec:
   validations:
   - expression: "!has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection || has(namespaceObject.metadata.deletionTimestamp)"
     message: >-
-      spec.deletionProtection is true. To delete this ValkeyCluster with all its
-      data, set spec.deletionProtection to false first
+      spec.deletionProtection is true. To delete this ValkeyCluster and all its data,
+      set spec.deletionProtection to false first
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-deletion-protection
 spec:
   policyName: valkey-deletion-protection

@@ -1,5 +1,5 @@
-# An operator that manages the clusters of its own namespace. Once: kubectl apply --server-side -f crds
-# For each namespace, with your image:
+# An operator that watches only its own namespace. Install the CRD once: kubectl apply --server-side -f crds
+# Then run this for each namespace, using your image:
 # sed 's/my-namespace/NAMESPACE/g; s#localhost/valkey-cluster-operator:dev#IMAGE#' manifests/namespaced.yaml |
 #   kubectl apply --server-side -f -
 apiVersion: v1
@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 ---
@@ -24,7 +24,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator.my-namespace
 rules:
 - apiGroups:
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator.my-namespace
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -64,7 +64,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 rules:
@@ -183,7 +183,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 roleRef:
@@ -204,7 +204,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator-lease
   namespace: my-namespace
 rules:
@@ -232,7 +232,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator-lease
   namespace: my-namespace
 roleRef:
@@ -253,7 +253,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -284,7 +284,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
   name: valkey-cluster-operator-edit.my-namespace
@@ -307,7 +307,9 @@ rules:
   - update
 ---
 apiVersion: scheduling.k8s.io/v1
-description: "The Valkey Cluster operator: members are bare pods and not replaced while it is not running."
+description: >-
+  For the Valkey Cluster operator. Valkey runs in bare Pods, which only the
+  operator replaces.
 globalDefault: false
 kind: PriorityClass
 metadata:
@@ -317,7 +319,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator.my-namespace
 value: 1000000
 ---
@@ -330,7 +332,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator.my-namespace
 spec:
   distinguisherMethod:
@@ -373,7 +375,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 spec:
@@ -396,7 +398,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator
   namespace: my-namespace
@@ -419,7 +421,7 @@ spec:
         app.kubernetes.io/managed-by: kubectl
         app.kubernetes.io/name: valkey-cluster-operator
         app.kubernetes.io/part-of: valkey
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         valkey.io/operator: valkey-cluster-operator
     spec:
       containers:
@@ -506,7 +508,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 spec:
@@ -525,7 +527,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator-metrics
   namespace: my-namespace

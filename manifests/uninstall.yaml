@@ -1,4 +1,4 @@
-# kubectl delete -f manifests/uninstall.yaml removes the operator. The CRD and all clusters stay.
+# kubectl delete -f manifests/uninstall.yaml removes the operator, but keeps the CRD and all clusters.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -78,7 +78,7 @@ async fn cluster_names(words: &[String]) -> Vec<String> {
     clusters.iter().map(kube::ResourceExt::name_any).collect()
 }
 
-/// Links this program under the name that kubectl calls, in the folder in which kubectl found it.
+/// Links this program under the name that kubectl calls, in the directory in which kubectl found it.
 ///
 /// # Errors
 /// If the link cannot be written.

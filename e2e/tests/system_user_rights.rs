@@ -1,5 +1,5 @@
-//! Tests the rights of the operator's own users, command by command, on real servers of every
-//! version. Without any one of these rights a server refuses something that the code does. So no
+//! Tests the permissions of the operator's own users, command by command, on real servers of every
+//! version. Without any one of these permissions a server refuses something that the code does. So no
 //! right is granted that the code does not need.
 
 #![allow(
@@ -21,7 +21,7 @@ use futures::future::join_all;
 use ledger::resp::{Access as Login, Connection, Credentials, Reply, tag_for};
 use sandbox::valkey_releases::ValkeyRoot;
 use valkey_cluster_operator::resources::system_users::{
-    EXPORTER_USER, IMPORT_RIGHTS, OPERATOR_USER, REPLICATION_USER, user_rights,
+    EXPORTER_USER, IMPORT_PERMISSIONS, OPERATOR_USER, REPLICATION_USER, user_permissions,
 };
 use valkey_cluster_operator::valkey::protocol::guard_commands;
 use valkey_cluster_operator::valkey::{
@@ -35,9 +35,9 @@ use common::{REPLY, all_versions, call_node, run_alone, wait_until};
 const LIMIT: Duration = Duration::from_secs(1);
 const PASSWORD: &str = "0123456789abcdef";
 
-/// Starts two servers on which this user has all its rights except one.
+/// Starts two servers on which this user has all its permissions except one.
 fn servers(root: &ValkeyRoot, user: &str, without: &str, lines: &str) -> Processes {
-    let rules: Vec<&str> = user_rights(user).filter(|right| *right != without).collect();
+    let rules: Vec<&str> = user_permissions(user).filter(|right| *right != without).collect();
     let acl = format!("user default on nopass ~* &* +@all\nuser {user} on >{PASSWORD} {}\n", rules.join(" "));
     let config = node_config().with_acl(&acl).with_lines(lines);
     Processes::start(root, 2, config)
@@ -98,9 +98,10 @@ async fn work(node: &dyn Node, other: SocketAddr) {
 const AT_ONCE: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_rights_the_operator_is_refused_something() {
+async fn without_any_one_of_its_permissions_the_operator_is_refused_something() {
     let _alone = run_alone().await;
-    let all: Vec<&str> = user_rights(OPERATOR_USER).filter(|right| right.starts_with(['+', '~'])).collect();
+    let all: Vec<&str> =
+        user_permissions(OPERATOR_USER).filter(|right| right.starts_with(['+', '~'])).collect();
     let all: Vec<&str> = [""].into_iter().chain(all).collect();
     for root in all_versions() {
         for some in all.chunks(AT_ONCE) {
@@ -164,11 +165,11 @@ async fn scraped(at: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_rights_an_exporter_is_refused() {
+async fn without_any_one_of_its_permissions_an_exporter_is_refused() {
     let _alone = run_alone().await;
     for root in all_versions() {
         let granted: Vec<&str> =
-            user_rights(EXPORTER_USER).filter(|right| right.starts_with(['+', '~', '&'])).collect();
+            user_permissions(EXPORTER_USER).filter(|right| right.starts_with(['+', '~', '&'])).collect();
         assert!(granted.iter().all(|right| right.starts_with('+')), "neither keys nor channels: {granted:?}");
         for without in granted {
             let servers = servers(root, EXPORTER_USER, without, "");
@@ -189,14 +190,14 @@ async fn without_any_one_of_its_rights_an_exporter_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_rights_replication_is_refused() {
+async fn without_any_one_of_its_permissions_replication_is_refused() {
     let _alone = run_alone().await;
     let lines = format!(
         "cluster-enabled no\nprimaryuser {REPLICATION_USER}\nprimaryauth {PASSWORD}\nrepl-diskless-sync yes\n\
          repl-diskless-sync-delay 0\ndual-channel-replication-enabled yes\n"
     );
     for root in all_versions() {
-        for right in user_rights(REPLICATION_USER).filter(|right| right.starts_with('+')) {
+        for right in user_permissions(REPLICATION_USER).filter(|right| right.starts_with('+')) {
             let servers = servers(root, REPLICATION_USER, right, &lines);
             let (primary, replica) = (servers.addr(0), servers.addr(1));
             call_node(replica, &["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]).await;
@@ -238,11 +239,11 @@ impl Shuttle {
         Self { servers: Processes::cluster(root, shape, &lines).await, at: 0 }
     }
 
-    /// Gives the replication user all its rights except one.
+    /// Gives the replication user all its permissions except one.
     async fn grant(&self, without: &str) {
         let password = format!(">{PASSWORD}");
         let user = ["ACL", "SETUSER", REPLICATION_USER, "reset", "on", password.as_str()];
-        let all = user_rights(REPLICATION_USER).chain(IMPORT_RIGHTS);
+        let all = user_permissions(REPLICATION_USER).chain(IMPORT_PERMISSIONS);
         let rules = [&user[..], &all.filter(|right| *right != without).collect::<Vec<_>>()].concat();
         for end in self.servers.addrs() {
             call_node(end, &rules).await;
@@ -296,11 +297,11 @@ async fn state(at: SocketAddr) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_any_one_of_its_rights_a_job_that_moves_slots_is_refused() {
+async fn without_any_one_of_its_permissions_a_job_that_moves_slots_is_refused() {
     let _alone = run_alone().await;
     for root in all_versions().iter().filter(|root| !root.version.starts_with('8')) {
         let mut shuttle = Shuttle::new(root).await;
-        for without in IMPORT_RIGHTS {
+        for without in IMPORT_PERMISSIONS {
             shuttle.grant(without).await;
             let is = |found: &String| match without {
                 "~*" => found.starts_with("key "),

@@ -76,7 +76,7 @@ pub(crate) struct LaneRecord {
     pub gaps: Vec<Gap>,
     /// The number of gaps of at least the minimum length.
     pub gap_count: u64,
-    /// The longest gap, also if it is below the minimum length.
+    /// The longest gap, even if it is below the minimum length.
     pub longest_gap: Duration,
     /// All errors of the lane.
     pub errors: Errors,

@@ -8,7 +8,7 @@ use crate::resp::{Access, SLOTS, tag_for};
 use crate::topology::AddressMap;
 
 /// Returns the number of client lanes beside the plain lanes of a scenario. Two are enough to show
-/// what an application sees, and take little processor time from the plain lanes. None if a write
+/// what an application sees, and take little CPU time from the plain lanes. None if a write
 /// must reach replicas, because the library does not wait for them.
 pub fn client_lanes(copies: u16) -> u16 {
     if copies == 0 { 2 } else { 0 }

@@ -146,7 +146,7 @@ pub enum Ended {
 }
 
 /// How long the API server must have replied only with 401 until the credentials count as invalid.
-/// The token of a Pod stays invalid if its `ServiceAccount` was deleted, also if that is created
+/// The token of a Pod stays invalid if its `ServiceAccount` was deleted, even if that is created
 /// again.
 pub const REFUSED_FOR_GOOD: Duration = Duration::from_secs(30);
 

@@ -20,7 +20,7 @@ use crate::model::{
     NodeId, NodeReport, Observed, OpenSlots, Peer, Peers, PodUid, ProbeFailure, ReplicationLink, Role,
     SlotMigration, SlotRange, Slots,
 };
-use crate::resources::system_users::{IMPORT_RIGHT, REPLICATION_USER, password_digest};
+use crate::resources::system_users::{IMPORT_PERMISSION, REPLICATION_USER, password_digest};
 use crate::util::parallel;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
@@ -282,7 +282,7 @@ fn assemble_report(
 /// Whether the replication user has the permissions for slot migrations, which it needs from 9.0 on. An
 /// older version does not know these permissions.
 fn may_import(user: &AclUser, info: &Info) -> bool {
-    info.version().is_ok_and(|v| v < SLOT_MIGRATION_SINCE) || user.commands.contains(IMPORT_RIGHT)
+    info.version().is_ok_and(|v| v < SLOT_MIGRATION_SINCE) || user.commands.contains(IMPORT_PERMISSION)
 }
 
 fn open_slots(open: &[OpenSlot]) -> OpenSlots {

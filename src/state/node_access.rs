@@ -151,7 +151,7 @@ impl CertificateState {
         }
     }
 
-    /// Adds to these facts whether the wanted certificate lacks the names of this outside domain.
+    /// Adds to these facts whether the wanted certificate lacks the names of this external domain.
     /// It is refused if the published one has them, because it would lock out their clients.
     pub(crate) fn with_external_names(&self, facts: Certificates, domain: &str) -> Certificates {
         let stock = self.known_certificates();

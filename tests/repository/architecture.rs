@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::imports::{Module, circles, imports};
 
-/// The layers of `core/src/` and `src/`: a folder uses those of lower numbers, and itself.
+/// The layers of `core/src/` and `src/`: a directory uses those of lower numbers, and itself.
 const LAYERS: [(&str, u8); 22] = [
     ("model", 1),
     ("error", 1),
@@ -34,7 +34,7 @@ const LAYERS: [(&str, u8); 22] = [
 /// Folders of `core/src/plan` that hold rules.
 const RULES: [&str; 7] =
     ["configuration", "replication", "topology", "failover", "slots", "members", "transfer"];
-/// What rules of a folder share.
+/// What rules of a directory share.
 const SHARED: [&str; 7] = [
     "migrate",
     "modules",
@@ -83,7 +83,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
     ("std::net::Tcp", "sockets"),
 ];
 
-/// The source folders of the operator.
+/// The source directories of the operator.
 pub(crate) const CRATES: [&str; 2] = ["core/src", "src"];
 
 #[test]
@@ -224,14 +224,14 @@ fn within_repository(path: &Path) -> &Path {
     path.strip_prefix(env!("CARGO_MANIFEST_DIR")).unwrap()
 }
 
-/// Returns the Rust files below a folder.
+/// Returns the Rust files below a directory.
 pub(crate) fn sources(folder: &str) -> Vec<PathBuf> {
     let found = files_with_extension(folder, "rs");
     assert!(!found.is_empty(), "{folder} has no Rust files");
     found
 }
 
-/// Returns the files with this extension below a folder, except for build output, installed
+/// Returns the files with this extension below a directory, except for build output, installed
 /// packages and Git's own files.
 pub(crate) fn files_with_extension(folder: &str, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();

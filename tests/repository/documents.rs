@@ -15,7 +15,7 @@ fn links_in(text: &str) -> impl Iterator<Item = (&str, &str)> {
     within.map(|target| target.split_once('#').unwrap_or((target, "")))
 }
 
-/// Returns the manifests that follow the option `-f`. A name without a folder is a file that the
+/// Returns the manifests that follow the option `-f`. A name without a directory is a file that the
 /// reader writes.
 fn applied_manifests(text: &str) -> impl Iterator<Item = &str> {
     let files = text.split(" -f ").skip(1).filter_map(|rest| rest.split([' ', '`', '\n']).next());

@@ -21,7 +21,7 @@ use crate::storage::{Logins, ObjectStorage, open_bucket};
 /// What a Pod was given.
 #[derive(Clone, Debug)]
 pub struct Mounts {
-    /// The directory with one folder for each volume.
+    /// The directory with one directory for each volume.
     pub directory: PathBuf,
     /// The environment variables.
     pub variables: BTreeMap<String, String>,
@@ -41,7 +41,7 @@ impl Mounts {
         )
     }
 
-    /// Returns the files of a folder by name; none if it is missing.
+    /// Returns the files of a directory by name; none if it is missing.
     pub fn files(&self, folder: &str) -> BTreeMap<String, Vec<u8>> {
         let entries = fs::read_dir(self.directory.join(folder)).into_iter().flatten().flatten();
         entries
@@ -78,7 +78,7 @@ impl Mounts {
         })
     }
 
-    /// Opens the folder of a storage. It makes no request yet.
+    /// Opens the directory of a storage. It makes no request yet.
     pub(crate) fn folder(&self, storage: &Storage) -> Result<ObjectStorage> {
         if let Place::Volume(_) = storage.place {
             return ObjectStorage::on_volume(&self.directory.join(folders::BACKUPS), &storage.path);

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::progress::Progress;
 
 /// Reads a whole backup and its journal as a restore does before its first key. [`LATEST`] stands for the newest one in
-/// the folder, whatever its lineage is.
+/// the directory, whatever its lineage is.
 ///
 /// # Errors
 /// If the backup does not exist, its encryption key is not given, or the storage fails. A damage is a

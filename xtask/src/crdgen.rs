@@ -40,14 +40,14 @@ enum Output {
     Uninstall,
     /// Print the bill of materials of the operator and the plugin.
     Sbom,
-    /// Write the files for Prometheus and Grafana into a folder.
+    /// Write the files for Prometheus and Grafana into a directory.
     Monitoring {
         #[arg(default_value = monitoring::FOLDER)]
         folder: PathBuf,
     },
-    /// Write both Helm charts into a folder.
+    /// Write both Helm charts into a directory.
     Chart { folder: PathBuf },
-    /// Write all generated files below a folder, at the places that they have in the repository.
+    /// Write all generated files below a directory, at the places that they have in the repository.
     Write { folder: PathBuf },
 }
 

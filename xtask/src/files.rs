@@ -9,7 +9,7 @@ use serde::Serialize;
 /// A text file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its path, relative to the folder into which it is written.
+    /// Its path, relative to the directory into which it is written.
     pub path: PathBuf,
     /// Its content.
     pub text: String,
@@ -32,14 +32,14 @@ impl File {
         Ok(Self { path, text })
     }
 
-    /// Returns the same file below a folder.
+    /// Returns the same file below a directory.
     #[must_use]
     pub fn in_folder(self, folder: impl AsRef<Path>) -> Self {
         Self { path: folder.as_ref().join(self.path), ..self }
     }
 }
 
-/// Reads all files below a folder, sorted by their paths.
+/// Reads all files below a directory, sorted by their paths.
 pub fn read_files(folder: &Path) -> Result<Vec<File>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
@@ -60,7 +60,7 @@ pub fn read_text(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// Writes files below a folder, and creates the folders that are missing.
+/// Writes files below a directory, and creates the directories that are missing.
 pub fn write_files(folder: &Path, files: &[File]) -> Result<()> {
     for file in files {
         let path = folder.join(&file.path);

@@ -32,7 +32,7 @@ impl Repository {
         &self.0
     }
 
-    /// Returns the address of the root folder at the tag of this version, with a slash at its end.
+    /// Returns the address of the root directory at the tag of this version, with a slash at its end.
     pub fn files_address(&self) -> String {
         format!("{}/blob/v{}/", self.0, env!("CARGO_PKG_VERSION"))
     }

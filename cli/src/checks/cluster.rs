@@ -317,7 +317,7 @@ fn check_memory(found: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
     let full = found.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
     let full: Vec<&str> = full.map(|primary| primary.pod.as_str()).collect();
     let used = if !full.is_empty() {
-        let text = format!("at least {FULL_PERCENT} % of maxmemory is in use on {}", full.join(", "));
+        let text = format!("at least {FULL_PERCENT}% of maxmemory is in use on {}", full.join(", "));
         Some(Finding::new(&name, Level::Warning, text).with_next_step("add memory or shards"))
     } else if found.primaries.iter().any(|primary| primary.memory.is_none()) {
         Some(Finding::new(

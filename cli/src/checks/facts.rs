@@ -143,9 +143,12 @@ pub async fn read_installation(connection: &Connection) -> Installation {
 /// Asks the API server for each permission of the operator, and returns those that it does not have.
 async fn missing_permissions(connection: &Connection, home: &str) -> Known<Vec<String>> {
     let reviews: Api<SubjectAccessReview> = Api::all(connection.client.clone());
-    let permissions = rbac::NAMESPACED.iter().flat_map(|rbac::Right { group, resources, verbs, .. }| {
-        resources.iter().flat_map(move |resource| verbs.iter().map(move |verb| (*group, *resource, *verb)))
-    });
+    let permissions =
+        rbac::NAMESPACED.iter().flat_map(|rbac::Permission { group, resources, verbs, .. }| {
+            resources
+                .iter()
+                .flat_map(move |resource| verbs.iter().map(move |verb| (*group, *resource, *verb)))
+        });
     let ask = |(group, resource, verb): (&str, &str, &str)| {
         let (name, below) =
             resource.split_once('/').map_or((resource, None), |(name, below)| (name, Some(below)));

@@ -1,4 +1,4 @@
-//! `bundle`: a support archive of everything that can be read, without the data of Secrets.
+//! `bundle`: a support bundle of everything that can be read, without the data of Secrets.
 
 use std::fmt::Write as _;
 use std::fs::File;

@@ -19,13 +19,13 @@ use crate::terminal::{print_line, print_note, print_sentence};
 const STILL_REQUESTED: &str =
     "the cutover will happen as soon as possible, unless you set spec.restore.server.follow to true";
 
-/// How a cut-over has ended.
+/// How a cutover has ended.
 enum End {
     Opened(Box<LastRestore>),
     Refused(ImportStatus),
 }
 
-/// Makes the cut-over, and prints what was compared and how long it has taken.
+/// Makes the cutover, and prints what was compared and how long it has taken.
 ///
 /// # Errors
 /// If the cluster cannot be changed, no import follows, a check fails, or keys may be missing afterwards.

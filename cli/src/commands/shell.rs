@@ -120,7 +120,7 @@ fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<Strin
 }
 
 /// Returns the options that the encryption of the cluster needs. A node that requires certificates
-/// can be reached by its socket only. Redirects to outside names are shown and not followed, since
+/// can be reached by its socket only. Redirects to external names are shown and not followed, since
 /// a Pod may have no way to them.
 pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
     let tls = cluster.spec.networking.as_ref().and_then(|networking| networking.tls.as_ref());

@@ -22,7 +22,7 @@ use crate::render::text::format_bytes;
 use crate::slot_sample::sample_slots;
 use crate::terminal::{Screen, print_line, print_note};
 
-/// Time over which processor time is measured.
+/// Time over which CPU time is measured.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Use of `maxmemory` from which it is shown as a problem, in percent.
 const FULL_PERCENT: u64 = 90;
@@ -122,7 +122,7 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
         pod.as_str().into(),
         if primary { "primary" } else { "replica" }.into(),
         text("instantaneous_ops_per_sec").into(),
-        format!("{} %", milliseconds / 10).into(),
+        format!("{}%", milliseconds / 10).into(),
         Cell::new(memory, format_bytes(used)),
         if most > 0 { format_bytes(most) } else { "none".to_owned() }.into(),
         text("connected_clients").into(),

@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn the_cost_the_end_and_an_old_server_are_named() {
         let (off, on) = (spec(None, "valkey:8.0"), spec(Some(10_000), "valkey:8"));
-        assert!(notes(Some(&off), &on).concat().contains("every 10 s: about 259200 requests"));
+        assert!(notes(Some(&off), &on).concat().contains("every 10 s: about 259200 storage requests"));
         assert!(notes(Some(&on), &off).concat().contains("no longer stored"));
         assert!(notes(Some(&on), &on).is_empty() && notes(None, &off).is_empty());
         assert_eq!((obstacle(&off), obstacle(&on)), (None, None));

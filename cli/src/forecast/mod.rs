@@ -258,7 +258,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     notes
 }
 
-/// Returns what a change of the outside names or ports means for clients.
+/// Returns what a change of the external names or ports means for clients.
 fn external_note(before: &Desired, after: &Desired) -> Option<String> {
     let way = |desired: &Desired| desired.access.external.as_ref().map(|e| (e.mode, e.domain.clone()));
     let now = way(after);

@@ -152,7 +152,7 @@ fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
     };
     if !is_above_tolerance(facts, load) {
         let tolerance = facts.settings.tolerance_percent;
-        return verdict(Tone::Good, format!("balanced: no shard is more than {tolerance} % above the mean"));
+        return verdict(Tone::Good, format!("balanced: no shard is more than {tolerance}% above the mean"));
     }
     let excess = describe_excess(facts, shard);
     if load < facts.floor {
@@ -235,8 +235,8 @@ fn format_share(facts: &LoadFacts, load: u64) -> String {
     let mean = facts.load.mean(facts.owners.len());
     match part_of(100, load, mean) {
         _ if mean == 0 => "-".to_owned(),
-        0 if load > 0 => "<1 %".to_owned(),
-        percent => format!("{percent} %"),
+        0 if load > 0 => "<1%".to_owned(),
+        percent => format!("{percent}%"),
     }
 }
 

@@ -118,7 +118,7 @@ fn each_measure_has_its_unit_and_the_hottest_slot_is_first() {
         let first = lines.iter().skip_while(|line| !line.starts_with("SLOT")).nth(1).unwrap();
         assert_eq!(
             first.split_whitespace().collect::<Vec<_>>().join(" "),
-            format!("{row} 49 % 20000 20.0 MiB")
+            format!("{row} 49% 20000 20.0 MiB")
         );
     }
 }

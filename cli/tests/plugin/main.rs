@@ -33,7 +33,7 @@ use serde_json::{Value, json};
 use valkey_cluster_core::api::{Salvage as _, ValkeyCluster};
 use valkey_cluster_core::model::{Memory, Shard, Version};
 
-/// Folders of the expected statuses, from the folder of this crate.
+/// Folders of the expected statuses, from the directory of this crate.
 const STATUSES: [&str; 2] = ["../core/tests/golden/report", "../tests/golden/report"];
 
 fn style() -> Style {

@@ -39,7 +39,7 @@ fn on_channel(channel: u8, bytes: &[u8]) -> Message {
     Message::binary([&[channel], bytes].concat())
 }
 
-/// Starts the command of a request, with the programs of this folder.
+/// Starts the command of a request, with the programs of this directory.
 fn start_command(head: &str, folder: &Path) -> Child {
     let decode = |text: &str| {
         let text = text.replace('+', " ");

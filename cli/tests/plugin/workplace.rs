@@ -1,4 +1,4 @@
-//! What surrounds the program on a user's machine: a folder with a kubeconfig and other programs,
+//! What surrounds the program on a user's machine: a directory with a kubeconfig and other programs,
 //! an API server with TLS, and proxies. All servers listen on 127.0.0.1.
 
 use std::io::{Read, Write};
@@ -35,7 +35,7 @@ impl Heads {
     }
 }
 
-/// A folder whose file `config` is a kubeconfig, and its API server.
+/// A directory whose file `config` is a kubeconfig, and its API server.
 pub(crate) struct Workplace {
     pub(crate) folder: PathBuf,
     pub(crate) port: u16,

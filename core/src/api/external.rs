@@ -1,4 +1,4 @@
-//! Access from outside Kubernetes: the schema of `spec.networking.external`, its validation rules
+//! External access Kubernetes: the schema of `spec.networking.external`, its validation rules
 //! and its conversion. Pure.
 
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ pub struct ExternalSpec {
     pub load_balancer_class: Option<String>,
 }
 
-/// The way of clients from outside to a node.
+/// The way of external clients to a node.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExternalModeSpec {
     /// Through one gateway, by the TLS server name.
@@ -91,7 +91,7 @@ pub(super) const SNI_NEEDS_TLS: (&str, &str) = (
     "networking.external: mode SNI requires networking.tls, because the gateway routes by TLS server name; \
      enable TLS or choose another mode",
 );
-/// CEL rule at `spec.networking` and its message: TLS is not switched under clients from outside.
+/// CEL rule at `spec.networking` and its message: TLS is not switched under external clients.
 pub(super) const TLS_STAYS: (&str, &str) = (
     "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)",
     "networking.tls cannot be added or removed while networking.external is set; remove external in the same \
@@ -144,7 +144,7 @@ pub const OPEN: &str = "networking.external: the cluster would be exposed withou
     spec.users, give the default user a password or enabled: false and remove nopass from all users, or set \
     networking.tls.clientAuth to Required";
 
-/// Returns the access from outside. `has_tls` and `is_by_name` describe the rest of the spec.
+/// Returns the external access. `has_tls` and `is_by_name` describe the rest of the spec.
 ///
 /// # Errors
 /// A sentence, for an object that admission has not checked.

@@ -214,7 +214,7 @@ fn restore_of_backup(
         Some(own) => desired_storage(own, key).map_err(|why| format!("spec.restore.backup.{why}"))?,
         None => backup.ok_or(format!("spec.{NO_STORAGE}"))?.storage.clone(),
     };
-    // A folder that the spec names only to read it is meant to be that of another cluster.
+    // A directory that the spec names only to read it is meant to be that of another cluster.
     let has_path = spec.storage.as_ref().is_some_and(|own| own.path.is_some());
     let is_own_folder = backup.is_some_and(|backup| backup.storage.to_string() == storage.to_string());
     let choice = match spec.name.as_str() {

@@ -7,7 +7,7 @@ use crate::api;
 
 /// One rule of a role: each of the verbs is allowed on each of the resources.
 #[derive(Clone, Copy, Debug)]
-pub struct Right {
+pub struct Permission {
     /// The API group; empty for the core group.
     pub group: &'static str,
     /// Resources, or subresources such as `pods/status`.
@@ -18,7 +18,7 @@ pub struct Right {
     pub purpose: &'static str,
 }
 
-impl Right {
+impl Permission {
     /// Returns the rule with these fields.
     pub const fn new(
         group: &'static str,
@@ -31,23 +31,23 @@ impl Right {
 }
 
 /// Permissions for objects in namespaces.
-pub const NAMESPACED: &[Right] = &[
-    Right::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "Read cluster specs."),
-    Right::new(api::GROUP, &["valkeyclusters/status"], &["patch"], "Update cluster status."),
-    Right::new(
+pub const NAMESPACED: &[Permission] = &[
+    Permission::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "Read cluster specs."),
+    Permission::new(api::GROUP, &["valkeyclusters/status"], &["patch"], "Update cluster status."),
+    Permission::new(
         api::GROUP,
         &["valkeyclusters/finalizers"],
         &["update"],
         "Own objects with blockOwnerDeletion.",
     ),
-    Right::new(
+    Permission::new(
         "",
         &["pods"],
         &["get", "list", "watch", "create", "patch", "delete"],
         "Manage Valkey, backup and restore Pods.",
     ),
-    Right::new("", &["pods/status"], &["patch"], "Set the readiness gate on Valkey Pods."),
-    Right::new(
+    Permission::new("", &["pods/status"], &["patch"], "Set the readiness gate on Valkey Pods."),
+    Permission::new(
         "",
         &["services", "configmaps"],
         &["get", "list", "watch", "create", "patch", "delete"],
@@ -56,26 +56,26 @@ pub const NAMESPACED: &[Right] = &[
          previous cluster requires permission to delete it. Per-node Services are deleted when they are no \
          longer needed.",
     ),
-    Right::new(
+    Permission::new(
         "discovery.k8s.io",
         &["endpointslices"],
         &["list", "watch", "create", "patch", "delete"],
         "Publish hostnames for stable addresses, and the Pods that those addresses fall back to while the \
          operator is down.",
     ),
-    Right::new(
+    Permission::new(
         "policy",
         &["poddisruptionbudgets"],
         &["get", "list", "watch", "create", "patch", "delete"],
         "One per shard; deleted with the shard, or if spec.podDisruptionBudget disables them.",
     ),
-    Right::new(
+    Permission::new(
         "networking.k8s.io",
         &["networkpolicies"],
         &["get", "list", "watch", "create", "patch", "delete"],
         "Restrict Pod traffic; the backup policy is deleted if spec.networking.egress is disabled.",
     ),
-    Right::new(
+    Permission::new(
         "",
         &["secrets"],
         &["get", "list", "watch", "create", "patch", "delete"],
@@ -83,12 +83,12 @@ pub const NAMESPACED: &[Right] = &[
          Passwords are needed until the last Pod of a deleted cluster is gone, so the operator deletes them \
          itself.",
     ),
-    Right::new("", &["events"], &["list"], "Find out why a Pod does not start."),
-    Right::new("events.k8s.io", &["events"], &["create", "patch"], "Emit events."),
+    Permission::new("", &["events"], &["list"], "Find out why a Pod does not start."),
+    Permission::new("events.k8s.io", &["events"], &["create", "patch"], "Emit events."),
 ];
 
 /// Additional permissions of an operator for all namespaces.
-pub const EVERYWHERE: &[Right] = &[Right::new(
+pub const EVERYWHERE: &[Permission] = &[Permission::new(
     "",
     &["namespaces"],
     &["list", "watch"],
@@ -96,13 +96,13 @@ pub const EVERYWHERE: &[Right] = &[Right::new(
 )];
 
 /// Permissions for objects outside of namespaces.
-pub const GLOBAL: &[Right] =
-    &[Right::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
+pub const GLOBAL: &[Permission] =
+    &[Permission::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
 
 /// Permissions in the operator's own namespace.
-pub const OWN: &[Right] = &[
-    Right::new("coordination.k8s.io", &["leases"], &["get", "create", "update"], "Leader election."),
-    Right::new(
+pub const OWN: &[Permission] = &[
+    Permission::new("coordination.k8s.io", &["leases"], &["get", "create", "update"], "Leader election."),
+    Permission::new(
         "",
         &["pods"],
         &["get"],

@@ -54,7 +54,7 @@ pub struct Desired {
     /// DNS domain of the Kubernetes cluster if clients are to connect to host names; `None`: to
     /// addresses.
     pub host_names: Option<String>,
-    /// Access from outside, and Services of single nodes.
+    /// External access, and Services of single nodes.
     pub access: Access,
     /// Value of the annotation that requests new passwords for the system users. A different value
     /// is a new request.

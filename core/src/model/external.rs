@@ -1,4 +1,4 @@
-//! Access from outside Kubernetes: what the spec asks for, and the Services of single nodes.
+//! External access Kubernetes: what the spec asks for, and the Services of single nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,7 +25,7 @@ pub struct Access {
     pub external: Option<External>,
     /// Whether the spec has `networking.perNodeServices`.
     pub has_node_services: bool,
-    /// DNS domain of the Kubernetes cluster. Nodes return to it from their outside names.
+    /// DNS domain of the Kubernetes cluster. Nodes return to it from their external names.
     pub cluster_domain: String,
     /// Why users without a password are not set now, as determined by `resources::exposure`.
     pub hold: Option<Hold>,
@@ -47,7 +47,7 @@ pub enum Hold {
     CertificatesPending,
 }
 
-/// Access from outside Kubernetes.
+/// External access Kubernetes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct External {
     /// The way of clients to a node.
@@ -62,7 +62,7 @@ pub struct External {
     pub load_balancer_class: Option<String>,
 }
 
-/// The way of clients from outside to a node.
+/// The way of external clients to a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExternalMode {
     /// Through a gateway of the user at this port, which routes by the TLS server name.

@@ -160,7 +160,7 @@ pub enum BlockReason {
     ForeignOperator,
     /// The certificate that the spec names is missing or cannot be used.
     CertificateRefused,
-    /// The cluster is open or too old for the outside access of its spec.
+    /// The cluster is open or too old for the external access of its spec.
     ExternalRefused,
     /// A node has no stable address that works.
     AddressUnusable,

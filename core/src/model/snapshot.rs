@@ -170,7 +170,7 @@ pub struct RecordedState {
     pub known_faults: String,
     /// `status.addresses`.
     pub addresses: Option<Addresses>,
-    /// The port in `status.endpoints`, which clients from outside were given.
+    /// The port in `status.endpoints`, which external clients were given.
     pub external_port: Option<u16>,
     /// The wanted owners of the slots (`status.balance`).
     pub balance: Option<BalanceRecord>,

@@ -50,7 +50,7 @@ impl Reply {
         }
     }
 
-    /// Returns the number, also if it was sent as text.
+    /// Returns the number, even if it was sent as text.
     pub fn int(&self) -> Result<i64, ValkeyError> {
         match self {
             Self::Int(n) => Ok(*n),

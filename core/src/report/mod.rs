@@ -129,7 +129,7 @@ pub fn can_write_status(done: &[StepResult]) -> bool {
     })
 }
 
-/// Returns what clients from outside are given. It stays while members come and go, and while a
+/// Returns what external clients are given. It stays while members come and go, and while a
 /// change of the spec is not complete.
 fn external_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterStatus>) -> Vec<String> {
     let kept = previous.filter(|_| view.snapshot.desired.access.external.is_some());

@@ -51,7 +51,7 @@ fn patience_s(health: &Health<'_, '_>) -> i64 {
         Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_S,
         Stage::Syncing | Stage::MovingSlots => copy_s.saturating_add(2 * USUAL_S),
         Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_S,
-        // Its Pod has time limits of its own, and an import waits for its cut-over.
+        // Its Pod has time limits of its own, and an import waits for its cutover.
         Stage::Restoring => i64::MAX,
         _ => USUAL_S,
     };

@@ -50,7 +50,7 @@ pub fn with_present_protection(
     // A gateway also leads to the new Pods of a cluster whose nodes are all lost.
     let was_reached = desired.access.external.is_some() && recorded.external_port.is_some();
     if has_external_names(&desired.key, &nodes) {
-        // Beside an outside port, the address of a Pod would lead nowhere.
+        // Beside an external port, the address of a Pod would lead nowhere.
         desired.host_names.get_or_insert_with(|| desired.access.cluster_domain.clone());
     } else if !was_reached && !has_external_services(kubernetes) {
         return desired;
@@ -97,12 +97,12 @@ pub fn may_run(pod: &Pod) -> bool {
     pod.worker.is_some() && !matches!(pod.phase, Phase::Finished { .. })
 }
 
-/// Whether the cluster has a Service that clients from outside can reach, or soon will.
+/// Whether the cluster has a Service that external clients can reach, or soon will.
 pub fn has_external_services(kubernetes: &KubernetesState) -> bool {
     kubernetes.services.values().filter_map(ServiceState::present).any(|service| service.kind.is_external())
 }
 
-/// Whether a node that refers clients to names has an outside name, or lists one.
+/// Whether a node that refers clients to names has an external name, or lists one.
 fn has_external_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
     let mut read_lists = BTreeSet::new();
     nodes.iter().filter(|node| node.refers_to_names()).any(|node| {

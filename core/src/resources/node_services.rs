@@ -45,7 +45,7 @@ pub fn target_of_service(cluster: &str, name: &str) -> Option<ServiceTarget> {
     targets.find(|target| service_name(cluster, *target) == name)
 }
 
-/// Returns the name under which clients from outside find a node, or any member.
+/// Returns the name under which external clients find a node, or any member.
 pub fn external_name(cluster: &str, target: ServiceTarget, domain: &str) -> String {
     match target {
         ServiceTarget::AnyMember => format!("{}.{domain}", labels::common_name(cluster)),

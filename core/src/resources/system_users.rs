@@ -36,25 +36,25 @@ const FORMER: &str = "_operator.previous";
 /// Permissions that the operator needs: observe, form the cluster, configure it, enable
 /// replication. Measured on Valkey 8.0.1 and 9.1.2 with formation, failover and settings. Without
 /// `acl|load`, which would load the file again, with the replication user off.
-const OPERATOR_RIGHTS: &str = "resetchannels -@all +ping +info +role +dbsize +cluster +config|get +config|set \
+const OPERATOR_PERMISSIONS: &str = "resetchannels -@all +ping +info +role +dbsize +cluster +config|get +config|set \
                                +client|id +client|kill +acl|setuser +acl|deluser +acl|getuser +acl|list";
 /// Permissions of the operator's user for key-by-key migration. The source node also logs in to the
 /// target as this user (`MIGRATE … AUTH2`). Measured on Valkey 8.0.1 and 8.1.1.
-const KEY_MIGRATION_RIGHTS: &str = "+migrate +select +restore-asking +memory|usage ~*";
+const KEY_MIGRATION_PERMISSIONS: &str = "+migrate +select +restore-asking +memory|usage ~*";
 /// Permissions to pause writers during a fork and a hand-over, and to find the connection of a
 /// stale replica.
-const PACING_RIGHTS: &str = "+client|pause +client|unpause +client|list +wait";
+const PACING_PERMISSIONS: &str = "+client|pause +client|unpause +client|list +wait";
 /// Permission to make a node execute held commands in one go: a release of paused writers, and the
 /// rollback of a slot.
-const HELD_BURST_RIGHTS: &str = "+client|unblock";
+const HELD_BURST_PERMISSIONS: &str = "+client|unblock";
 /// Permissions for the fence of a replica, which waits for a key that does not exist.
-const FENCE_RIGHTS: &str = "+readonly +xread";
+const FENCE_PERMISSIONS: &str = "+readonly +xread";
 /// The permissions that a fence needs and that the operator of an earlier release may lack.
 pub const NEEDED_FOR_FENCE: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
 
 /// Permissions for function libraries. Each node has its own, and the operator copies them to every
 /// other primary. Without `fcall`: the operator runs none of them.
-const LIBRARY_RIGHTS: &str = "+function|list +function|load +function|delete";
+const LIBRARY_PERMISSIONS: &str = "+function|list +function|load +function|delete";
 /// Permissions of the replication user for slot migration, whose commands run as this user
 /// (measured on 9.1.2).
 ///
@@ -64,65 +64,65 @@ const LIBRARY_RIGHTS: &str = "+function|list +function|load +function|delete";
 ///
 /// They are added when replication is enabled on a node of 9.0 or newer: an older node refuses to
 /// start with an unknown subcommand in its file.
-pub const IMPORT_RIGHTS: [&str; 5] = [IMPORT_RIGHT, "+select", "+@write", "+pfcount", "~*"];
-/// The first of [`IMPORT_RIGHTS`]. A node that has it has all of them.
-pub const IMPORT_RIGHT: &str = "+cluster|syncslots";
+pub const IMPORT_PERMISSIONS: [&str; 5] = [IMPORT_PERMISSION, "+select", "+@write", "+pfcount", "~*"];
+/// The first of [`IMPORT_PERMISSIONS`]. A node that has it has all of them.
+pub const IMPORT_PERMISSION: &str = "+cluster|syncslots";
 /// Permissions for full and partial syncs on Valkey 8.0.1 and 9.1.2. Dual-channel replication needs
 /// `SYNC` for its second connection.
-const REPLICATION_RIGHTS: &str = "resetchannels -@all +psync +sync +replconf";
+const REPLICATION_PERMISSIONS: &str = "resetchannels -@all +psync +sync +replconf";
 /// Permissions to read metrics and nothing else. Without `config|get`, which shows the password of
 /// replication, and without `slowlog|get`, which shows commands of clients. An exporter works
 /// without both if it is configured so (`redis_exporter`: `--config-command=-`).
-const EXPORTER_RIGHTS: &str = "resetchannels -@all +ping +info +client|setname +cluster|info +slowlog|len +latency|latest \
+const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setname +cluster|info +slowlog|len +latency|latest \
                                +latency|histogram";
 
 /// Permissions to read a snapshot, and to guard its fork as the operator does: the sync is allowed
 /// by a setting, and writers are paced.
-const BACKUP_RIGHTS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
+const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
 /// Permissions for the dead man's switch of a backup, which disconnects its reader. On a replica it
 /// waits for a key that does not exist.
-const SWITCH_RIGHTS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
+const SWITCH_PERMISSIONS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
 /// Permissions to empty a shard, to load keys and libraries, and to repeat any write of a server.
-const RESTORE_RIGHTS: &str = "~* resetchannels -@all +@write +pfcount +select +wait +info +cluster|nodes +config|get \
+const RESTORE_PERMISSIONS: &str = "~* resetchannels -@all +@write +pfcount +select +wait +info +cluster|nodes +config|get \
                               +command +client";
 /// Permissions to keep keys from expiring during a replay, and to repeat a flush for some slots.
-const REPLAY_RIGHTS: &str = "+config|set +cluster|getkeysinslot";
+const REPLAY_PERMISSIONS: &str = "+config|set +cluster|getkeysinslot";
 /// Permissions to look for the types of modules, to repeat a command across slots on copies of its keys, and to
-/// compare values at a cut-over.
-const READ_RIGHTS: &str = "+@read";
+/// compare values at a cutover.
+const READ_PERMISSIONS: &str = "+@read";
 /// Permissions to read the replication stream, and to see whether the primary lacks replicas.
-const JOURNAL_RIGHTS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|get";
+const JOURNAL_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|get";
 
 /// Returns the permissions of a user of the operator.
-pub fn user_rights(user: &str) -> impl Iterator<Item = &'static str> + use<> {
-    let rights: &[&str] = match user {
+pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<> {
+    let permissions: &[&str] = match user {
         OPERATOR_USER => &[
-            OPERATOR_RIGHTS,
-            KEY_MIGRATION_RIGHTS,
-            LIBRARY_RIGHTS,
-            PACING_RIGHTS,
-            HELD_BURST_RIGHTS,
-            FENCE_RIGHTS,
+            OPERATOR_PERMISSIONS,
+            KEY_MIGRATION_PERMISSIONS,
+            LIBRARY_PERMISSIONS,
+            PACING_PERMISSIONS,
+            HELD_BURST_PERMISSIONS,
+            FENCE_PERMISSIONS,
         ],
-        REPLICATION_USER => &[REPLICATION_RIGHTS],
-        BACKUP_USER => &[BACKUP_RIGHTS, PACING_RIGHTS, SWITCH_RIGHTS],
-        RESTORE_USER => &[RESTORE_RIGHTS, REPLAY_RIGHTS, READ_RIGHTS],
-        JOURNAL_USER => &[JOURNAL_RIGHTS],
-        _ => &[EXPORTER_RIGHTS],
+        REPLICATION_USER => &[REPLICATION_PERMISSIONS],
+        BACKUP_USER => &[BACKUP_PERMISSIONS, PACING_PERMISSIONS, SWITCH_PERMISSIONS],
+        RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS],
+        JOURNAL_USER => &[JOURNAL_PERMISSIONS],
+        _ => &[EXPORTER_PERMISSIONS],
     };
-    rights.iter().flat_map(|group| group.split_whitespace())
+    permissions.iter().flat_map(|group| group.split_whitespace())
 }
 
 /// Returns the permissions of [`BACKUP_USER`], [`RESTORE_USER`] or [`JOURNAL_USER`].
 ///
 /// With modules, an import repeats their commands. Those are in no category unless their module says so,
 /// while every command of Valkey itself is `@fast` or `@slow` (measured on 8.0.1, 8.1.1 and 9.1.2).
-pub fn transfer_rights(user: &str, has_modules: bool) -> Vec<&'static str> {
-    let with_modules = |right| match right {
+pub fn transfer_permissions(user: &str, has_modules: bool) -> Vec<&'static str> {
+    let with_modules = |permission| match permission {
         "-@all" if has_modules && user == RESTORE_USER => vec!["+@all", "-@fast", "-@slow"],
-        right => vec![right],
+        permission => vec![permission],
     };
-    user_rights(user).flat_map(with_modules).collect()
+    user_permissions(user).flat_map(with_modules).collect()
 }
 
 /// Shortest password, in characters: the operator generates no shorter ones.
@@ -225,8 +225,12 @@ impl Credentials {
     fn users_acl(&self, open: bool) -> String {
         let default = if open { "on nopass ~* &* +@all" } else { "off resetchannels -@all" };
         let line = |user: &str, state: &str, password: &str| {
-            let rights: Vec<&str> = user_rights(user).collect();
-            format!("user {user} {state} #{} {}\n", password_digest(password.as_bytes()), rights.join(" "))
+            let permissions: Vec<&str> = user_permissions(user).collect();
+            format!(
+                "user {user} {state} #{} {}\n",
+                password_digest(password.as_bytes()),
+                permissions.join(" ")
+            )
         };
         format!(
             "user default {default}\n{}{}{}",

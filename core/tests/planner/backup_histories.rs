@@ -1,4 +1,4 @@
-//! Random histories of a folder with two writers: backups, losses, restores, releases and clock jumps.
+//! Random histories of a directory with two writers: backups, losses, restores, releases and clock jumps.
 //!
 //! The test knows from which backup the data of each one really descends. As in a Pod, the catalog is
 //! read from the manifests for each decision.
@@ -341,7 +341,7 @@ fn keys_have_vanished_only_if_a_shard_has_lost_most_of_its_keys_and_nearly_all_o
     assert!(!contents(&[(0, 0)]).has_lost_keys_of(&contents(&[(5, 100)])), "a few queues have run empty");
 }
 
-/// Returns two clusters with the same name in one folder. The second is restored from the first.
+/// Returns two clusters with the same name in one directory. The second is restored from the first.
 fn production_and_its_copy() -> (World, String) {
     let mut world = World::new(0);
     world.back_up(0, &mut Counts::new());

@@ -1,4 +1,4 @@
-//! Tests what the status says about access from outside.
+//! Tests what the status says about external access.
 
 use testkit::plan_world;
 use valkey_cluster_core::api::{OperationKind, State, ValkeyClusterStatus};

@@ -1,4 +1,4 @@
-//! Measures the memory and the processor time of the active operator while nothing happens.
+//! Measures the memory and the CPU time of the active operator while nothing happens.
 
 use std::time::{Duration, Instant};
 

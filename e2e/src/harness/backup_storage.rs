@@ -27,7 +27,7 @@ const PORT: u16 = 9000;
 pub(crate) struct BackupStorage {
     /// The value of `spec.backup.storage`.
     pub(crate) spec: Value,
-    /// The folder of the host that has a folder for each backup.
+    /// The directory of the host that has a directory for each backup.
     folder: PathBuf,
     _server: Option<HostServer>,
 }
@@ -97,7 +97,7 @@ impl BackupStorage {
         Ok(Self { spec, folder: folder.join("demo"), _server: None })
     }
 
-    /// Puts a file into its folder.
+    /// Puts a file into its directory.
     pub(crate) fn put(&self, name: &str, bytes: &[u8]) -> Result<()> {
         std::fs::create_dir_all(&self.folder)?;
         Ok(std::fs::write(self.folder.join(name), bytes)?)

@@ -1,5 +1,5 @@
 //! Checks after every scenario that no node has refused a command to one of the operator's users:
-//! their rights are sufficient.
+//! their permissions are sufficient.
 
 use std::net::SocketAddr;
 

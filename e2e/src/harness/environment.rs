@@ -33,7 +33,7 @@ pub struct Application {
 
 /// Access to a Kubernetes cluster.
 pub trait Environment: Send + Sync {
-    /// Returns its kubectl with administrator rights; the caller adds the arguments.
+    /// Returns its kubectl with administrator permissions; the caller adds the arguments.
     fn kubectl_command(&self) -> Command;
     /// Returns the kubectl command as a user types it.
     fn kubectl_words(&self) -> String;

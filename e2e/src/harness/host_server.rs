@@ -23,8 +23,8 @@ pub(crate) struct HostServer {
 }
 
 impl HostServer {
-    /// Starts a program in an empty folder, and waits until it listens on this port. `configure`
-    /// gets its command, its address and its folder.
+    /// Starts a program in an empty directory, and waits until it listens on this port. `configure`
+    /// gets its command, its address and its directory.
     pub(crate) async fn start(
         sandbox: &Sandbox,
         program: &Path,
@@ -53,7 +53,7 @@ impl Drop for HostServer {
     }
 }
 
-/// Returns a folder of the sandbox, emptied of what an earlier scenario has left.
+/// Returns a directory of the sandbox, emptied of what an earlier scenario has left.
 pub(crate) fn empty_folder(sandbox: &Sandbox, name: &str) -> Result<PathBuf> {
     let folder = sandbox.instance().path(name);
     if folder.exists() {

@@ -25,7 +25,7 @@ use crate::harness::wait::eventually;
 
 /// Where it listens, in the network of the control plane.
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9090);
-/// Its folder in that of the sandbox, and the list of the operator's Pods there.
+/// Its directory in that of the sandbox, and the list of the operator's Pods there.
 const FOLDER: &str = "prometheus";
 const TARGETS: &str = "operator.json";
 /// Time between two scrapes, and their limit: the operator waits a second for a dead node.

@@ -29,7 +29,7 @@ pub enum Target {
 /// A Kubernetes with the operator installed.
 pub(crate) struct Installation {
     pub(crate) kubernetes: ClusterAccess,
-    /// A client with administrator rights.
+    /// A client with administrator permissions.
     pub(crate) client: Client,
     /// Whether there was no operator before.
     pub(crate) installed: bool,

@@ -11,7 +11,7 @@ use super::{RETIRED, ValkeyExecutor, guard, is_itself};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
 use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
 use crate::model::{NodeId, Target, Version};
-use crate::resources::system_users::{IMPORT_RIGHT, IMPORT_RIGHTS, REPLICATION_USER};
+use crate::resources::system_users::{IMPORT_PERMISSION, IMPORT_PERMISSIONS, REPLICATION_USER};
 use crate::valkey::commands;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection};
 use crate::valkey::fork_guard::{Order, Primary, Refusal};
@@ -31,7 +31,7 @@ impl ValkeyExecutor {
         }
         let mut rules = Vec::new();
         if version >= SLOT_MIGRATION_SINCE {
-            rules.extend(IMPORT_RIGHTS);
+            rules.extend(IMPORT_PERMISSIONS);
         }
         rules.push("on");
         commands::acl_setuser(node.as_ref(), REPLICATION_USER, &rules)
@@ -138,5 +138,5 @@ async fn is_replication_enabled(
         );
         return Err(StepError::Failed(why));
     };
-    Ok(user.is_on() && (version < SLOT_MIGRATION_SINCE || user.commands.contains(IMPORT_RIGHT)))
+    Ok(user.is_on() && (version < SLOT_MIGRATION_SINCE || user.commands.contains(IMPORT_PERMISSION)))
 }

@@ -73,7 +73,7 @@ fn identity(role: &str) -> String {
     format!(r#"{usual},{own},role="{role}""#)
 }
 
-/// Returns the processor time of this process in seconds, the simulated nodes included.
+/// Returns the CPU time of this process in seconds, the simulated nodes included.
 fn processor_seconds() -> f64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<f64> = stat.rsplit(')').next().unwrap().split(' ').flat_map(str::parse).collect();

@@ -12,7 +12,7 @@ use valkey_cluster_transfer::{Access, Connection as Client};
 
 use super::*;
 use crate::model::fence::{CLOSES_AFTER_MS, Fence, WriteCondition};
-use crate::resources::system_users::{OPERATOR_USER, user_rights};
+use crate::resources::system_users::{OPERATOR_USER, user_permissions};
 use crate::valkey::connection::ConnectOptions;
 use crate::valkey::protocol::Info;
 use crate::valkey::{Connection, Connector, FredConnector, commands};
@@ -30,7 +30,7 @@ struct Node {
 
 impl Node {
     async fn start(program: &str, subnet: &mut Subnet) -> Self {
-        let rights = user_rights(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+        let rights = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
         let lines = format!("user {OPERATOR_USER} on >password {rights}\ncluster-node-timeout 60000");
         let addr = SocketAddr::new(subnet.next_ip(), PORT);
         let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::resources::system_users::{OPERATOR_USER, user_rights};
+use crate::resources::system_users::{OPERATOR_USER, user_permissions};
 use crate::valkey::pause::pause_writes;
 use crate::valkey::{CommandTimeouts, FredConnector};
 
@@ -27,7 +27,7 @@ struct Node {
 
 impl Node {
     async fn start(program: &str) -> Self {
-        let rights = user_rights(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+        let rights = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
         let lines = format!("cluster-enabled no\nuser {OPERATOR_USER} on >password {rights}");
         let mut subnet = Subnet::claim(PORT);
         let addr = SocketAddr::new(subnet.next_ip(), PORT);

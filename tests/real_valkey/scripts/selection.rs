@@ -35,7 +35,7 @@ pub(crate) const OLDER: &[(&str, &str)] = &[
     ("primary_deleted", "8.0.1"),
 ];
 
-/// Scripts that would need root rights on one machine, or the sizes of the simulated world.
+/// Scripts that would need root permissions on one machine, or the sizes of the simulated world.
 pub(crate) const NOT: &[(&str, &str)] = &[
     (
         "cut_in_two_while_forming",

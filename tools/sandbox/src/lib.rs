@@ -126,7 +126,7 @@ impl Sandbox {
         Worker::first(self.shape.workers)
     }
 
-    /// Creates a client with administrator rights that uses the relay on 127.0.0.1. It does not
+    /// Creates a client with administrator permissions that uses the relay on 127.0.0.1. It does not
     /// retry and has no time-out for replies.
     ///
     /// # Errors
@@ -394,15 +394,15 @@ impl Sandbox {
         fault::set_isolated(&self.instance, self.known(worker)?, (pod, Some(port)), drops)
     }
 
-    /// Mounts an empty file system of this many bytes on a folder, as seen by one worker.
+    /// Mounts an empty file system of this many bytes on a directory, as seen by one worker.
     ///
     /// # Errors
-    /// If the worker does not run, or the folder does not exist.
+    /// If the worker does not run, or the directory does not exist.
     pub fn mount_small_disk(&self, worker: Worker, folder: &std::path::Path, bytes: u64) -> Result<()> {
         fault::mount_small_disk(&self.instance, worker, folder, bytes)
     }
 
-    /// Returns the processor time in seconds that the containers of a Pod (by its UID) have used on
+    /// Returns the CPU time in seconds that the containers of a Pod (by its UID) have used on
     /// a worker, as the kernel measures it.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ const LOOK: Duration = Duration::from_millis(200);
 /// Packages after which the time for the rest is estimated.
 const SAMPLE: u32 = 50;
 
-/// The folder with the `go.mod` of all programs.
+/// The directory with the `go.mod` of all programs.
 const MODULE: &str = "tools/sandbox/kubernetes";
 
 /// A Go program that every sandbox needs.

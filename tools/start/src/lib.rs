@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Returns the root of this repository: the folder with `Cargo.lock` above the package that cargo
-/// runs. The path at build time is not enough, because several clones with a shared target folder
+/// Returns the root of this repository: the directory with `Cargo.lock` above the package that cargo
+/// runs. The path at build time is not enough, because several clones with a shared target directory
 /// can use the same compiled program.
 pub fn root() -> PathBuf {
     let built = env!("CARGO_MANIFEST_DIR");

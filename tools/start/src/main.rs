@@ -1,7 +1,7 @@
 //! Builds the sandbox program and then replaces itself with it (`exec`).
 //!
 //! In a fresh clone, the build takes minutes. This program is compiled within a second and shows
-//! the progress. At the same time, Go compiles with the processor time that the Rust compiler does
+//! the progress. At the same time, Go compiles with the CPU time that the Rust compiler does
 //! not use.
 
 mod build;

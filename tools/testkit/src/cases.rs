@@ -1,11 +1,11 @@
-//! Reads folders of text files, and compares each file with a generated text.
+//! Reads directories of text files, and compares each file with a generated text.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::golden;
 
-/// Returns the `.txt` files in a folder, sorted. `folder` is a path from the root of the
+/// Returns the `.txt` files in a directory, sorted. `folder` is a path from the root of the
 /// repository.
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = crate::root().join(folder);
@@ -20,13 +20,13 @@ fn name(file: &Path) -> String {
     file.file_stem().unwrap().to_string_lossy().into_owned()
 }
 
-/// Returns the names, without extension, and the texts of the `.txt` files in a folder. `folder` is
+/// Returns the names, without extension, and the texts of the `.txt` files in a directory. `folder` is
 /// a path from the root of the repository.
 pub fn read_text_files(folder: &str) -> Vec<(String, String)> {
     files(folder).iter().map(|file| (name(file), fs::read_to_string(file).unwrap())).collect()
 }
 
-/// Generates every `.txt` file in a folder and compares it. `folder` is a path from the root of the
+/// Generates every `.txt` file in a directory and compares it. `folder` is a path from the root of the
 /// repository. `answer` gets the name without extension and the current text, and returns the whole
 /// new text. Files with an error are never rewritten.
 pub fn compare_with_generated(folder: &str, answer: impl Fn(&str, &str) -> Result<String, String>) {

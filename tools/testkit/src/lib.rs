@@ -30,7 +30,7 @@ pub mod suite;
 pub mod targets;
 pub mod valkey;
 
-/// Returns the root folder of the repository.
+/// Returns the root directory of the repository.
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tools/testkit is two folders below")
 }

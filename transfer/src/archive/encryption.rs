@@ -101,7 +101,7 @@ impl Cipher {
         Ok(Self(LessSafeKey::new(key.map_err(cannot_encrypt)?)))
     }
 
-    /// Encrypts a part. `name` is its path in the folder of its backup.
+    /// Encrypts a part. `name` is its path in the directory of its backup.
     pub(super) fn seal(&self, number: u64, name: &str, bytes: &mut Vec<u8>) -> Result<()> {
         self.0.seal_in_place_append_tag(nonce_of(number), Aad::from(name), bytes).map_err(cannot_encrypt)
     }

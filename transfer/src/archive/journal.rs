@@ -5,7 +5,7 @@
 //! journal/UID8/trims/RUN_SEQUENCE_TIME
 //! ```
 //!
-//! A folder has a hundred segments, so that the last one is found with a few requests, and old ones are
+//! A directory has a hundred segments, so that the last one is found with a few requests, and old ones are
 //! deleted together.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -30,7 +30,7 @@ use crate::parallel::map_parallel;
 pub(crate) const LARGEST_SEGMENT: usize = 16 << 20;
 /// The most bytes that a segment may unpack to, with its header.
 const LARGEST_CONTENT: u64 = 128 << 20;
-/// The segments in one folder.
+/// The segments in one directory.
 const IN_FOLDER: u64 = 100;
 /// The level of zstd. A client may be waiting for the segment.
 const LEVEL: i32 = 1;
@@ -276,7 +276,7 @@ impl Journal<'_> {
         format!("{}/trims/{}_{}_{}", self.root, segment.run, segment.sequence, at.0)
     }
 
-    /// Deletes the folders in which no segment is needed, the oldest first.
+    /// Deletes the directories in which no segment is needed, the oldest first.
     pub(crate) fn delete_all_but(&self, needed: &NeededSegments) -> Result<()> {
         let storage = &self.archive.storage;
         for run in self.runs()? {

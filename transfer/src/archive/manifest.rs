@@ -37,7 +37,7 @@ pub struct Manifest {
     /// The history of data that it belongs to. The first releases wrote none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
-    /// What was known about the other backups in the folder.
+    /// What was known about the other backups in the directory.
     #[serde(default)]
     pub ledger: Ledger,
     /// Where its replay begins, if the cluster had a journal.
@@ -59,7 +59,7 @@ pub struct Encryption {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShardFile {
-    /// The name of its folder: the place of the shard in the order of the slots.
+    /// The name of its directory: the place of the shard in the order of the slots.
     pub shard: usize,
     /// The slots that it owns.
     pub slots: Slots,

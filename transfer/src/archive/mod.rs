@@ -30,18 +30,18 @@ use crate::parallel::{locked, map_parallel};
 use crate::progress::Progress;
 use crate::storage::Storage;
 
-/// The file whose existence makes a folder a backup.
+/// The file whose existence makes a directory a backup.
 const MANIFEST: &str = "manifest.json";
 /// Manifests that are read at the same time.
 const MANIFEST_READERS: usize = 16;
 /// Snapshots that are verified at the same time.
 const VERIFIED_STREAMS: usize = 4;
 
-/// The backups in one folder of a storage.
+/// The backups in one directory of a storage.
 pub struct Archive {
-    /// The files of the folder.
+    /// The files of the directory.
     pub storage: Box<dyn Storage>,
-    /// The folder as messages name it.
+    /// The directory as messages name it.
     pub folder: String,
     /// The keys; `None` if new backups are not encrypted.
     pub keys: Option<Keys>,

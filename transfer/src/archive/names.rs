@@ -34,7 +34,7 @@ impl BackupName {
         Self { time: Timestamp::from_second(second).unwrap_or(now), uid: uid.chars().take(OF_UID).collect() }
     }
 
-    /// Parses the name of a folder; `None` if it is not that of a backup.
+    /// Parses the name of a directory; `None` if it is not that of a backup.
     pub(crate) fn parse(folder: &str) -> Option<Self> {
         let (time, uid) = folder.split_once('-')?;
         let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;

@@ -92,7 +92,7 @@ impl<'a> Parts<'a> {
         Ok(Self { storage, backup, shard: file.shard, window, cipher: cipher.transpose()?, stored })
     }
 
-    /// Returns the path of a part in the folder of its backup.
+    /// Returns the path of a part in the directory of its backup.
     fn name_of(&self, number: u64) -> String {
         let suffix = if self.cipher.is_some() { ".enc" } else { "" };
         format!("{}/{number:06}.zst{suffix}", self.shard)
@@ -137,7 +137,7 @@ impl<'a> Parts<'a> {
                 (stored.parts, stored.bytes) = (number + 1, stored.bytes + bytes.len() as u64);
                 let (path, report) = (self.path_of(number), report.clone());
                 scope.spawn(move || {
-                    // Without a result, this loop would wait for ever.
+                    // Without a result, this loop would wait forever.
                     let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes)));
                     drop(report.send(
                         result.unwrap_or_else(|_| Err(Error::Refused("an upload panicked".to_owned()))),

@@ -1,4 +1,4 @@
-//! Enters a new backup into its folder: gives it a lineage, deletes what has expired, and reports what
+//! Enters a new backup into its directory: gives it a lineage, deletes what has expired, and reports what
 //! is left.
 
 use jiff::Timestamp;
@@ -14,7 +14,7 @@ const LISTED: usize = 20;
 /// How far a name may be ahead of the clocks before it is reported, in milliseconds.
 const FUTURE_MS: i64 = 3_600_000;
 
-/// A folder whose newest backup is that of the task.
+/// A directory whose newest backup is that of the task.
 pub(super) struct Folder<'a> {
     archive: &'a Archive,
     task: &'a Task,
@@ -24,7 +24,7 @@ pub(super) struct Folder<'a> {
 }
 
 impl<'a> Folder<'a> {
-    /// Writes the manifest of a backup whose parts are stored. The folder is read only now, because another
+    /// Writes the manifest of a backup whose parts are stored. The directory is read only now, because another
     /// cluster may have written to it meanwhile.
     pub(super) fn with_new_backup(
         archive: &'a Archive,
@@ -49,7 +49,7 @@ impl<'a> Folder<'a> {
         Ok(Self { archive, task, keep, catalog, now: Clocks { pod, operator: task.order.at, storage } })
     }
 
-    /// Deletes the backups that have expired, and returns the state of the folder.
+    /// Deletes the backups that have expired, and returns the state of the directory.
     pub(super) fn clean_up(mut self) -> BackedUp {
         let warning = self.delete_expired().err().map(|error| error.to_string());
         let (cluster, catalog) = (&self.task.cluster, &self.catalog);

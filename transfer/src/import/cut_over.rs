@@ -33,7 +33,7 @@ pub(super) enum Verdict {
     Done(Outcome),
 }
 
-/// What a cut-over has found.
+/// What a cutover has found.
 #[derive(Default)]
 pub(super) struct Outcome {
     /// What was compared; `None` if the source could not be asked.

@@ -8,14 +8,14 @@ use valkey_cluster_core::model::transfer::{Findings, Follow, ImportReport};
 use crate::parallel::locked;
 use crate::progress::Progress;
 
-/// How long a source has to be without a write before the cut-over. A writer that pauses for longer is not noticed.
+/// How long a source has to be without a write before the cutover. A writer that pauses for longer is not noticed.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The request to follow a source until the cut-over.
+/// The request to follow a source until the cutover.
 pub struct Following<'a> {
     /// Returns whether the import is to go on.
     pub(super) follow: &'a dyn Fn() -> Follow,
-    /// How long the source has to be without a write before the cut-over.
+    /// How long the source has to be without a write before the cutover.
     pub(super) idle: Duration,
     pub(super) findings: Mutex<Findings>,
     last_restart: Mutex<Option<String>>,
@@ -35,7 +35,7 @@ impl<'a> Following<'a> {
         }
     }
 
-    /// Changes how long the source has to be without a write before the cut-over.
+    /// Changes how long the source has to be without a write before the cutover.
     #[must_use]
     pub fn with_idle_time(self, idle: Duration) -> Self {
         Self { idle, ..self }

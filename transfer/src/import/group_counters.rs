@@ -1,7 +1,7 @@
 //! Corrects how many entries the consumer groups of streams have read.
 //!
 //! Redis 7.0 tells a replica about an `XREADGROUP` only by `XCLAIM`, which leaves that counter behind. After
-//! the cut-over, `XINFO GROUPS` would show a wrong `lag` to whatever scales the consumers.
+//! the cutover, `XINFO GROUPS` would show a wrong `lag` to whatever scales the consumers.
 
 use std::collections::BTreeSet;
 

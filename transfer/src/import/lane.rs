@@ -17,7 +17,7 @@ pub(super) struct Lane {
     last_write: Mutex<(u64, Instant)>,
     /// No command at or after this offset is applied.
     limit: AtomicU64,
-    /// Whether a cut-over is waiting for the writers to stop.
+    /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting: AtomicBool,
     /// Whether the source is shutting down, and would wait for the import if that were connected.
     is_unwelcome: AtomicBool,

@@ -1,5 +1,5 @@
 //! Imports a running server or cluster into closed shards: its snapshots, and then its writes until
-//! the cut-over.
+//! the cutover.
 
 mod across_slots;
 mod cut_over;
@@ -47,7 +47,7 @@ const ESTABLISHED: Duration = Duration::from_mins(1);
 type Link = (Connection, StreamPosition);
 
 /// Replaces all keys with those of a server, which is only read. With `following`, later writes are applied
-/// until the cut-over.
+/// until the cutover.
 ///
 /// # Errors
 /// If the nodes cannot take the data or a write, or if the import has to begin again four times in a row.

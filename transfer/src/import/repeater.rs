@@ -25,7 +25,7 @@ pub(super) struct Repeater<'a> {
     pub(super) source_commands: CommandKeys<'a>,
     pub(super) readiness: ReadinessCounter<'a>,
     pub(super) groups: GroupCounters,
-    /// Whether a cut-over is waiting for the writers to stop.
+    /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting: &'a AtomicBool,
     /// Whether the source sends times of expiry as durations, as Redis 6.2 does. A key then expires later on the
     /// targets, by the lag at which it was written.
@@ -155,7 +155,7 @@ impl Repeater<'_> {
     }
 
     /// Whether the source deletes a key or a field because its time has passed, which goes on without writers.
-    /// That takes a question to a target, so it is asked only while a cut-over waits.
+    /// That takes a question to a target, so it is asked only while a cutover waits.
     fn is_expiry(
         &self,
         name: &[u8],

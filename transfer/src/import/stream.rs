@@ -98,7 +98,7 @@ impl Stream<'_> {
     }
 
     /// Continues from the backlog of the source. It waits for a source that does not reply as long as that
-    /// takes: what was imported may be all that is left of it, and a forced cut-over opens that.
+    /// takes: what was imported may be all that is left of it, and a forced cutover opens that.
     fn reconnect(&mut self, writer: &mut Writer<'_>) -> Result<()> {
         writer.flush()?;
         self.lane.note_applied(self.position.offset);

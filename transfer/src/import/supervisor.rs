@@ -1,4 +1,4 @@
-//! Watches the sources and the targets while the streams of an import run, and makes the cut-over.
+//! Watches the sources and the targets while the streams of an import run, and makes the cutover.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -62,7 +62,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Returns at the cut-over, or with `None` once the streams have ended by themselves.
+    /// Returns at the cutover, or with `None` once the streams have ended by themselves.
     pub(super) fn follow(
         self,
         following: &Following<'_>,

@@ -66,7 +66,7 @@ impl Keeper {
     /// Runs until the main loop has ended.
     pub(super) fn run(self) {
         let (mut backups, mut runs, mut takeover) = (Pace::default(), Pace::default(), Pace::default());
-        // The names in the folder at the last reading, without a backup that was running.
+        // The names in the directory at the last reading, without a backup that was running.
         let mut known: Option<Vec<BackupName>> = None;
         let (mut begun_at, mut has_taken_over, mut has_read) = (None, false, false);
         while Arc::strong_count(&self.expectations) > 1 {

@@ -40,7 +40,7 @@ pub(super) enum Event {
     Superseded,
 }
 
-/// What the folder has for the cluster.
+/// What the directory has for the cluster.
 pub(super) struct Findings {
     pub(super) catalog: Catalog,
     pub(super) needed: NeededSegments,

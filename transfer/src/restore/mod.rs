@@ -54,7 +54,7 @@ pub fn restore(
     }
 }
 
-/// Returns `None` if the folder has no backup at all. A wrong name must not pass for a first start.
+/// Returns `None` if the directory has no backup at all. A wrong name must not pass for a first start.
 fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Result<Option<Loaded>> {
     let catalog = sources.catalog;
     if let Some(why) = catalog.unreadable().get(name) {

@@ -62,7 +62,7 @@ impl ClosedShards<'_> {
         Ok(summary)
     }
 
-    /// Empties the shards, for a folder without a backup.
+    /// Empties the shards, for a directory without a backup.
     pub(super) fn start_empty(self) -> Result<Loaded> {
         let shards = with_attempts(|| {
             let targets = Targets::find(self.task, self.access, &self.task.slots)?;

@@ -31,7 +31,7 @@ pub(super) struct Source<'a> {
     pub(super) extent: Extent,
 }
 
-/// The backups of a folder, for one task.
+/// The backups of a directory, for one task.
 #[derive(Clone, Copy)]
 pub(super) struct Sources<'a> {
     pub(super) task: &'a Task,

@@ -48,7 +48,7 @@ impl Logins<'_> {
     }
 }
 
-/// Opens the folder of a storage that is no volume. It makes no request yet.
+/// Opens the directory of a storage that is no volume. It makes no request yet.
 ///
 /// # Errors
 /// If a name, a URL or a Secret cannot be used.

@@ -1,4 +1,4 @@
-//! A folder in a bucket or on a volume.
+//! A directory in a bucket or on a volume.
 
 mod answers;
 mod buckets;
@@ -23,7 +23,7 @@ use self::failure::Failure;
 use self::retry::Contact;
 use crate::error::{Error, Result};
 
-/// The files of one folder. Paths are relative to it, and have slashes.
+/// The files of one directory. Paths are relative to it, and have slashes.
 pub trait Storage: Send + Sync {
     /// Writes a file, which exists whole or not at all.
     fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()>;
@@ -31,16 +31,16 @@ pub trait Storage: Send + Sync {
     fn get(&self, path: &str) -> Result<Option<StoredFile>>;
     /// Deletes a file if it exists.
     fn delete(&self, path: &str) -> Result<()>;
-    /// Returns what is directly in a folder; nothing if it does not exist. The empty path is the top.
+    /// Returns what is directly in a directory; nothing if it does not exist. The empty path is the top.
     fn list(&self, path: &str) -> Result<Listing>;
-    /// Deletes all files below a folder.
+    /// Deletes all files below a directory.
     fn delete_folder(&self, path: &str) -> Result<()>;
 }
 
-/// The names in a folder, in ascending order.
+/// The names in a directory, in ascending order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Listing {
-    /// Those of folders.
+    /// Those of directories.
     pub folders: Vec<String>,
     /// Those of files.
     pub files: Vec<String>,
@@ -58,7 +58,7 @@ pub struct StoredFile {
 /// A file that is read in ranges.
 #[derive(Clone, Debug)]
 pub(crate) struct LargeFile {
-    /// Its path in the folder.
+    /// Its path in the directory.
     pub(crate) path: Path,
     /// Its size in bytes.
     pub(crate) size: u64,
@@ -73,14 +73,14 @@ pub(crate) struct ObjectStorage {
     rejects_checksums: AtomicBool,
     contact: Arc<Contact>,
     runtime: Runtime,
-    /// The folder, if it is on a volume.
+    /// The directory, if it is on a volume.
     local: Option<PathBuf>,
     /// Texts that an error of the storage may repeat, and that no message may have.
     secrets: Vec<String>,
 }
 
 impl ObjectStorage {
-    /// Opens the folder `path` of the volume that is mounted at `root`.
+    /// Opens the directory `path` of the volume that is mounted at `root`.
     pub(crate) fn on_volume(root: &LocalPath, path: &str) -> Result<Self> {
         let files = LocalFileSystem::new_with_prefix(root)
             .map_err(|error| Failure::of(&error).into_error("open", "its directory", &[]))?;
@@ -136,7 +136,7 @@ impl ObjectStorage {
         Ok(listed.objects.iter().any(|file| file.location == Path::from(path)))
     }
 
-    /// Returns the files that are directly in a folder in ascending order, whatever characters their names have.
+    /// Returns the files that are directly in a directory in ascending order, whatever characters their names have.
     pub(crate) fn large_files_in(&self, folder: &str) -> Result<Vec<LargeFile>> {
         let path = Path::parse(folder).map_err(|_| {
             Error::Refused(format!(

@@ -28,7 +28,7 @@ container.create().then(() => container.generateSasUrl(terms)).then(url => conso
 struct Emulator(Child);
 
 impl Emulator {
-    /// Starts a program of the folder `EMULATORS` with the arguments for a free port. Also returns its URL.
+    /// Starts a program of the directory `EMULATORS` with the arguments for a free port. Also returns its URL.
     fn start(program: &str, prepare: impl FnOnce(&mut Command, u16) -> &mut Command) -> (Self, String) {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut command = Command::new(format!("{}/{program}", installed()));

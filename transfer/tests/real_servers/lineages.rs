@@ -17,7 +17,7 @@ use crate::support::{
     Cluster, Folder, KEY, assert_refused, back_up_keeping, clusters, restore_choosing, valkey,
 };
 
-/// One shard, and the folder of its backups.
+/// One shard, and the directory of its backups.
 struct Shop {
     cluster: Cluster,
     folder: Folder,

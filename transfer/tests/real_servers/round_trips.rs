@@ -123,7 +123,7 @@ fn retention_deletes_only_old_backups_and_leftovers_of_its_own_cluster() {
     assert_eq!(load(&other, BackupChoice::LatestOwn, true).unwrap(), "");
 }
 
-/// The folders in `tests/kept_backups` never change. `KEEP_BACKUP=NAME` adds one, for a new format.
+/// The directories in `tests/kept_backups` never change. `KEEP_BACKUP=NAME` adds one, for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn the_backups_of_earlier_releases_are_restored() {

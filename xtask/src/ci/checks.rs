@@ -63,12 +63,12 @@ pub(crate) fn check_formatting(progress: &Progress) -> Result<Count> {
 pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Result<Count> {
     let mut clippy =
         cargo_command(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
-    // Cargo locks the folder, and scenarios build programs meanwhile.
+    // Cargo locks the directory, and scenarios build programs meanwhile.
     clippy.env("CARGO_TARGET_DIR", target_folder().join("lints"));
     run_check("lints", background.command(clippy), progress)
 }
 
-/// Returns the folder into which cargo builds.
+/// Returns the directory into which cargo builds.
 pub(crate) fn target_folder() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| crate::root().join("target"), PathBuf::from)
 }

@@ -78,7 +78,7 @@ fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases
     }
 }
 
-/// Starts the checks that need only processor time. They get what tests and scenarios leave.
+/// Starts the checks that need only CPU time. They get what tests and scenarios leave.
 fn start_background_checks(background: Arc<Background>, progress: Progress) -> JoinHandle<Count> {
     std::thread::spawn(move || {
         let mut sum = Count::default();
@@ -136,7 +136,7 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
         Err(error) => phases.count(Count::failed(format!("scenarios: {error:#}"))),
     }
     let scenario_time = began.elapsed();
-    // The sandboxes end first, since they would take processor time from the remaining checks.
+    // The sandboxes end first, since they would take CPU time from the remaining checks.
     phases.run("the end of the sandbox", || remove_sandboxes(names().skip(1), progress));
     phases.run("the end of the sandbox", || {
         Ok(block_in_place(|| leftovers::check_up_and_down(name, progress)))

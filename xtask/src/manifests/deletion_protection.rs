@@ -11,7 +11,7 @@ use super::metadata::global_metadata;
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 /// Whether a cluster may be deleted. A namespace that ends deletes its Pods anyway, so a refusal
-/// would save nothing, and would keep the namespace for ever. The deletion of the CRD passes no
+/// would save nothing, and would keep the namespace forever. The deletion of the CRD passes no
 /// admission for its objects.
 const MAY_BE_DELETED: &str = "!has(oldObject.spec) || !has(oldObject.spec.deletionProtection) \
     || !oldObject.spec.deletionProtection || has(namespaceObject.metadata.deletionTimestamp)";

@@ -39,11 +39,11 @@ pub(super) fn lease_flow_schema() -> FlowSchema {
 }
 
 /// Returns the rule that matches the requests which a permission allows.
-fn matching_rule(right: &rbac::Right) -> ResourcePolicyRule {
+fn matching_rule(permission: &rbac::Permission) -> ResourcePolicyRule {
     ResourcePolicyRule {
-        api_groups: owned_strings(&[right.group]),
-        resources: owned_strings(right.resources),
-        verbs: owned_strings(right.verbs),
+        api_groups: owned_strings(&[permission.group]),
+        resources: owned_strings(permission.resources),
+        verbs: owned_strings(permission.verbs),
         namespaces: Some(owned_strings(&[NAMESPACE])),
         cluster_scope: None,
     }

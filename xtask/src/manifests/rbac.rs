@@ -11,15 +11,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 use valkey_cluster_core::api;
 use valkey_cluster_core::installation::NAMESPACE;
-use valkey_cluster_core::installation::rbac::{EVERYWHERE, GLOBAL, NAMESPACED, OWN, Right};
+use valkey_cluster_core::installation::rbac::{EVERYWHERE, GLOBAL, NAMESPACED, OWN, Permission};
 use valkey_cluster_core::resources::labels::OPERATOR;
 
 use super::metadata::global_metadata;
 
 /// What the standard role `view` may do in addition.
-pub(crate) const VIEW: &[Right] = &[
-    Right::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "View clusters."),
-    Right::new(
+pub(crate) const VIEW: &[Permission] = &[
+    Permission::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "View clusters."),
+    Permission::new(
         api::GROUP,
         &["valkeyclusters/status", "valkeyclusters/scale"],
         &["get"],
@@ -28,9 +28,14 @@ pub(crate) const VIEW: &[Right] = &[
 ];
 
 /// What the standard role `edit` may do in addition to [`VIEW`].
-pub(crate) const EDIT: &[Right] = &[
-    Right::new(api::GROUP, &["valkeyclusters"], &["create", "patch", "update", "delete"], "Edit clusters."),
-    Right::new(api::GROUP, &["valkeyclusters/scale"], &["patch", "update"], "kubectl scale."),
+pub(crate) const EDIT: &[Permission] = &[
+    Permission::new(
+        api::GROUP,
+        &["valkeyclusters"],
+        &["create", "patch", "update", "delete"],
+        "Edit clusters.",
+    ),
+    Permission::new(api::GROUP, &["valkeyclusters/scale"], &["patch", "update"], "kubectl scale."),
 ];
 
 /// Returns the roles for teams.
@@ -42,13 +47,13 @@ pub(super) fn team_roles() -> [Value; 2] {
 }
 
 /// Returns a role that Kubernetes adds to these standard roles because of its labels.
-fn aggregated_role(name: &str, rights: &[Right], standard_roles: &[&str]) -> Value {
+fn aggregated_role(name: &str, permissions: &[Permission], standard_roles: &[&str]) -> Value {
     let mut metadata = global_metadata(&format!("{OPERATOR}-{name}"));
     for role in standard_roles {
         let label = format!("rbac.authorization.k8s.io/aggregate-to-{role}");
         metadata.labels.get_or_insert_default().insert(label, "true".to_owned());
     }
-    json!(ClusterRole { metadata, rules: Some(policy_rules(rights)), aggregation_rule: None })
+    json!(ClusterRole { metadata, rules: Some(policy_rules(permissions)), aggregation_rule: None })
 }
 
 /// Returns the roles and bindings of an operator for these namespaces; none means all.
@@ -64,8 +69,8 @@ pub(super) fn operator_roles(namespaces: &[String]) -> Vec<Value> {
 }
 
 /// Returns a `ClusterRole` and its binding to the operator.
-fn bound_cluster_role(rights: &[Right]) -> [Value; 2] {
-    let (metadata, rules) = (global_metadata(OPERATOR), Some(policy_rules(rights)));
+fn bound_cluster_role(permissions: &[Permission]) -> [Value; 2] {
+    let (metadata, rules) = (global_metadata(OPERATOR), Some(policy_rules(permissions)));
     let role_ref = role_reference("ClusterRole", OPERATOR);
     [
         json!(ClusterRole { metadata: metadata.clone(), rules, aggregation_rule: None }),
@@ -74,21 +79,21 @@ fn bound_cluster_role(rights: &[Right]) -> [Value; 2] {
 }
 
 /// Returns a Role and its binding to the operator.
-fn bound_role(namespace: &str, name: &str, rights: &[Right]) -> [Value; 2] {
+fn bound_role(namespace: &str, name: &str, permissions: &[Permission]) -> [Value; 2] {
     let metadata = ObjectMeta { namespace: Some(namespace.to_owned()), ..global_metadata(name) };
     let role_ref = role_reference("Role", name);
     [
-        json!(Role { metadata: metadata.clone(), rules: Some(policy_rules(rights)) }),
+        json!(Role { metadata: metadata.clone(), rules: Some(policy_rules(permissions)) }),
         json!(RoleBinding { metadata, role_ref, subjects: Some(vec![operator_subject()]) }),
     ]
 }
 
 /// Returns permissions as the rules of a role.
-pub(crate) fn policy_rules(rights: &[Right]) -> Vec<PolicyRule> {
-    let rules = rights.iter().map(|right| PolicyRule {
-        api_groups: Some(owned_strings(&[right.group])),
-        resources: Some(owned_strings(right.resources)),
-        verbs: owned_strings(right.verbs),
+pub(crate) fn policy_rules(permissions: &[Permission]) -> Vec<PolicyRule> {
+    let rules = permissions.iter().map(|permission| PolicyRule {
+        api_groups: Some(owned_strings(&[permission.group])),
+        resources: Some(owned_strings(permission.resources)),
+        verbs: owned_strings(permission.verbs),
         ..Default::default()
     });
     rules.collect()

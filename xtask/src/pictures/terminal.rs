@@ -25,7 +25,7 @@ const BACKGROUND: &str = "#161b22";
 const STYLES: &str = "text{white-space:pre}.c1{font-weight:bold}.c2{fill:#8b949e}.c31{fill:#ff7b72}\
                       .c32{fill:#56d364}.c33{fill:#e3b341}";
 
-/// Returns the picture as SVG: the command, and below it one frame after the other, for ever.
+/// Returns the picture as SVG: the command, and below it one frame after the other, forever.
 pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
     let frames = readable_frames(frames);
     let lines = 1 + frames.iter().map(|frame| frame.text.lines().count()).max().unwrap_or(0);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use xtask::manifests::{IMAGE, deletion_protection_yaml, installed_objects};
 
-/// Returns the rights of a role in the form `verb group/resource`.
-fn rights_of(role: &Value) -> BTreeSet<String> {
+/// Returns the permissions of a role in the form `verb group/resource`.
+fn permissions_of(role: &Value) -> BTreeSet<String> {
     let list =
         |v: &Value| v.as_array().unwrap().iter().map(|x| x.as_str().unwrap().to_owned()).collect::<Vec<_>>();
     let mut all = BTreeSet::new();
@@ -25,19 +25,19 @@ fn of_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
 }
 
 #[test]
-fn for_some_namespaces_the_operator_has_rights_in_these_alone() {
+fn for_some_namespaces_the_operator_has_permissions_in_these_alone() {
     let everywhere = installed_objects(&[]);
     let some = installed_objects(&["a".into(), "b".into()]);
-    let mut all = rights_of(of_kind(&everywhere, "ClusterRole")[0]);
+    let mut all = permissions_of(of_kind(&everywhere, "ClusterRole")[0]);
     // Namespaces are watched only by an installation for the whole cluster.
     all.retain(|right| !right.ends_with("/namespaces"));
-    let global = rights_of(of_kind(&some, "ClusterRole")[0]);
+    let global = permissions_of(of_kind(&some, "ClusterRole")[0]);
     let workers: BTreeSet<String> = ["list", "watch"].map(|v| format!("{v} /nodes")).into();
     assert_eq!(global, workers, "for the whole cluster it looks at workers and nothing else");
     let roles = of_kind(&some, "Role");
     for namespace in ["a", "b"] {
         let role = roles.iter().find(|r| r["metadata"]["namespace"] == namespace).unwrap();
-        let together: BTreeSet<String> = rights_of(role).union(&global).cloned().collect();
+        let together: BTreeSet<String> = permissions_of(role).union(&global).cloned().collect();
         assert_eq!(together, all, "the same rights in {namespace} as the other installation has everywhere");
     }
     let bindings = of_kind(&some, "RoleBinding");
@@ -51,10 +51,10 @@ fn for_some_namespaces_the_operator_has_rights_in_these_alone() {
 }
 
 #[test]
-fn no_right_reaches_further_than_its_words() {
+fn no_permission_reaches_further_than_its_words() {
     for all in [installed_objects(&[]), installed_objects(&["a".into()])] {
         for role in of_kind(&all, "ClusterRole").into_iter().chain(of_kind(&all, "Role")) {
-            for right in rights_of(role) {
+            for right in permissions_of(role) {
                 for reach in
                     ["*", "escalate", "bind", "impersonate", "pods/exec", "deletecollection", "roles"]
                 {

@@ -80,7 +80,7 @@ step_kinds! {
         Library = "Library", "Copies or deletes a function library";
         AssignSlots = "AssignSlots", "Assigns slots to a new primary";
         SetEpoch = "SetEpoch", "Sets a node's initial config epoch";
-        KeepServing = "KeepServing", "Lifts a node's fence, or lets it serve without a quorum";
+        KeepServing = "KeepServing", "Resets a node's fence, or lets it serve without a quorum";
         BumpEpoch = "BumpEpoch", "Raises a primary's config epoch above its replica's";
         RaiseEpochs = "RaiseEpochs", "Raises the config epochs of all primaries after a majority was replaced";
         Meet = "Meet", "Introduces nodes to each other";

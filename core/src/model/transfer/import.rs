@@ -12,7 +12,7 @@ const EXAMPLES: usize = 10;
 pub enum Follow {
     /// It does, and the cluster stays closed.
     On,
-    /// It ends once the checks of the cut-over pass. This is also the value of all other transfers.
+    /// It ends once the checks of the cutover pass. This is also the value of all other transfers.
     #[default]
     Off,
     /// It ends whatever the checks find.
@@ -43,7 +43,7 @@ pub struct ImportReport {
     pub findings: Findings,
     /// Why the source may not have, or may not send, the newest data.
     pub source_problem: Option<String>,
-    /// Why the cut-over that was asked for does not happen.
+    /// Why the cutover that was asked for does not happen.
     pub refusal: Option<String>,
     /// Why this Pod has last begun again.
     pub last_restart: Option<String>,

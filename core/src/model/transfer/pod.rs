@@ -84,7 +84,7 @@ impl TransferPod {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::Verify { .. }))
     }
 
-    /// Whether it was started to follow a source and to check the cut-over. The Pods of earlier releases
+    /// Whether it was started to follow a source and to check the cutover. The Pods of earlier releases
     /// follow without checks.
     pub fn checks_cut_over(&self) -> bool {
         self.task.as_ref().is_some_and(|task| task.following.is_some())

@@ -60,11 +60,11 @@ impl TransferResult {
     }
 }
 
-/// A complete backup, and the state of its folder.
+/// A complete backup, and the state of its directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackedUp {
-    /// The newest backups in the folder, this one first.
+    /// The newest backups in the directory, this one first.
     pub recent: Vec<BackupEntry>,
     /// Why old backups could not be deleted.
     pub warning: Option<String>,
@@ -72,7 +72,7 @@ pub struct BackedUp {
     pub lineage: String,
     /// The last backups of the other lineages, the newest first.
     pub held: Vec<HeldBackup>,
-    /// What else is wrong in the folder, as sentences.
+    /// What else is wrong in the directory, as sentences.
     pub findings: Vec<String>,
 }
 
@@ -93,7 +93,7 @@ impl BackedUp {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupEntry {
-    /// The name of its folder.
+    /// The name of its directory.
     pub name: String,
     /// When it was complete.
     pub finished_at: Moment,
@@ -116,13 +116,13 @@ pub struct HeldBackup {
     pub reason: HoldReason,
 }
 
-/// Why the later backups in a folder do not replace an earlier one.
+/// Why the later backups in a directory do not replace an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum HoldReason {
     /// The next lineage has begun like this.
     Before(LineageCause),
-    /// Another cluster has made it, which shares the folder.
+    /// Another cluster has made it, which shares the directory.
     OtherCluster,
 }
 
@@ -162,7 +162,7 @@ pub struct Loaded {
     pub replayed_until: Option<Moment>,
     /// The keys of the snapshots that the spec has left out.
     pub excluded_keys: u64,
-    /// What the cut-over of an import has compared, and with what result.
+    /// What the cutover of an import has compared, and with what result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comparison: Option<String>,
 }

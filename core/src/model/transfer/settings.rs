@@ -108,7 +108,7 @@ pub enum Work {
     Verify {
         /// Where it is.
         storage: Storage,
-        /// Its name, or [`LATEST`] for the newest one in the folder.
+        /// Its name, or [`LATEST`] for the newest one in the directory.
         name: String,
     },
     /// Loads a backup.
@@ -214,7 +214,7 @@ pub enum BackupChoice {
     Named(String),
     /// The newest one, if there is no doubt about it and a cluster of this name has made it.
     Latest,
-    /// Like `Latest`, in a folder that the spec names only to read it. Any cluster may have made it.
+    /// Like `Latest`, in a directory that the spec names only to read it. Any cluster may have made it.
     LatestOfAny,
     /// The newest intact one of this very cluster, or else the one that it was restored from.
     LatestOwn,
@@ -226,7 +226,7 @@ pub enum BackupChoice {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RdbFiles {
-    /// Their folder. Its path is empty for the top of the bucket or volume.
+    /// Their directory. Its path is empty for the top of the bucket or volume.
     pub storage: Storage,
     /// Their names in it. The part after the last slash is a pattern.
     pub patterns: Vec<String>,

@@ -37,7 +37,7 @@ pub mod secret_keys {
 pub struct Storage {
     /// The bucket or volume.
     pub place: Place,
-    /// The folder in it, without a slash at either end.
+    /// The directory in it, without a slash at either end.
     pub path: String,
     /// The Secret with the encryption keys; `None` means no encryption.
     pub key_secret: Option<String>,
@@ -165,7 +165,7 @@ impl SecretNeed<'_> {
 }
 
 impl Storage {
-    /// Returns a folder on a volume, without encryption.
+    /// Returns a directory on a volume, without encryption.
     pub fn on_volume(claim: &str, path: &str) -> Self {
         Self { place: Place::Volume(claim.to_owned()), path: path.to_owned(), key_secret: None, proxy: None }
     }
@@ -196,7 +196,7 @@ impl Storage {
 }
 
 impl fmt::Display for Storage {
-    /// Writes the folder as the tools of its storage name it, such as `s3://backups/shop/cache`.
+    /// Writes the directory as the tools of its storage name it, such as `s3://backups/shop/cache`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = &self.path;
         match &self.place {

@@ -41,7 +41,7 @@ pub struct Task {
     /// What a backup or a refill has to know of the journal; `None` if the cluster has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalLink>,
-    /// What earlier Pods of an import have found, if this one has to follow the source until a cut-over.
+    /// What earlier Pods of an import have found, if this one has to follow the source until a cutover.
     /// `None` means one snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub following: Option<Findings>,

@@ -1,7 +1,7 @@
 //! Clients that stay connected to a node which is no longer the right one for them.
 //!
 //! A connection outlasts a change of its Service. A client that is redirected to an address to
-//! which it has a connection already uses that one again, and would be redirected for ever.
+//! which it has a connection already uses that one again, and would be redirected forever.
 
 use super::addresses;
 use super::shards::{has_slots, primary_or_designated};

@@ -17,7 +17,7 @@ pub(crate) struct WantedEndpoints<'a> {
     external: Option<ExternalNames<'a>>,
 }
 
-/// The host names of nodes that have no outside name.
+/// The host names of nodes that have no external name.
 enum InsideNames {
     /// Host names that end with this domain.
     InDomain(String),
@@ -90,7 +90,7 @@ impl<'a> WantedEndpoints<'a> {
         Some(Endpoint { host, port: CLIENT_PORT })
     }
 
-    /// Counts the members that are on their way to an outside name or port, or away from one: they
+    /// Counts the members that are on their way to an external name or port, or away from one: they
     /// announce something else, or another node still lists that.
     pub(crate) fn count_members_on_the_way(&self, v: &ClusterView<'_>) -> usize {
         if !self.are_names() {

@@ -1,4 +1,4 @@
-//! Access from outside: what keeps a cluster from being exposed, and which outside name and port
+//! External access: what keeps a cluster from being exposed, and which external name and port
 //! each node gets. See docs/contribute/design/external-access.md.
 
 use super::addresses;
@@ -13,7 +13,7 @@ use crate::resources::external::{is_external_name, may_have_open_user, may_run, 
 use crate::resources::node_services::external_name;
 use crate::view::{ClusterView, Member};
 
-/// Why the cluster does not get the outside access of its spec.
+/// Why the cluster does not get the external access of its spec.
 pub(crate) enum Obstacle {
     /// A user has to correct something.
     Refused(BlockReason, String),
@@ -23,18 +23,18 @@ pub(crate) enum Obstacle {
     Pending(String),
 }
 
-/// Returns the name and port of the node if they are for clients from outside.
+/// Returns the name and port of the node if they are for external clients.
 pub(crate) fn external_endpoint(v: &ClusterView<'_>, node: &NodeReport) -> Option<Endpoint> {
     node.endpoint().filter(|endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host))
 }
 
-/// Whether the spec has `external`, and some node has an outside name.
+/// Whether the spec has `external`, and some node has an external name.
 pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.access.external.is_some()
         && v.responding().any(|(_, node)| external_endpoint(v, node).is_some())
 }
 
-/// Whether clients from outside, if there are any, reach this member.
+/// Whether external clients, if there are any, reach this member.
 pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if !is_in_use(v) {
         return true;
@@ -59,7 +59,7 @@ pub(crate) fn target_of(v: &ClusterView<'_>, member: &Member<'_>) -> Option<Serv
     addresses::service_index(v, member).map(|index| ServiceTarget::Member(member.pod.shard, index))
 }
 
-/// Returns the port for clients from outside; `None` while its Service has no address.
+/// Returns the port for external clients; `None` while its Service has no address.
 pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceTarget) -> Option<u16> {
     if let ExternalMode::Sni(port) = external.mode {
         return Some(port);
@@ -68,7 +68,7 @@ pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceT
     service.port.filter(|_| Some(service.kind) == external.mode.service_kind())
 }
 
-/// Returns what a user has to correct before the cluster gets the outside access of its spec.
+/// Returns what a user has to correct before the cluster gets the external access of its spec.
 pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     let desired = &v.snapshot.desired;
     if desired.is_open() || desired.access.hold == Some(Hold::SpecIsOpen) {
@@ -139,7 +139,7 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
     Some(Obstacle::Pending(format!("External access is on hold until {what}")))
 }
 
-/// Whether the first nodes may get outside names. A port must not be announced while a node refers
+/// Whether the first nodes may get external names. A port must not be announced while a node refers
 /// clients to addresses, because it would name that port beside the address of a Pod.
 fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
     let targets = v.responding().filter_map(|(m, _)| target_of(v, m));
@@ -150,13 +150,13 @@ fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
         && targets.chain([ServiceTarget::AnyMember]).all(|target| port_of(v, external, target).is_some())
 }
 
-/// Whether every node uses a certificate with the outside names of the spec, or none at all.
+/// Whether every node uses a certificate with the external names of the spec, or none at all.
 fn is_certified(v: &ClusterView<'_>) -> bool {
     let certificates = v.snapshot.secrets.certificates.as_ref();
     certificates.is_none_or(|c| c.without_external_names.is_none()) && host_names::are_certified(v)
 }
 
-/// The outside names that nodes are to have. A node never loses its own while the spec has
+/// The external names that nodes are to have. A node never loses its own while the spec has
 /// `external`: that would lock out the clients.
 pub(crate) struct ExternalNames<'a> {
     pub(crate) external: &'a External,
@@ -168,7 +168,7 @@ pub(crate) struct ExternalNames<'a> {
 }
 
 impl<'a> ExternalNames<'a> {
-    /// Returns `None` if the nodes are to have their inside names.
+    /// Returns `None` if the nodes are to have their internal names.
     pub(crate) fn wanted(v: &ClusterView<'a>) -> Option<Self> {
         let external = v.snapshot.desired.access.external.as_ref()?;
         let domain_of = |node| Some(external_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
@@ -188,7 +188,7 @@ impl<'a> ExternalNames<'a> {
         })
     }
 
-    /// Whether clients from outside reach this member by what it announces.
+    /// Whether external clients reach this member by what it announces.
     pub(crate) fn reach(&self, v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         let Some(announced) = member.node().and_then(|node| external_endpoint(v, node)) else { return false };
         if self.is_frozen {

@@ -15,7 +15,7 @@
 //! 17 s lacked what its primary wrote for 3 to 4 s more (measured).
 //!
 //! A replica is no candidate while another replica of the shard has no link to it. That one learns
-//! of the change only from the former primary and may stop replicating for ever (seen once on
+//! of the change only from the former primary and may stop replicating forever (seen once on
 //! Valkey 9.1.2, with a replica that had been attached 0.2 s before).
 //!
 //! Nor is it a candidate while a node that refers clients to host names does not know its name,

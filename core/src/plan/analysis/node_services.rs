@@ -61,7 +61,7 @@ fn external_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
     external.mode.service_kind().filter(|_| is_exposed() || external::first_obstacle(v, external).is_none())
 }
 
-/// Whether clients from outside reach the nodes through the Services, or a gateway may.
+/// Whether external clients reach the nodes through the Services, or a gateway may.
 pub(crate) fn carry_clients(v: &ClusterView<'_>) -> bool {
     (v.snapshot.desired.access.has_node_services || has_external_services(&v.snapshot.kubernetes))
         && external::is_in_use(v)

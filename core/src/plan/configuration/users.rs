@@ -15,14 +15,14 @@ use crate::plan::analysis::journal::{has_outdated_journal, journal_settings};
 use crate::plan::analysis::users::{DEFAULT_USER, UserChange, UserRules, user_problems};
 use crate::plan::configuration::password_rotation::{fully_rotated_users, hash_of, rotate_passwords};
 use crate::resources::system_users::{
-    BACKUP_USER, IMPORT_RIGHTS, JOURNAL_USER, OPERATOR_USER, REPLICATION_USER, RESTORE_USER, SYSTEM_USERS,
-    transfer_rights, user_rights,
+    BACKUP_USER, IMPORT_PERMISSIONS, JOURNAL_USER, OPERATOR_USER, REPLICATION_USER, RESTORE_USER,
+    SYSTEM_USERS, transfer_permissions, user_permissions,
 };
 use crate::view::{ClusterView, Member};
 
-/// The rights that the operator needs to read the users. Nodes whose ACL file comes from an earlier
+/// The permissions that the operator needs to read the users. Nodes whose ACL file comes from an earlier
 /// version of the operator lack them.
-const ACL_RIGHTS: [&str; 2] = ["+acl|list", "+acl|deluser"];
+const ACL_PERMISSIONS: [&str; 2] = ["+acl|list", "+acl|deluser"];
 
 pub(crate) fn apply_users(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan { blocked: user_problems(v), ..Plan::default() };
@@ -34,8 +34,8 @@ pub(crate) fn apply_users(v: &ClusterView<'_>) -> Plan {
             let is_closed = user_rules.closed.contains(&member.pod.shard);
             apply_transfer_users(v, member, node, shown, is_closed, &mut plan);
         } else {
-            let acl_rights = ACL_RIGHTS.map(str::to_owned).to_vec();
-            set_user(member, OPERATOR_USER, acl_rights, "the operator cannot read the users", &mut plan);
+            let acl_permissions = ACL_PERMISSIONS.map(str::to_owned).to_vec();
+            set_user(member, OPERATOR_USER, acl_permissions, "the operator cannot read the users", &mut plan);
         }
     }
     if let Some(accounts) = &v.snapshot.secrets.system_users {
@@ -70,7 +70,7 @@ fn apply_system_users<'a>(
 }
 
 /// Admits a restore to closed shards, and backups and the journal to all others. A user that is not wanted any
-/// more is reset, which also takes the rights of its open connections.
+/// more is reset, which also takes the permissions of its open connections.
 fn apply_transfer_users(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -97,7 +97,7 @@ fn apply_transfer_users(
             let former =
                 shown.get(user).filter(|_| keeps_former).into_iter().flat_map(|line| password_digests(line));
             let digests: BTreeSet<&str> = former.chain([accounts.transfer.as_str()]).collect();
-            let rights = transfer_rights(user, !v.snapshot.desired.template.modules.is_empty());
+            let rights = transfer_permissions(user, !v.snapshot.desired.template.modules.is_empty());
             let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), rights));
             if !is_in_effect(&node.id, user, shown.get(user), &rules, &v.snapshot.valkey.applied) {
                 set_user(member, user, rules.words, "operator system user", plan);
@@ -169,7 +169,7 @@ fn wanted_system_user<'a>(
     if !digests.contains(&now.as_str()) {
         digests.push(now);
     }
-    // The step that enables replication turns this user on and gives it the rights of this version.
+    // The step that enables replication turns this user on and gives it the permissions of this version.
     let on = user != REPLICATION_USER || is_on(line);
     let imports = user == REPLICATION_USER && on && node.version >= SLOT_MIGRATION_SINCE;
     SystemUser { user, on, imports, digests }
@@ -177,10 +177,10 @@ fn wanted_system_user<'a>(
 
 /// Returns the rules of one of the operator's own users.
 pub fn system_rules(user: &str, on: bool, imports: bool, digests: &[&str]) -> Vec<String> {
-    login_rules(on, digests, user_rights(user).chain(IMPORT_RIGHTS.into_iter().filter(|_| imports)))
+    login_rules(on, digests, user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| imports)))
 }
 
-/// Returns the rules of a user that has exactly these passwords and rights.
+/// Returns the rules of a user that has exactly these passwords and permissions.
 fn login_rules(on: bool, digests: &[&str], rights: impl IntoIterator<Item = &'static str>) -> Vec<String> {
     let mut rules = vec!["reset".to_owned(), if on { "on" } else { "off" }.to_owned()];
     rules.extend(digests.iter().map(|d| format!("#{d}")));

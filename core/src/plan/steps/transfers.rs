@@ -86,7 +86,7 @@ fn is_module_limit(name: &str, value: &str) -> bool {
 }
 
 /// Returns the findings with which an import begins if it has to follow its source. Once one has followed, so
-/// do all later Pods: a single snapshot would open the cluster without the checks of the cut-over.
+/// do all later Pods: a single snapshot would open the cluster without the checks of the cutover.
 fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
     let restore = s.desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)))?;
     match s.recorded.restore.as_ref().and_then(|record| record.findings.clone()) {

@@ -3,7 +3,7 @@
 //! A node whose present primary still owns slots is never attached to another one: it may be the
 //! last good copy and about to be elected (found by simulation). A node without keys has nothing to
 //! lose and may be attached. Otherwise the replica of a primary that died during the formation
-//! would follow the dead node for ever.
+//! would follow the dead node forever.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Stage, Waiting};
 use crate::plan::analysis::settings::host_names;

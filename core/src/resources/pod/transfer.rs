@@ -31,10 +31,10 @@ pub const STATUS_PORT: u16 = 8080;
 pub const STATUS_PATH: &str = "/status";
 /// Path of the report of the journal.
 pub const JOURNAL_PATH: &str = "/journal";
-/// Directory with one folder for each volume.
+/// Directory with one directory for each volume.
 pub const MOUNTS: &str = "/var/run/valkey-transfer";
 
-/// The folders in [`MOUNTS`], which are also the names of the volumes.
+/// The directories in [`MOUNTS`], which are also the names of the volumes.
 pub mod folders {
     /// The files [`TASK_FILE`], [`FOLLOW_FILE`] and [`MEMORY_FILE`].
     pub const TASK: &str = "task";
@@ -215,7 +215,7 @@ fn transfer_volumes(task: &Task) -> Vec<Volume> {
     volumes
 }
 
-/// Returns the folder in which a Secret of a storage is mounted.
+/// Returns the directory in which a Secret of a storage is mounted.
 pub fn folder_of(purpose: SecretUse) -> &'static str {
     match purpose {
         SecretUse::Login => folders::LOGIN,

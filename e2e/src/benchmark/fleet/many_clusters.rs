@@ -42,7 +42,7 @@ const NAME: &str = "c";
 const DEATHS: usize = 7;
 /// Time for the first passes of a new operator over all clusters.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// How long the processor time is measured: the mean time between two passes of a settled cluster.
+/// How long the CPU time is measured: the mean time between two passes of a settled cluster.
 const AT_REST: Duration = Duration::from_secs(30);
 /// Limit for each wait.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -77,7 +77,7 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
     add_usage(&api, &operator, MANY, table).await
 }
 
-/// Adds the peak of the operator's memory so far, and its processor time while nothing changes.
+/// Adds the peak of the operator's memory so far, and its CPU time while nothing changes.
 async fn add_usage(
     api: &ApiServer,
     operator: &OperatorProcess,

@@ -52,7 +52,7 @@ impl OperatorProcess {
         Ok(peak.context("the kernel reports no VmHWM")?.parse::<f64>()? / 1024.0)
     }
 
-    /// Returns the processor time so far in seconds. The kernel counts hundredths
+    /// Returns the CPU time so far in seconds. The kernel counts hundredths
     /// (`proc_pid_stat`).
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
         let stat = self.read_proc("stat")?;

@@ -47,14 +47,14 @@ pub(crate) const PIP_INSTALL: &str = "python3 -m pip install --require-hashes --
 pub(crate) struct Library {
     pub(crate) name: &'static str,
     pub(crate) language: Language,
-    /// Downloads the library into the current folder, and compiles the program.
+    /// Downloads the library into the current directory, and compiles the program.
     pub(crate) build: &'static str,
     pub(crate) run: &'static str,
     /// The name and the content of each file of the program.
     pub(crate) files: &'static [(&'static str, &'static str)],
 }
 
-/// Returns the name and the content of files in a folder of `e2e/clients/`.
+/// Returns the name and the content of files in a directory of `e2e/clients/`.
 macro_rules! files {
     ($folder:literal: $($name:literal)*) => {
         &[$(($name, include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/", $folder, "/", $name)))),*]
@@ -76,7 +76,7 @@ fn shell(line: &str) -> Command {
 }
 
 impl Library {
-    /// Returns the folder of the built program, from the cache if the same files were built before.
+    /// Returns the directory of the built program, from the cache if the same files were built before.
     ///
     /// # Errors
     /// [`Skipped`] if the language is not installed; otherwise if the build fails.
@@ -98,7 +98,7 @@ impl Library {
         entry.with_context(|| format!("cannot build the client with {}", self.name))
     }
 
-    /// Starts its program, which is in this folder. `shell` has its network and its variables, and
+    /// Starts its program, which is in this directory. `shell` has its network and its variables, and
     /// `log` gets its error output.
     ///
     /// # Errors

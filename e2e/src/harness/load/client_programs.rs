@@ -84,7 +84,7 @@ pub(crate) struct Application {
 }
 
 impl Application {
-    /// Starts the program of a library, which is in this folder, in the network of a worker. It
+    /// Starts the program of a library, which is in this directory, in the network of a worker. It
     /// connects to this Service, and verifies host names and certificates with this CA.
     ///
     /// # Errors

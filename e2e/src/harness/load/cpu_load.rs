@@ -59,7 +59,7 @@ impl CpuLoad {
     }
 }
 
-/// Returns how many steps of the script one second of processor time allows.
+/// Returns how many steps of the script one second of CPU time allows.
 async fn steps_per_second(access: &Access, addr: SocketAddr) -> Result<f64> {
     let mut connection = Connection::open(access, addr, ANSWER).await.map_err(anyhow::Error::msg)?;
     let before = cpu_seconds(&mut connection).await?;
@@ -69,7 +69,7 @@ async fn steps_per_second(access: &Access, addr: SocketAddr) -> Result<f64> {
     Ok(MEASURED as f64 / seconds.max(0.001))
 }
 
-/// Returns the processor time that the main thread of the server has used, in seconds.
+/// Returns the CPU time that the main thread of the server has used, in seconds.
 async fn cpu_seconds(connection: &mut Connection) -> Result<f64> {
     let reply = connection.call(&["INFO", "cpu"], ANSWER).await.map_err(anyhow::Error::msg)?;
     let text = reply.text().context("INFO is text")?.to_owned();

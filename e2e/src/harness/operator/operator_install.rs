@@ -34,7 +34,7 @@ const MANIFEST: &str = "manifests/install.yaml";
 pub(crate) const PROTECTION: &str = "manifests/deletion-protection.yaml";
 /// The default image on the sandbox, which does not have the version of [`DEFAULT_IMAGE`].
 pub(crate) const SANDBOX_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
-/// The operator's request for processor time in the manifests, and on the sandbox. The workers of a
+/// The operator's request for CPU time in the manifests, and on the sandbox. The workers of a
 /// sandbox share few cores, and most nodes of the scenarios request nothing. With its own request,
 /// a busy operator would leave the nodes on its worker 2 % of the time, and cause gaps of seconds.
 const CPU_REQUEST: (&str, &str) = ("cpu: 100m", "cpu: 10m");

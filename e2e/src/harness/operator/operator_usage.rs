@@ -15,7 +15,7 @@ use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, SELECTOR}
 /// Why these figures need the sandbox.
 const WHY: &str = "reads the kernel's account of the operator";
 
-/// Returns the processor time in seconds of each Pod of the operator, by its name.
+/// Returns the CPU time in seconds of each Pod of the operator, by its name.
 pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String, f64>> {
     let sandbox = context.sandbox(WHY)?;
     let api: Api<Pod> = Api::namespaced(context.client.clone(), NAMESPACE);

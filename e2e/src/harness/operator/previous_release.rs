@@ -78,7 +78,7 @@ pub(crate) fn earlier_program(
     progress: &Progress,
 ) -> Result<PathBuf> {
     if let Some(given) = program_from_environment() {
-        ensure!(given.is_file(), "{PROGRAM}={} is no program", given.display());
+        ensure!(given.is_file(), "{PROGRAM}={} is not an executable file", given.display());
         return Ok(given);
     }
     let commit = earlier.commit;

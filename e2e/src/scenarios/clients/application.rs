@@ -104,7 +104,7 @@ pub(super) struct Application {
 }
 
 impl Application {
-    /// Starts the program in this folder with the name of the Service and a login, and waits until
+    /// Starts the program in this directory with the name of the Service and a login, and waits until
     /// its three clients work.
     pub(super) async fn start(
         sandbox: &Sandbox,

@@ -89,7 +89,7 @@ impl Reader<'_> {
     /// Runs a block, and checks that it reports the same failures as the output that is `shown`.
     async fn run_script(&self, script: &str, shown: &str) -> Result<()> {
         if script.contains("delete -f manifests/uninstall.yaml") {
-            // Otherwise the ending Pods would send requests without their rights, and the scenario
+            // Otherwise the ending Pods would send requests without their permissions, and the scenario
             // `permissions` would find them in the audit log.
             operator_install::scale_operator(&self.context.client, 0).await?;
         }

@@ -91,7 +91,7 @@ async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<
     ensure_inside_only(cluster).await
 }
 
-/// Asks for access from outside, which begins only when the certificate has the names.
+/// Asks for external access, which begins only when the certificate has the names.
 async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let load = InsideLoad::start(exposed).await?;
     exposed.apply(json!({ "networking": { "external": { "mode": "SNI", "domain": DOMAIN } } })).await?;

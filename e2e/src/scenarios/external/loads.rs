@@ -1,4 +1,4 @@
-//! The two write loads: one outside during changes, and one inside while access from outside is
+//! The two write loads: one outside during changes, and one inside while external access is
 //! switched on or off.
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Scenarios of the installation: Helm, rights, the image, and other tools beside the operator.
+//! Scenarios of the installation: Helm, permissions, the image, and other tools beside the operator.
 
 pub(crate) mod gitops;
 mod helm;

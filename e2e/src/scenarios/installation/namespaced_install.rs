@@ -34,7 +34,7 @@ const CRDGEN: Duration = Duration::from_mins(10);
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("takes most of its rights from the operator, and reads the audit log")?;
     let (here, elsewhere) = (context.namespace().await?, context.namespace().await?);
-    // Stop the operator with all rights first: it would be refused requests that this installation
+    // Stop the operator with all permissions first: it would be refused requests that this installation
     // does not allow.
     operator_install::scale_operator(&context.client, 0).await?;
     let since = permissions::audit_log_end(sandbox)?;
@@ -91,13 +91,13 @@ fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
 /// Judges the requests that the audit log contains of this scenario.
 fn judge(context: &TestContext, seen: &AuditedRequests, here: &str) -> Result<()> {
     ensure!(seen.requests > 0, "the audit log says nothing of the operator");
-    seen.within(&permissions::right_names(&[rbac::NAMESPACED, rbac::GLOBAL, rbac::OWN].concat()))?;
+    seen.within(&permissions::permission_names(&[rbac::NAMESPACED, rbac::GLOBAL, rbac::OWN].concat()))?;
     let places: BTreeSet<String> = [here, operator_install::NAMESPACE].map(str::to_owned).into();
     let foreign: BTreeSet<_> = seen.namespaces.difference(&places).cloned().collect();
     ensure!(
         foreign.is_empty(),
         "it was in namespaces that are not its own: {}",
-        permissions::join_rights(&foreign)
+        permissions::join_permissions(&foreign)
     );
     context.say(format_args!("{} requests, none refused, none elsewhere", seen.requests));
     Ok(())

@@ -1,5 +1,5 @@
 //! Compares what the operator may do with what it does: the API server's audit log against
-//! `core/src/installation/rbac.rs`, right by right.
+//! `core/src/installation/rbac.rs`, permission by permission.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
@@ -23,17 +23,17 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "nothing was refused to the operator, and after all scenarios no right of it is unused",
+    about: "nothing was refused to the operator, and after all scenarios no permission of it is unused",
     run: |context| run(context).boxed_local(),
 };
 
 /// The operator's service account.
 pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:valkey-cluster-operator";
-/// Rights that never appear in the audit log: the admission plugin
+/// Permissions that never appear in the audit log: the admission plugin
 /// `OwnerReferencesPermissionEnforcement` asks for them when an object gets an owner. The operator
 /// does not use them itself.
 const UNSEEN: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
-/// Rights that are needed only in rare cases, which no scenario causes reliably.
+/// Permissions that are needed only in rare cases, which no scenario causes reliably.
 const RARE: [(&str, &str); 1] =
     [("list /events", "when a Pod has not started after 10 s and says nothing of the reason itself")];
 const LIMIT: Duration = Duration::from_mins(2);
@@ -75,17 +75,17 @@ async fn run(context: &TestContext) -> Result<()> {
     let granted = granted();
     seen.within(&granted)?;
     let unseen: BTreeSet<String> = UNSEEN.map(str::to_owned).into();
-    let rare: BTreeSet<String> = RARE.map(|(right, _)| right.to_owned()).into();
-    ensure!(rare.is_subset(&granted), "rights that are rare: {}", join_rights(&rare));
+    let rare: BTreeSet<String> = RARE.map(|(permission, _)| permission.to_owned()).into();
+    ensure!(rare.is_subset(&granted), "permissions that are rare: {}", join_permissions(&rare));
     ensure!(
         unseen.is_subset(&granted) && unseen.is_disjoint(&seen.used),
-        "rights that no request shows: {}",
-        join_rights(&unseen)
+        "permissions that no request shows: {}",
+        join_permissions(&unseen)
     );
-    let excused = |right: &String| unseen.contains(right) || rare.contains(right);
+    let excused = |permission: &String| unseen.contains(permission) || rare.contains(permission);
     let unused: BTreeSet<_> = granted.difference(&seen.used).filter(|r| !excused(r)).cloned().collect();
     context.say(format_args!(
-        "{} of {} rights used, none refused in {} requests",
+        "{} of {} permissions used, none refused in {} requests",
         seen.used.len(),
         granted.len(),
         seen.requests
@@ -93,27 +93,27 @@ async fn run(context: &TestContext) -> Result<()> {
     if whole_suite.is_some() {
         ensure!(
             unused.is_empty(),
-            "no scenario needs these rights, take them away: {}",
-            join_rights(&unused)
+            "no scenario needs these permissions, take them away: {}",
+            join_permissions(&unused)
         );
     } else if !unused.is_empty() {
-        context.say(format_args!("not used by the scenarios run so far: {}", join_rights(&unused)));
+        context.say(format_args!("not used by the scenarios run so far: {}", join_permissions(&unused)));
     }
     Ok(())
 }
 
-/// Joins rights for a message.
-pub(crate) fn join_rights(rights: &BTreeSet<String>) -> String {
-    rights.iter().cloned().collect::<Vec<_>>().join(", ")
+/// Joins permissions for a message.
+pub(crate) fn join_permissions(permissions: &BTreeSet<String>) -> String {
+    permissions.iter().cloned().collect::<Vec<_>>().join(", ")
 }
 
 fn granted() -> BTreeSet<String> {
-    right_names(&[rbac::NAMESPACED, rbac::EVERYWHERE, rbac::GLOBAL, rbac::OWN].concat())
+    permission_names(&[rbac::NAMESPACED, rbac::EVERYWHERE, rbac::GLOBAL, rbac::OWN].concat())
 }
 
-/// Returns rights as `verb group/resource`.
-pub(crate) fn right_names(all: &[rbac::Right]) -> BTreeSet<String> {
-    let each = |rbac::Right { group, resources, verbs, .. }: &rbac::Right| {
+/// Returns permissions as `verb group/resource`.
+pub(crate) fn permission_names(all: &[rbac::Permission]) -> BTreeSet<String> {
+    let each = |rbac::Permission { group, resources, verbs, .. }: &rbac::Permission| {
         let of = |resource: &&str| {
             verbs.iter().map(|verb| format!("{verb} {group}/{resource}")).collect::<Vec<_>>()
         };
@@ -136,17 +136,17 @@ pub(crate) struct AuditedRequests {
 const WORKERS: &str = "nodes";
 
 impl AuditedRequests {
-    /// Checks that nothing was refused, and that no rights were used except these.
+    /// Checks that nothing was refused, and that no permissions were used except these.
     ///
     /// # Errors
-    /// If something was, with the rights.
+    /// If something was, with the permissions.
     pub(crate) fn within(&self, granted: &BTreeSet<String>) -> Result<()> {
-        ensure!(self.refused.is_empty(), "the operator was refused: {}", join_rights(&self.refused));
+        ensure!(self.refused.is_empty(), "the operator was refused: {}", join_permissions(&self.refused));
         let more: BTreeSet<_> = self.used.difference(granted).cloned().collect();
         ensure!(
             more.is_empty(),
-            "the operator has rights from elsewhere, and uses them: {}",
-            join_rights(&more)
+            "the operator has permissions from elsewhere, and uses them: {}",
+            join_permissions(&more)
         );
         Ok(())
     }
@@ -180,17 +180,17 @@ impl AuditedRequests {
             "" => field("/objectRef/resource").to_owned(),
             sub => format!("{}/{sub}", field("/objectRef/resource")),
         };
-        let right = |verb: &str| format!("{verb} {}/{resource}", field("/objectRef/apiGroup"));
+        let permission = |verb: &str| format!("{verb} {}/{resource}", field("/objectRef/apiGroup"));
         if field("/annotations/authorization.k8s.io~1decision") == "forbid" {
-            self.refused.insert(right(field("/verb")));
+            self.refused.insert(permission(field("/verb")));
             return;
         }
-        self.used.insert(right(field("/verb")));
-        // An apply that creates an object needs the right to create as well.
+        self.used.insert(permission(field("/verb")));
+        // An apply that creates an object needs the permission to create as well.
         if field("/verb") == "patch"
             && event.pointer("/responseStatus/code").and_then(Value::as_u64) == Some(201)
         {
-            self.used.insert(right("create"));
+            self.used.insert(permission("create"));
         }
     }
 }
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_the_rights_that_it_takes() {
+    fn a_request_is_the_permissions_that_it_takes() {
         let event = |verb: &str, decision: &str, code: u16, sub: &str| {
             let mut object = BTreeMap::from([("resource", "pods"), ("apiGroup", ""), ("namespace", "a")]);
             object.extend((!sub.is_empty()).then_some(("subresource", sub)));
@@ -241,10 +241,13 @@ mod tests {
         ] {
             seen.take(&event);
         }
-        assert_eq!(join_rights(&seen.used), "create /pods, list /nodes, patch /pods, patch /pods/status");
-        assert_eq!((join_rights(&seen.refused).as_str(), seen.requests), ("get /pods", 4));
-        assert_eq!(join_rights(&seen.namespaces), "a");
+        assert_eq!(
+            join_permissions(&seen.used),
+            "create /pods, list /nodes, patch /pods, patch /pods/status"
+        );
+        assert_eq!((join_permissions(&seen.refused).as_str(), seen.requests), ("get /pods", 4));
+        assert_eq!(join_permissions(&seen.namespaces), "a");
         assert!(granted().contains("patch valkey.io/valkeyclusters/status"));
-        assert!(granted().iter().all(|right| !right.contains('*')));
+        assert!(granted().iter().all(|permission| !permission.contains('*')));
     }
 }

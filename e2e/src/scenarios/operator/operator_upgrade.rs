@@ -43,7 +43,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// A line that an earlier operator may have written into `valkey.conf`, and this one does not.
 const EARLIER: &str = "# An earlier operator wrote this line.\n";
 /// A right that the operator's own user did not have then.
-const NEW_RIGHT: &str = "client|kill";
+const NEW_PERMISSION: &str = "client|kill";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator, with whatever else it looks after")?;
@@ -167,7 +167,7 @@ async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant)
 
 /// Changes a cluster to what earlier versions left. It has another text in the ConfigMap, no
 /// network policy, one disruption budget for all shards, no `shape` and `selector` in the status, no role labels, and nodes on which the
-/// operator's own user has fewer rights.
+/// operator's own user has fewer permissions.
 async fn leave_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Result<()> {
     write_as_an_earlier_one(context, cluster).await?;
     policies(context, cluster).delete(&labels::common_name(&cluster.name), &DeleteParams::default()).await?;
@@ -185,7 +185,7 @@ async fn leave_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Re
         let bare = Patch::Merge(json!({ "metadata": { "labels": { labels::ROLE: null } } }));
         cluster.pod_api().patch_metadata(&pod, &PatchParams::default(), &bare).await?;
     }
-    let narrower = format!("-{NEW_RIGHT}");
+    let narrower = format!("-{NEW_PERMISSION}");
     for pod in cluster.addresses().await?.into_keys() {
         ask(cluster, &pod, &["ACL", "SETUSER", OPERATOR_USER, &narrower]).await?;
     }
@@ -208,7 +208,7 @@ async fn write_as_an_earlier_one(context: &TestContext, cluster: &Cluster) -> Re
     Ok(())
 }
 
-/// Checks that the ConfigMap, the policy, the budgets, the status and the rights of the operator's user
+/// Checks that the ConfigMap, the policy, the budgets, the status and the permissions of the operator's user
 /// are those of this version.
 async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
@@ -226,7 +226,7 @@ async fn is_ours(context: &TestContext, cluster: &Cluster) -> Result<()> {
     for pod in cluster.addresses().await?.into_keys() {
         let users = ask(cluster, &pod, &["ACL", "LIST"]).await?;
         let own = users.lines().find(|l| l.starts_with(&format!("user {OPERATOR_USER} ")));
-        ensure!(own.is_some_and(|l| l.contains(NEW_RIGHT)), "{pod} says of the operator's user {own:?}");
+        ensure!(own.is_some_and(|l| l.contains(NEW_PERMISSION)), "{pod} says of the operator's user {own:?}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `kubectl valkey`: each command with exactly the rights that it names, without any, with a wrong
+//! `kubectl valkey`: each command with exactly the permissions that it names, without any, with a wrong
 //! name, without an operator, and with a cluster of another operator.
 
 use std::time::{Duration, Instant};
@@ -54,7 +54,7 @@ async fn run_all(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let began = Instant::now();
     for (command, more, code) in COMMANDS {
-        with_its_rights(&plugin, context, command, more, code).await.with_context(|| command)?;
+        with_its_permissions(&plugin, context, command, more, code).await.with_context(|| command)?;
     }
     context.say(format_args!("{} commands in {:.1} s", COMMANDS.len(), began.elapsed().as_secs_f64()));
     // Pods from before the restart must not count as the cost of a later change.
@@ -78,8 +78,8 @@ async fn run_all(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Runs a command without rights, and with exactly those that `rights` prints.
-async fn with_its_rights(
+/// Runs a command without permissions, and with exactly those that `rights` prints.
+async fn with_its_permissions(
     plugin: &Plugin,
     context: &TestContext,
     command: &str,

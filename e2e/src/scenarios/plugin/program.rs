@@ -1,4 +1,4 @@
-//! Builds `kubectl valkey`, and runs it through kubectl: as administrator, or with few rights.
+//! Builds `kubectl valkey`, and runs it through kubectl: as administrator, or with few permissions.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -43,7 +43,7 @@ fn build() -> Result<PathBuf> {
 }
 
 impl Plugin {
-    /// Creates an account without rights beside the administrator.
+    /// Creates an account without permissions beside the administrator.
     ///
     /// # Errors
     /// If the API server refuses.
@@ -113,7 +113,7 @@ impl Plugin {
         }
     }
 
-    /// Runs a command with the account that has only the rights of its Role.
+    /// Runs a command with the account that has only the permissions of its Role.
     pub(super) fn visit(&self, words: &[&str]) -> Result<Output> {
         let mut command = self.command(words);
         command.env("KUBECONFIG", &self.visitor);

@@ -1,4 +1,4 @@
-//! Tests a Kubernetes autoscaler on processor time, with a real metrics server. A loaded cluster
+//! Tests a Kubernetes autoscaler on CPU time, with a real metrics server. A loaded cluster
 //! gets shards, keeps them while the load lasts, and loses them afterwards.
 //!
 //! The resulting number of shards also shows what the selector counts. The autoscaler multiplies
@@ -35,7 +35,7 @@ const LEAST: u16 = 3;
 /// Shards under load: three shards at one and a half times their target, rounded up. With replicas
 /// among the counted Pods, the autoscaler would ask for nine.
 const LOADED: u16 = 5;
-/// Requested processor time, in thousandths of a processor.
+/// Requested CPU time, in thousandths of a processor.
 const REQUEST: u64 = 200;
 /// Wanted use of the request, in percent.
 const TARGET: u64 = 60;
@@ -171,7 +171,7 @@ async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Returns the mean processor time of a primary in thousandths of a processor, once the metrics
+/// Returns the mean CPU time of a primary in thousandths of a processor, once the metrics
 /// server has figures for all of them.
 async fn figures(context: &TestContext, cluster: &Cluster) -> Result<f64> {
     let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", cluster.namespace);

@@ -16,7 +16,7 @@ use crate::harness::load::test_data::application_access;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Runs for as many seconds of processor time as its argument says.
+/// Runs for as many seconds of CPU time as its argument says.
 const SCRIPT: &str = "local t = os.clock() while os.clock() - t < tonumber(ARGV[1]) do end return 1";
 /// Below the node timeout, so that the target does not count as failed.
 const HELD: Duration = Duration::from_secs(1);

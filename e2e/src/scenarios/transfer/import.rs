@@ -1,5 +1,5 @@
 //! A new cluster imports a running Redis or Valkey under writes, follows it over a link that is cut
-//! twice, refuses the cut-over until the writes stop, and is then equal to it. Another one loads its RDB files.
+//! twice, refuses the cutover until the writes stop, and is then equal to it. Another one loads its RDB files.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

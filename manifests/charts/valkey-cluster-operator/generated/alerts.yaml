@@ -4,10 +4,10 @@ groups:
   - alert: ValkeyShardDown
     annotations:
       description: >-
-        Their keys can be neither read nor written. The status of the ValkeyCluster
-        names the shards and the reason.
+        Their keys cannot be read or written. Check the ValkeyCluster status for the
+        affected shards and the reason.
       runbook_url: docs/runbooks/ValkeyShardDown.md
-      summary: "{{ $value }} shards of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} have no primary"
+      summary: "{{ $value }} shards in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} have no primary"
     expr: >-
       max by (valkey_namespace, valkey_cluster)
       (valkey_operator_shards{state="lost"}) > 0
@@ -19,13 +19,12 @@ groups:
   - alert: ValkeyShardDataLost
     annotations:
       description: >-
-        All copies of the shard were lost, and it has started again without keys; or
-        its last writes were lost in a failover. status.lastLoss says which, and names the
-        backup to restore.
+        The shard either lost all its copies and restarted empty, or lost its latest
+        writes in a failover. Check status.lastLoss for details and the backup to restore.
       runbook_url: docs/runbooks/ValkeyShardDataLost.md
       summary: >-
-        A shard of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} has lost
-        its data
+        A shard in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} has lost
+        data
     expr: >-
       max by (valkey_namespace, valkey_cluster)
       (increase(valkey_operator_shards_lost_total[15m]) > 0 or valkey_operator_shards_lost_total > 0 unless
@@ -37,10 +36,10 @@ groups:
   - alert: ValkeyPodPending
     annotations:
       description: >-
-        No worker can take them, or an image cannot be pulled. The other members serve
-        on, but a change or a repair is not complete.
+        They cannot be scheduled, or an image cannot be pulled. The other Pods keep
+        serving, but a change or repair is incomplete.
       runbook_url: docs/runbooks/ValkeyPodPending.md
-      summary: "{{ $value }} Pods of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} do not start"
+      summary: "{{ $value }} Pods in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} cannot start"
     expr: >-
       max by (valkey_namespace, valkey_cluster)
       (valkey_operator_members{state="pending"} or valkey_operator_blocked{code="NoWorker"}) > 0 and max by
@@ -54,9 +53,9 @@ groups:
       severity: warning
   - alert: ValkeyReplicasMissing
     annotations:
-      description: The shards serve, but the failure of another node may lose their data.
+      description: The shards are still serving, but another node failure could cause data loss.
       runbook_url: docs/runbooks/ValkeyReplicasMissing.md
-      summary: "{{ $value }} shards of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} have too few replicas in sync"
+      summary: "{{ $value }} shards in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} have too few replicas in sync"
     expr: >-
       max by (valkey_namespace, valkey_cluster)
       (valkey_operator_shards{state="short"}) > 0 unless max by (valkey_namespace, valkey_cluster)
@@ -69,10 +68,10 @@ groups:
   - alert: ValkeyChangeBlocked
     annotations:
       description: >-
-        The cluster serves on as it was; shards that wait for a restore stay closed.
-        The status of the ValkeyCluster has the reason and what to correct.
+        The cluster keeps serving, but shards waiting for a restore stay closed to
+        clients. Check the ValkeyCluster status for the reason and the fix.
       runbook_url: docs/runbooks/ValkeyChangeBlocked.md
-      summary: "A change of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} is blocked: {{ $labels.code }}"
+      summary: "A change to {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} is blocked: {{ $labels.code }}"
     expr: >-
       max by (valkey_namespace, valkey_cluster, code)
       (max_over_time(valkey_operator_blocked{code=~"AddressInUse|BackingOff|CrashLoop|CredentialsLost|ForeignOperator|MigrationFailed|NotEmpty|PrimariesUneven|RestoreFailed|SettingRefused|Unseen|UserRefused|WouldNotFit"}[2m])) > 0
@@ -83,11 +82,9 @@ groups:
       severity: warning
   - alert: ValkeyClusterNotReady
     annotations:
-      description: >-
-        No other alert explains it. The condition Ready of the ValkeyCluster has the
-        reason.
+      description: No other alert explains this. Check the ValkeyCluster's Ready condition.
       runbook_url: docs/runbooks/ValkeyClusterNotReady.md
-      summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} is not Ready and makes no progress"
+      summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} is not Ready and is not making progress"
     expr: >-
       max by (valkey_namespace, valkey_cluster)
       (valkey_operator_condition{condition="Ready"}) == 0 unless max by (valkey_namespace, valkey_cluster)
@@ -103,8 +100,8 @@ groups:
   - alert: ValkeyClusterPaused
     annotations:
       description: >-
-        The operator neither repairs it nor backs it up. Resume it when your work is
-        done.
+        Repairs and backups are suspended. Resume the cluster when maintenance is
+        complete.
       runbook_url: docs/runbooks/ValkeyClusterPaused.md
       summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} is still paused"
     expr: >-
@@ -118,12 +115,10 @@ groups:
   - alert: ValkeyClusterUnmanaged
     annotations:
       description: >-
-        It serves on, but lost Pods are not replaced and its other alerts are silent.
-        Check that its operator runs and watches its namespace.
+        The cluster keeps serving, but lost Pods are not replaced and its other alerts
+        cannot fire. Check that its operator is running and watching its namespace.
       runbook_url: docs/runbooks/ValkeyClusterUnmanaged.md
-      summary: >-
-        No operator manages {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }}
-        any more
+      summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} is no longer managed by an operator"
     expr: >-
       max by (valkey_namespace, valkey_cluster)
       (max_over_time(valkey_operator_condition{condition="Ready"}[1440m])) unless max by (valkey_namespace, valkey_cluster)
@@ -139,11 +134,11 @@ groups:
   rules:
   - alert: ValkeyMemoryNearlyFull
     annotations:
-      description: "Its maxmemory-policy is noeviction: writes fail as soon as the memory is full."
+      description: Its maxmemory-policy is noeviction, so writes will fail once memory is full.
       runbook_url: docs/runbooks/ValkeyMemoryNearlyFull.md
       summary: >-
         Shard {{ $labels.shard }} of {{ $labels.valkey_namespace }}/{{
-        $labels.valkey_cluster }} uses {{ $value | humanizePercentage }} of its memory
+        $labels.valkey_cluster }} is using {{ $value | humanizePercentage }} of its memory
     expr: >-
       max by (valkey_namespace, valkey_cluster, shard)
       (redis_memory_used_bytes{valkey_cluster!="", role="master"} / redis_memory_max_bytes and on (valkey_namespace,
@@ -156,11 +151,11 @@ groups:
       severity: warning
   - alert: ValkeyMemoryFull
     annotations:
-      description: Writes fail, or will in a moment. Reads are not affected.
+      description: Writes are failing or soon will. Reads are not affected.
       runbook_url: docs/runbooks/ValkeyMemoryFull.md
       summary: >-
-        The memory of shard {{ $labels.shard }} of {{ $labels.valkey_namespace }}/{{
-        $labels.valkey_cluster }} is full
+        Shard {{ $labels.shard }} of {{ $labels.valkey_namespace }}/{{
+        $labels.valkey_cluster }} is out of memory
     expr: >-
       max by (valkey_namespace, valkey_cluster, shard)
       (redis_memory_used_bytes{valkey_cluster!="", role="master"} / redis_memory_max_bytes and on (valkey_namespace,
@@ -173,9 +168,9 @@ groups:
       severity: critical
   - alert: ValkeyConnectionsRejected
     annotations:
-      description: It has as many clients as maxclients allows.
+      description: The node has reached its maxclients limit.
       runbook_url: docs/runbooks/ValkeyConnectionsRejected.md
-      summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_pod }} rejects connections"
+      summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_pod }} is rejecting connections"
     expr: >-
       max by (valkey_namespace, valkey_cluster, valkey_pod)
       (increase(redis_rejected_connections_total{valkey_cluster!=""}[5m])) > 0
@@ -195,7 +190,7 @@ groups:
         renewed Secret without a restart.
       runbook_url: docs/runbooks/ValkeyCertificateExpiresSoon.md
       summary: >-
-        The certificate of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }}
+        The certificate for {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }}
         expires in {{ $value | printf "%.0f" }} days
     expr: >-
       min by (valkey_namespace, valkey_cluster)
@@ -208,12 +203,12 @@ groups:
   - alert: ValkeyCertificateExpiresNow
     annotations:
       description: >-
-        After that, clients and nodes refuse new connections to each other. Renew the
-        Secret in spec.networking.tls.certificates.server.secretName. The nodes load it
-        within about a minute.
+        Once it expires, new connections from clients and between nodes will fail.
+        Renew the Secret in spec.networking.tls.certificates.server.secretName. The nodes
+        reload it in about a minute.
       runbook_url: docs/runbooks/ValkeyCertificateExpiresNow.md
       summary: >-
-        The certificate of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }}
+        The certificate for {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }}
         expires in {{ $value | printf "%.0f" }} hours
     expr: >-
       min by (valkey_namespace, valkey_cluster)
@@ -225,12 +220,12 @@ groups:
   - alert: ValkeyCertificateRefused
     annotations:
       description: >-
-        The status of the ValkeyCluster has the reason. The nodes keep their current
-        certificate.
+        The nodes keep their current certificate. Check the ValkeyCluster status for
+        the reason.
       runbook_url: docs/runbooks/ValkeyCertificateRefused.md
       summary: >-
-        The new certificate of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster
-        }} cannot be used
+        The new certificate for {{ $labels.valkey_namespace }}/{{
+        $labels.valkey_cluster }} cannot be used
     expr: >-
       max by (valkey_namespace, valkey_cluster)
       (valkey_operator_blocked{code="CertificateRefused"}) > 0
@@ -243,7 +238,7 @@ groups:
   rules:
   - alert: ValkeyBackupMissing
     annotations:
-      description: "{{ if $value }}The newest good backup is {{ $value | humanizeDuration }} old.{{ else }}There is no good backup.{{ end }} The status of the ValkeyCluster has the reason."
+      description: "{{ if $value }}The last successful backup is {{ $value | humanizeDuration }} old.{{ else }}There is no successful backup.{{ end }} Check the ValkeyCluster status for the reason."
       runbook_url: docs/runbooks/ValkeyBackupMissing.md
       summary: >-
         A backup of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} is
@@ -261,12 +256,12 @@ groups:
   - alert: ValkeyJournalBehind
     annotations:
       description: >-
-        The writes of the last {{ $value | humanizeDuration }} cannot be restored, and
-        WAITAOF times out. The condition ContinuousBackupReady has the reason.
+        Writes from the last {{ $value | humanizeDuration }} cannot be restored, and
+        WAITAOF times out. Check the ContinuousBackupReady condition.
       runbook_url: docs/runbooks/ValkeyJournalBehind.md
       summary: >-
-        The continuous backup of {{ $labels.valkey_namespace }}/{{
-        $labels.valkey_cluster }} is behind
+        Continuous backup of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster
+        }} is lagging
     expr: >-
       max by (valkey_namespace, valkey_cluster) (valkey_operator_journal_lag_seconds)
       > 90
@@ -279,7 +274,9 @@ groups:
   rules:
   - alert: ValkeyOperatorNoLeader
     annotations:
-      description: Clusters serve on, but lost Pods are not replaced and changes are not applied.
+      description: >-
+        Clusters keep serving, but lost Pods are not replaced and changes are not
+        applied.
       runbook_url: docs/runbooks/ValkeyOperatorNoLeader.md
       summary: No Valkey operator is active
     expr: absent(valkey_operator_leader == 1)
@@ -288,9 +285,11 @@ groups:
       severity: critical
   - alert: ValkeyOperatorErrors
     annotations:
-      description: It cannot observe or change some clusters. Its log names them, with the error.
+      description: >-
+        It cannot observe or update some clusters. Check its log for their names and
+        errors.
       runbook_url: docs/runbooks/ValkeyOperatorErrors.md
-      summary: "The Valkey operator fails again and again: {{ $labels.reason }}"
+      summary: "The Valkey operator keeps failing to reconcile: {{ $labels.reason }}"
     expr: >-
       sum by (reason)
       (increase(valkey_operator_reconcile_errors_total{reason!~"api_conflict|not_leading"}[10m])) > ${ValkeyOperatorErrors}
@@ -300,10 +299,10 @@ groups:
   - alert: ValkeyNodeMetricsMissing
     annotations:
       description: >-
-        The alerts about memory and connections are silent, and autoscalers have no
-        data. The list of targets in Prometheus has the error.
+        Memory and connection alerts cannot fire, and autoscalers have no data. Check
+        the Prometheus targets page for the error.
       runbook_url: docs/runbooks/ValkeyNodeMetricsMissing.md
-      summary: Prometheus cannot scrape the metrics of the Valkey nodes
+      summary: Prometheus cannot scrape Valkey node metrics
     expr: >-
       count(up{metrics_path="/metrics/nodes"} == 0 and on (instance)
       valkey_operator_leader == 1)

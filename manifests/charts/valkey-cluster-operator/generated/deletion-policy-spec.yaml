@@ -16,6 +16,6 @@ matchConstraints:
 validations:
 - expression: "!has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection || has(namespaceObject.metadata.deletionTimestamp)"
   message: >-
-    spec.deletionProtection is true. To delete this ValkeyCluster with all its
-    data, set spec.deletionProtection to false first
+    spec.deletionProtection is true. To delete this ValkeyCluster and all its data,
+    set spec.deletionProtection to false first
   reason: Forbidden

@@ -21,7 +21,7 @@ use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Permissions that the operator's user has only during a rollback.
-const RIGHTS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
+const PERMISSIONS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
 
 /// Most keys of one slot that are returned. The source is blocked while it restores them.
 const MOST_KEYS: usize = 100_000;
@@ -65,17 +65,17 @@ impl ValkeyExecutor {
         }
         left.half_open.append(&mut left.open);
         let begun = Instant::now();
-        self.set_rollback_rights(&path, '+').await?;
+        self.set_rollback_permissions(&path, '+').await?;
         let mut done = Ok(());
         for slot in left.half_open.into_iter().take_while(|_| begun.elapsed() < WORK_LIMIT) {
             done = done.and(self.roll_back_slot(&path, slot, most_bytes).await);
         }
-        done.and(self.set_rollback_rights(&path, '-').await)
+        done.and(self.set_rollback_permissions(&path, '-').await)
     }
 
-    async fn set_rollback_rights(&self, path: &MigrationPath<'_>, sign: char) -> Done {
+    async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> Done {
         let user = self.access.user();
-        let rules = RIGHTS.map(|right| format!("{sign}{right}"));
+        let rules = PERMISSIONS.map(|right| format!("{sign}{right}"));
         for end in [&path.on, &path.to] {
             let set =
                 commands::acl_setuser(end.node.as_ref(), user, &rules.each_ref().map(String::as_str)).await;

@@ -15,7 +15,7 @@ use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::ForkLimits;
 use crate::model::valkey_config::{SYNC_DELAY, SYNCS_WAIT};
 use crate::model::{NodeId, PodName, Shard};
-use crate::resources::system_users::{OPERATOR_USER, user_rights};
+use crate::resources::system_users::{OPERATOR_USER, user_permissions};
 use crate::valkey::{CommandTimeouts, ConnectOptions, Connector, FredConnector};
 
 /// Number of keys of 20 kB. The child sends one in 5 ms.
@@ -94,7 +94,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
-    let rights = user_rights(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+    let rights = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
     let lines = format!(
         "user {OPERATOR_USER} on >password {rights}\n{SYNC_DELAY} {SYNCS_WAIT}\nrdb-key-save-delay 5000"
     );

@@ -141,10 +141,10 @@ pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool)
     Ok(())
 }
 
-/// Mounts an empty file system of this many bytes on a folder, as seen by one worker.
+/// Mounts an empty file system of this many bytes on a directory, as seen by one worker.
 ///
 /// # Errors
-/// If the worker does not run, or the folder does not exist.
+/// If the worker does not run, or the directory does not exist.
 pub(crate) fn mount_small_disk(instance: &Instance, worker: Worker, folder: &Path, bytes: u64) -> Result<()> {
     let init = procfs::first_of(&instance.mark(&Machine::Worker(worker).to_string()));
     let mut mount = Command::new("nsenter");

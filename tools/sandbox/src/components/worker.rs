@@ -93,7 +93,7 @@ fn containerd(instance: &Instance, worker: Worker) -> String {
     let (root, cni) = (path(&dir, "containerd"), path(&dir, "cni"));
     let socket = containerd_socket(instance, worker).display().to_string();
     let snapshotter = snapshotter_for(&dir);
-    // crun: runc takes more than a third of the processor time of the start of a Pod.
+    // crun: runc takes more than a third of the CPU time of the start of a Pod.
     // restrict_oom_score_adj: without CAP_SYS_RESOURCE, no score below the initial one can be set.
     format!(
         r#"version = 2

@@ -1,4 +1,4 @@
-//! Commands that get only the processor time that everything else leaves.
+//! Commands that get only the CPU time that everything else leaves.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -138,7 +138,7 @@ pub(crate) fn remove_tree(dir: &Path) -> Result<usize> {
     }
 }
 
-/// Returns the processor time of a Pod in seconds, for any quality-of-service class and cgroup
+/// Returns the CPU time of a Pod in seconds, for any quality-of-service class and cgroup
 /// version.
 ///
 /// # Errors

@@ -99,7 +99,7 @@ pub(crate) fn spawn_detached(
     let mut child = command
         .env(MARK, instance.mark(part))
         .env("PATH", format!("{}:{}", instance.path("bin").display(), search_path()))
-        // Kubernetes collects garbage less often: processor time is scarcer than memory.
+        // Kubernetes collects garbage less often: CPU time is scarcer than memory.
         .env("GOGC", "300")
         .current_dir("/")
         .stdin(Stdio::null())

@@ -1,5 +1,5 @@
 //! The processes that a run of the test suite starts outside of its sandboxes: compilers, tests and
-//! their servers. Those of a killed run would keep addresses, locks and processor time from the
+//! their servers. Those of a killed run would keep addresses, locks and CPU time from the
 //! next one.
 //!
 //! A cgroup keeps track of them. A variable cannot: Valkey overwrites its environment with its

@@ -13,7 +13,7 @@ use crate::progress::Progress;
 
 /// Downloading the index and 150 MB of packages over a slow connection.
 const DOWNLOAD: Duration = Duration::from_mins(10);
-/// The folder of a cache entry into which the packages are installed.
+/// The directory of a cache entry into which the packages are installed.
 const PREFIX: &str = "prefix";
 
 /// Packages of programs, with all libraries that they need besides the C library of the host.
@@ -24,7 +24,7 @@ pub(crate) struct Packages {
     pub(crate) specs: &'static [&'static str],
 }
 
-/// Returns the folder with the programs, from the cache if they were installed before.
+/// Returns the directory with the programs, from the cache if they were installed before.
 ///
 /// # Errors
 /// If the packages cannot be downloaded.

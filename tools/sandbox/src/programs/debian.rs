@@ -102,7 +102,7 @@ impl FileTree<'_> {
     }
 }
 
-/// Unpacks packages into a new folder in `dir`, and returns that. They come from the last of the
+/// Unpacks packages into a new directory in `dir`, and returns that. They come from the last of the
 /// suites; the others are there for dependencies.
 ///
 /// # Errors
@@ -135,7 +135,7 @@ pub(super) fn unpack_packages(
     Ok(root)
 }
 
-/// Sets up an apt in this folder that knows the packages of the suites, and has installed none.
+/// Sets up an apt in this directory that knows the packages of the suites, and has installed none.
 fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
     ensure!(
         Path::new(KEYRING).exists(),

@@ -20,7 +20,7 @@ const BUILD: Duration = Duration::from_mins(40);
 /// A Go program and how to build it.
 pub(crate) struct GoProgram {
     pub(crate) name: &'static str,
-    /// All files are in one folder. They include `go.mod`.
+    /// All files are in one directory. They include `go.mod`.
     pub(crate) files: &'static [(&'static str, &'static [u8])],
     /// The package of the program: `.`, or one of a module that `go.mod` requires.
     pub(crate) package: &'static str,
@@ -28,7 +28,7 @@ pub(crate) struct GoProgram {
     pub(crate) tags: &'static str,
     pub(crate) linker_flags: &'static str,
     pub(crate) hint: &'static str,
-    /// Removes unused code from a copy of the dependencies, which is in this folder.
+    /// Removes unused code from a copy of the dependencies, which is in this directory.
     pub(crate) slim: Option<fn(&Path) -> Result<()>>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) const COREDNS: GoProgram = GoProgram {
     slim: None,
 };
 
-/// The metrics server, which autoscalers use for the processor time of Pods. It is a separate
+/// The metrics server, which autoscalers use for the CPU time of Pods. It is a separate
 /// module because it needs other library versions than Kubernetes 1.34.
 pub(crate) const METRICS: GoProgram = GoProgram {
     name: "metrics-server",

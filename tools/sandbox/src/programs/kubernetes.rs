@@ -20,12 +20,12 @@ const COMPONENTS: [&str; 6] =
 pub(crate) enum Programs {
     /// One program that selects the component by the name under which it is called.
     Compiled(PathBuf),
-    /// A folder with the components and crun, and etcd.
+    /// A directory with the components and crun, and etcd.
     Packaged { folder: PathBuf, etcd: PathBuf },
 }
 
 impl Programs {
-    /// Links each program into the folder `bin` under its name.
+    /// Links each program into the directory `bin` under its name.
     ///
     /// # Errors
     /// If a link cannot be created.
@@ -97,7 +97,8 @@ impl Kubernetes {
                     });
                 }
                 Err(error) => {
-                    progress.line(format_args!("compiling Kubernetes because the download failed: {error:#}"))
+                    progress
+                        .line(format_args!("compiling Kubernetes because the download failed: {error:#}"));
                 }
             }
         }
@@ -121,7 +122,7 @@ const PACKAGES: Packages = Packages {
         "kubernetes-node==1.34.3",
         "kubernetes-client==1.34.3",
         // Replaces Debian's 1.8.1, which compiles the same seccomp filter for every container and
-        // so takes nearly twice the processor time.
+        // so takes nearly twice the CPU time.
         "crun==1.27",
         "libcap==2.77",
         "libseccomp==2.6.0",

@@ -19,7 +19,7 @@ const RCLONE: Packages = Packages { name: "rclone", specs: &["rclone==1.73.3"] }
 /// The newest Redis, whose formats and commands differ most from those of Valkey.
 const REDIS_8: Packages = Packages { name: "redis-8", specs: &["redis-server==8.8.0", "openssl==3.6.5"] };
 
-/// Returns the folder with the programs `prometheus` and `promtool` of Debian.
+/// Returns the directory with the programs `prometheus` and `promtool` of Debian.
 ///
 /// # Errors
 /// If the package cannot be downloaded or unpacked.

@@ -1,4 +1,4 @@
-//! Parses the lines about access from outside and about the Services of single nodes.
+//! Parses the lines about external access and about the Services of single nodes.
 
 use valkey_cluster_core::model::acl::{Passwords, User, expected_line};
 use valkey_cluster_core::model::endpoint::Endpoint;
@@ -116,7 +116,7 @@ fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> 
     Ok(())
 }
 
-/// Gives all nodes their outside names and ports, or their inside names.
+/// Gives all nodes their external names and ports, or their internal names.
 fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> Done {
     let external = s.desired.access.external.clone().filter(|_| is_external);
     let inside = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));

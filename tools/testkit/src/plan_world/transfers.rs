@@ -182,7 +182,7 @@ fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
             report.refusal = report.source_problem.clone().filter(|_| pod.follow == Follow::Off);
             pod.state = TransferState::Running(progress);
         }
-        // It was started by a release that does not check the cut-over.
+        // It was started by a release that does not check the cutover.
         ("unchecked", "") => pod.task.as_mut().ok_or("it has no task")?.following = None,
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
         ("succeeded", "") => pod.state = TransferState::Ended(success(s, &pod)?),

@@ -87,7 +87,7 @@ impl Server {
         self.exit_status
     }
 
-    /// Kills it as a crash does, also if it is suspended, and waits for its end.
+    /// Kills it as a crash does, even if it is suspended, and waits for its end.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         self.exit_status = self.child.wait().ok();

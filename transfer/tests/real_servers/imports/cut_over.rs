@@ -1,4 +1,4 @@
-//! The checks of a cut-over, and what an import does when its source stops or fails over.
+//! The checks of a cutover, and what an import does when its source stops or fails over.
 
 use std::process::Command;
 use std::time::Duration;

@@ -16,7 +16,7 @@ use crate::support::{
     fill_newer, on_volume, restore, restore_choosing, valkey,
 };
 
-/// Returns all segments below a folder, in their order.
+/// Returns all segments below a directory, in their order.
 fn segments_in(folder: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
@@ -115,7 +115,7 @@ fn retention_keeps_the_segments_of_kept_backups_and_deletes_the_others() {
     assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "the journal was switched off");
 }
 
-/// The folders in `tests/kept_journals` never change. `KEEP_JOURNAL=NAME` adds one, for a new format.
+/// The directories in `tests/kept_journals` never change. `KEEP_JOURNAL=NAME` adds one, for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn the_journals_of_earlier_releases_are_replayed() {

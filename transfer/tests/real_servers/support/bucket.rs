@@ -89,7 +89,7 @@ impl Bucket {
         this
     }
 
-    /// Opens its folder as a Pod with the default memory does.
+    /// Opens its directory as a Pod with the default memory does.
     pub(crate) fn archive(&self) -> Archive {
         s3_login().open(&s3_storage(s3_bucket(&self.endpoint))).unwrap()
     }

@@ -1,4 +1,4 @@
-//! Forms clusters without an operator. A transfer logs in with the rights that it has in a Pod.
+//! Forms clusters without an operator. A transfer logs in with the permissions that it has in a Pod.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use testkit::valkey::{Config, PORT, Server, Subnet, programs_by_version, start_f
 use valkey_cluster_core::model::transfer::{self, Order, Origin, Task, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::resources::system_users::{
-    BACKUP_USER, JOURNAL_USER, RESTORE_USER, transfer_rights,
+    BACKUP_USER, JOURNAL_USER, RESTORE_USER, transfer_permissions,
 };
 use valkey_cluster_transfer::{Access, Connection, Login, Value};
 
@@ -101,7 +101,7 @@ impl Cluster {
             config = config.with_lines("repl-diskless-load on-empty-db");
         }
         for user in [BACKUP_USER, RESTORE_USER, JOURNAL_USER] {
-            let rights = transfer_rights(user, has_modules).join(" ");
+            let rights = transfer_permissions(user, has_modules).join(" ");
             config = config.with_lines(&format!("user {user} on >{PASSWORD} {rights}"));
         }
         if replicas > 0 && !is_standalone {

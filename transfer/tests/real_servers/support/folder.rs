@@ -113,7 +113,7 @@ impl Secrets {
     }
 }
 
-/// Opens a folder below `root`, in which nothing is deleted.
+/// Opens a directory below `root`, in which nothing is deleted.
 pub(crate) fn on_volume(root: &Path, path: &str) -> Archive {
     let pod = Secrets::new();
     std::os::unix::fs::symlink(root, pod.path(folders::BACKUPS)).unwrap();

@@ -106,7 +106,7 @@ impl Import {
         });
     }
 
-    /// Asks for the cut-over, and waits until it is refused with these words.
+    /// Asks for the cutover, and waits until it is refused with these words.
     #[track_caller]
     pub(crate) fn expect_refusal(&self, words: &str) {
         self.tell(Follow::Off);

@@ -10,7 +10,7 @@ const NAMED: usize = 4;
 const NAME_ONE: &str = "set spec.restore.backup.name to the backup that you want";
 
 impl Catalog {
-    /// Returns the backup that `latest` stands for; `None` if the folder has none. Unless
+    /// Returns the backup that `latest` stands for; `None` if the directory has none. Unless
     /// `may_be_foreign`, a cluster with the name of this one must have made it.
     ///
     /// # Errors
@@ -59,7 +59,7 @@ impl Catalog {
         texts.join(", ")
     }
 
-    /// Returns a warning if the folder has newer backups of the same cluster than the one that a spec
+    /// Returns a warning if the directory has newer backups of the same cluster than the one that a spec
     /// names. The name may have stayed in the manifest since an earlier disaster.
     pub fn passed_over(&self, chosen: &Backup) -> Option<String> {
         let mut later = self.newest_first().take_while(|backup| backup.name != chosen.name);

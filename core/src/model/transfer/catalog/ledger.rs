@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::ids::Fingerprint;
 use crate::model::transfer::origin::LineageCause;
 
-/// The history of data that a backup belongs to, and its place in the folder.
+/// The history of data that a backup belongs to, and its place in the directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Lineage {
@@ -18,7 +18,7 @@ pub struct Lineage {
     pub cause: LineageCause,
     /// The mark of the [`Origin`](crate::model::transfer::Origin) of the data.
     pub origin: Fingerprint,
-    /// One more than the highest number in the folder at the time. Unlike a name, it does not depend on
+    /// One more than the highest number in the directory at the time. Unlike a name, it does not depend on
     /// a clock.
     pub sequence: u64,
     /// The sequence number of the first backup of the same cluster, which may have expired.
@@ -39,7 +39,7 @@ impl Default for Lineage {
     }
 }
 
-/// The place of a backup in its folder. Later ones are greater.
+/// The place of a backup in its directory. Later ones are greater.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Position {
     /// Its sequence number.

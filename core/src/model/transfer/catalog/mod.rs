@@ -1,4 +1,4 @@
-//! The backups in one folder, by lineage: which one continues which, which are deleted, and which is
+//! The backups in one directory, by lineage: which one continues which, which are deleted, and which is
 //! restored.
 //!
 //! A lineage is a series of backups of one cluster, between which no data was lost. Only within one
@@ -29,7 +29,7 @@ use crate::model::ids::{ClusterKey, Moment};
 /// A complete backup, as its manifest describes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Backup {
-    /// The name of its folder.
+    /// The name of its directory.
     pub name: String,
     /// The cluster that has made it.
     pub cluster: ClusterKey,
@@ -52,7 +52,7 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Returns its place among the backups of its folder.
+    /// Returns its place among the backups of its directory.
     pub fn position(&self) -> Position {
         Position { sequence: self.lineage.sequence, name: self.name.clone() }
     }
@@ -89,7 +89,7 @@ impl Backup {
     }
 }
 
-/// All backups of a folder.
+/// All backups of a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Catalog {
     /// The oldest first.
@@ -100,7 +100,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Orders the backups of a folder. `ledger` is the union of those in their manifests.
+    /// Orders the backups of a directory. `ledger` is the union of those in their manifests.
     pub fn new(backups: Vec<Backup>, ledger: Ledger, unreadable: BTreeMap<String, String>) -> Self {
         let mut catalog = Self { backups, ledger, unreadable };
         catalog.number_backups_of_rollback();

@@ -9,7 +9,7 @@ use crate::model::ids::Moment;
 /// The place of a segment in the journal of a cluster. Later ones are greater.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct SegmentId {
-    /// The folder of the Pod that has written it. No two Pods write the same file.
+    /// The directory of the Pod that has written it. No two Pods write the same file.
     pub run: String,
     /// Its number in that run, from 0.
     pub sequence: u64,

@@ -25,7 +25,7 @@ pub(crate) fn are_in_use(v: &ClusterView<'_>) -> bool {
     v.responding().any(|(_, n)| n.refers_to_names())
 }
 
-/// Returns the common domain of the inside names that clients are referred to now.
+/// Returns the common domain of the internal names that clients are referred to now.
 pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     let domain = |(_, n): (&Member<'a>, &'a NodeReport)| {
         let name = n.config.get(HOST_NAME).filter(|name| !is_external_name(&v.snapshot.desired.key, name))?;

@@ -142,7 +142,7 @@ async fn install_under_another_name(context: &TestContext, helm: &Helm, chart: &
     Ok(())
 }
 
-/// Packages the chart into this folder, as for a release, and returns the path of the archive.
+/// Packages the chart into this directory, as for a release, and returns the path of the archive.
 fn packaged(helm: &Helm, folder: &Path) -> Result<String> {
     let folder = folder.to_string_lossy();
     helm.run(&["package", OPERATOR, "--destination", &folder])?;
@@ -195,7 +195,7 @@ fn foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
 
 /// Uninstalls the operator. The CRD has to stay, and with it all clusters.
 async fn uninstall(context: &TestContext, helm: &Helm) -> Result<()> {
-    // Otherwise the ending Pods would send requests without their rights, and the scenario
+    // Otherwise the ending Pods would send requests without their permissions, and the scenario
     // `permissions` would find them in the audit log.
     operator_install::scale_operator(&context.client, 0).await?;
     helm.run(&["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"])?;
@@ -224,13 +224,13 @@ async fn same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Result<()> {
     Ok(())
 }
 
-/// Copies the files of the operator's chart into this folder.
+/// Copies the files of the operator's chart into this directory.
 fn copy_chart(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
     run_program(Command::new("cp").arg("-rT").arg(crate::root().join(OPERATOR)).arg(folder), GIT).map(drop)
 }
 
-/// Writes a copy of the chart with the CRD of an earlier version into this folder, and returns its
+/// Writes a copy of the chart with the CRD of an earlier version into this directory, and returns its
 /// path.
 ///
 /// # Errors

@@ -187,7 +187,7 @@ fn subject(blocked: &Blocked) -> &str {
 /// Whether the status contains the message, or has no room for it because of more severe ones.
 fn names(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
     let steady = blocked.message.split(" (retrying in").next().unwrap_or_default();
-    let full = |c: &&str| c.split("; ").count() >= SHOWN;
+    let full = |c: &&str| c.split("; also: ").count() >= SHOWN;
     let mut messages = status.conditions.iter().map(|c| (c.type_.as_str(), c.message.as_str()));
     messages.any(|(type_, m)| m.contains(steady) || (type_ == "Degraded" && full(&m)))
 }

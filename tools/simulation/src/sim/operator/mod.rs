@@ -160,7 +160,7 @@ impl World {
         (fresh, true)
     }
 
-    /// Checks that the plan depends only on the facts: a second plan is the same, also if the facts
+    /// Checks that the plan depends only on the facts: a second plan is the same, even if the facts
     /// come in another order. Only some passes are checked, because that doubles their cost.
     fn same_facts_same_plan(&mut self, snapshot: &Snapshot, attempts: &FailureBackoff, first: &Plan) {
         match self.tally.of(tally::PASSES) % (2 * ASKED_AGAIN) {

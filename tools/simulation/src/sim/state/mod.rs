@@ -1,4 +1,4 @@
-//! The data of the world besides Kubernetes, Valkey and the clients. The other folders change it.
+//! The data of the world besides Kubernetes, Valkey and the clients. The other directories change it.
 
 pub(crate) mod advice;
 pub(crate) mod checks;

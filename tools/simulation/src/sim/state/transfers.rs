@@ -48,7 +48,7 @@ pub(crate) struct JournalProcess {
     pub linked: BTreeSet<String>,
 }
 
-/// The folder of the backups. It outlasts its clusters.
+/// The directory of the backups. It outlasts its clusters.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Folder {
     /// What the manifests say.

@@ -29,7 +29,7 @@ use crate::harness::wait::eventually;
 /// Limit until the workers are Ready and the API server replies after a repair.
 const MENDED: Duration = Duration::from_mins(2);
 /// Computes for as many seconds as its argument says. It needs both clocks: `TIME` stands still for
-/// the first 5 s of a script, and processor time runs slowly on a busy machine.
+/// the first 5 s of a script, and CPU time runs slowly on a busy machine.
 const BUSY: &str = "local function now() return server.call('TIME')[1] end
     local seconds, time, used = tonumber(ARGV[1]), now(), os.clock()
     while now() - time < seconds and os.clock() - used < seconds do end";
