@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn a_pod_without_a_worker_has_a_next_step() {
         for (cause, next) in [
-            ("pod has unbound immediate PersistentVolumeClaims", "kubectl describe pvc"),
+            ("pod has unbound immediate PersistentVolumeClaims", "run kubectl describe pvc"),
             (
                 "1 node(s) didn't match PersistentVolume's node affinity",
                 "the volume is only available on workers",

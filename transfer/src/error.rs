@@ -131,6 +131,9 @@ mod tests {
         let closed = || Error::Interrupted("the connection was closed".to_owned());
         assert_eq!(closed().in_snapshot_of(Some(Version::new(9, 2, 7))), closed());
         let hinted = closed().in_snapshot_of(Some(Version::new(9, 3, 0))).to_string();
-        assert!(hinted.contains("new in Valkey 9.3") && hinted.ends_with("upgrade the operator"), "{hinted}");
+        assert!(
+            hinted.contains("introduced in Valkey 9.3") && hinted.ends_with("upgrade the operator"),
+            "{hinted}"
+        );
     }
 }

@@ -67,7 +67,11 @@ pub fn check_peers(desired: &Desired, clients: &[Admitted]) -> Vec<Finding> {
                 ),
             ),
             Err(why) => {
-                all.push(Finding::new(name, Level::Unchecked, format!("whether a Pod matches {peer}: {why}")))
+                all.push(Finding::new(
+                    name,
+                    Level::Unchecked,
+                    format!("whether a Pod matches {peer}: {why}"),
+                ));
             }
         }
     }
@@ -135,7 +139,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
                 ),
             ),
             LoginTrial::NotTried(why) => {
-                all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}")))
+                all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}")));
             }
         }
     }

@@ -78,7 +78,7 @@ impl BenchmarkOptions {
         let Some(given) = &self.operator else {
             return images::build_operator(if self.dev { Profile::Dev } else { Profile::Release }, progress);
         };
-        ensure!(given.is_file(), "--operator {} is no program", given.display());
+        ensure!(given.is_file(), "--operator {} is not an executable file", given.display());
         Ok(std::path::absolute(given)?)
     }
 }

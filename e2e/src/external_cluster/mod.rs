@@ -91,7 +91,7 @@ impl ExternalCluster {
     pub async fn open(options: Options, progress: &Progress) -> Result<Self> {
         let kubeconfig = match &options.kubeconfig {
             Some(path) => Kubeconfig::read_from(path)
-                .with_context(|| format!("{} is no kubeconfig: name one with --kubeconfig", path.display()))?,
+                .with_context(|| format!("{} is not a valid kubeconfig: specify one with --kubeconfig", path.display()))?,
             None => Kubeconfig::read().context(
                 "there is no kubeconfig: name one with --kubeconfig, or set KUBECONFIG, or write ~/.kube/config",
             )?,

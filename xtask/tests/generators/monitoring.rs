@@ -29,7 +29,7 @@ const NODE_FAMILIES: &str = "
 /// Words of `PromQL` that may stand without parentheses behind them.
 const WORDS: [&str; 9] = ["and", "or", "unless", "by", "on", "offset", "sum", "max", "min"];
 /// Words whose parentheses contain labels.
-const BEFORE_LABELS: [&str; 3] = ["by", "on", "group_permission"];
+const BEFORE_LABELS: [&str; 3] = ["by", "on", "group_right"];
 
 fn all_alerts() -> impl Iterator<Item = &'static Alert> {
     GROUPS.into_iter().flat_map(|(_, alerts)| alerts)
@@ -81,7 +81,7 @@ fn collect_texts<'a>(value: &'a Value, key: &str, found: &mut Vec<&'a str>) {
 #[test]
 fn metrics_are_found_in_expressions() {
     let expression = "histogram_quantile(0.99, sum by (le, part) (rate(a_bucket{x=\"b\", y=~\"$c\"}[5m]))) \
-                      - on (shard) group_permission () max(d) > 0.85 < Inf or 3 * e offset 5m \
+                      - on (shard) group_right () max(d) > 0.85 < Inf or 3 * e offset 5m \
                       or f(vector(0), \"g\")";
     assert_eq!(metrics_in(expression), ["a_bucket", "d", "e"].map(str::to_owned).into());
 }

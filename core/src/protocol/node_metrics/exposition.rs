@@ -125,7 +125,7 @@ mod tests {
             page.add(&A, "", 3e9);
         }
         let expected = "# HELP a_total All of a.\n# TYPE a_total counter\na_total 3000000000\na_total 3000000000\n\
-                        # HELP b Field b_field of INFO or CLUSTER INFO.\n# TYPE b gauge\nb{node=\"1\"} 0.5\nb{node=\"2\"} 0.5\n";
+                        # HELP b The b_field field of INFO or CLUSTER INFO.\n# TYPE b gauge\nb{node=\"1\"} 0.5\nb{node=\"2\"} 0.5\n";
         assert_eq!(page.text(), expected);
     }
 

@@ -50,6 +50,6 @@ waiting:
 # Normal SecretCreated: Created the Secret
 # Normal ServiceCreated: Created the Service
 # Normal PodCreated: Created valkey-c-0-0, valkey-c-1-0, valkey-c-2-0, valkey-c-0-1, valkey-c-1-1, valkey-c-2-1
-# Normal InternalSecretsCreated: Created the passwords of the system users
+# Normal InternalSecretsCreated: Created the system user passwords
 # Normal WaitingForShards: Waiting for all shards to be created: 0 of 3 are available
 # shards {"lost": 0, "ready": 0, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 0, "silent": 0} spread 0

@@ -79,7 +79,7 @@ waiting:
   shard: 1
 - message: "Missing Pods: 1"
   reason: AddingPods
-- message: "Node 10101010 stays in the cluster for now: its address was not checked yet"
+- message: "Node 10101010 stays in the cluster for now: its address has not been checked yet"
   reason: Agreeing
 - message: Waiting until all nodes agree on the topology
   reason: Agreeing

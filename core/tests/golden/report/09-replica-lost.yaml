@@ -69,7 +69,7 @@ topology:
 waiting:
 - message: "Missing Pods: 1"
   reason: AddingPods
-- message: "Node 21212121 stays in the cluster for now: its address was not checked yet"
+- message: "Node 21212121 stays in the cluster for now: its address has not been checked yet"
   reason: Agreeing
 # Normal PodCreated: Created valkey-c-2-1
 # Normal WaitingForReplicas: Waiting for replicas of shard 2

@@ -24,7 +24,7 @@ conditions:
   status: "True"
   type: SlotsAssigned
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Reconciliation is paused (spec.paused is true): the operator only observes the cluster"
+  message: "Reconciliation is paused (spec.paused is true): the operator is only observing the cluster"
   observedGeneration: 2
   reason: Paused
   status: "True"

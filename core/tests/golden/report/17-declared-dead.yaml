@@ -33,10 +33,10 @@ formed: true
 gone:
 - node: "1010101010101010101010101010101010101010"
   state: Believed
-- message: node 20202020 runs in Pod valkey-c-2-0 and is responding
+- message: node 20202020 is running in Pod valkey-c-2-0 and is responding
   node: "2020202020202020202020202020202020202020"
   state: Refused
-- message: "unknown node id: already forgotten, or misspelled (40 hexadecimal digits)"
+- message: "unknown node ID: already forgotten, or mistyped (expected 40 hexadecimal digits)"
   node: "9999999999999999999999999999999999999999"
   state: Unknown
 message: "No primary available for shard 1: reads and writes fail there"
@@ -97,5 +97,5 @@ waiting:
 # Normal PodCreated: Created valkey-c-1-0
 # Warning PrimaryLost: No primary available for shard 1: reads and writes fail there
 # Normal NodeVouchedFor: Node 1010101010101010101010101010101010101010 was confirmed dead by annotation
-# Warning VouchRefused: valkey.io/gone: node 20202020 runs in Pod valkey-c-2-0 and is responding
+# Warning VouchRefused: valkey.io/gone: node 20202020 is running in Pod valkey-c-2-0 and is responding
 # shards {"lost": 1, "ready": 2, "short": 0} members {"ended": 0, "joining": 1, "leaving": 0, "pending": 0, "ready": 4, "silent": 0} spread 1

@@ -1,6 +1,6 @@
 conditions:
 - lastTransitionTime: "2026-01-02T03:04:25Z"
-  message: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version, because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys"
+  message: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys"
   observedGeneration: 1
   reason: NoWayBack
   status: "False"
@@ -12,7 +12,7 @@ conditions:
   status: "True"
   type: Progressing
 - lastTransitionTime: "2026-01-02T03:04:25Z"
-  message: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version, because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys"
+  message: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys"
   observedGeneration: 1
   reason: NoWayBack
   status: "True"
@@ -36,7 +36,7 @@ conditions:
   status: "True"
   type: KnownFault
 formed: true
-message: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version, because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys"
+message: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys"
 observedGeneration: 1
 operation:
   done: 2
@@ -86,6 +86,6 @@ waiting:
 - message: "Waiting for replicas of shard 2 to sync: 1 left"
   reason: Syncing
   shard: 2
-# Warning NoWayBack: valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version, because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys
+# Warning NoWayBack: valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys
 # Warning KnownFault: Valkey 8.1.1 has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9): set spec.image to an image with Valkey 8.1.12 or newer
 # shards {"lost": 0, "ready": 2, "short": 1} members {"ended": 0, "joining": 1, "leaving": 0, "pending": 0, "ready": 5, "silent": 0} spread 0

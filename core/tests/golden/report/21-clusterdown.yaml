@@ -1,6 +1,6 @@
 conditions:
 - lastTransitionTime: "2026-01-02T03:04:15Z"
-  message: "valkey-c-1-1: returns CLUSTERDOWN, because it has no connection to a majority of the primaries. Check the cluster bus port"
+  message: "valkey-c-1-1: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster bus port"
   observedGeneration: 1
   reason: NodeClusterDown
   status: "False"
@@ -12,7 +12,7 @@ conditions:
   status: "True"
   type: Progressing
 - lastTransitionTime: "2026-01-02T03:04:15Z"
-  message: "valkey-c-1-1: returns CLUSTERDOWN, because it has no connection to a majority of the primaries. Check the cluster bus port"
+  message: "valkey-c-1-1: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster bus port"
   observedGeneration: 1
   reason: NodeClusterDown
   status: "True"
@@ -30,7 +30,7 @@ conditions:
   status: "True"
   type: SlotsAssigned
 formed: true
-message: "valkey-c-1-1: returns CLUSTERDOWN, because it has no connection to a majority of the primaries. Check the cluster bus port"
+message: "valkey-c-1-1: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster bus port"
 observedGeneration: 1
 operation:
   done: 5
@@ -79,5 +79,5 @@ topology:
 waiting:
 - message: Waiting until all nodes agree on the topology
   reason: Agreeing
-# Warning NodeClusterDown: valkey-c-1-1: returns CLUSTERDOWN, because it has no connection to a majority of the primaries. Check the cluster bus port
+# Warning NodeClusterDown: valkey-c-1-1: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster bus port
 # shards {"lost": 0, "ready": 3, "short": 0} members {"ended": 0, "joining": 1, "leaving": 0, "pending": 0, "ready": 5, "silent": 0} spread 0

@@ -12,7 +12,7 @@ conditions:
   status: "False"
   type: Progressing
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load of its worker, and long-running commands and scripts"
+  message: "valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and look for long-running commands and scripts"
   observedGeneration: 1
   reason: NodeSlow
   status: "True"
@@ -30,7 +30,7 @@ conditions:
   status: "True"
   type: SlotsAssigned
 formed: true
-message: "valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load of its worker, and long-running commands and scripts"
+message: "valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and look for long-running commands and scripts"
 observedGeneration: 1
 readyShards: 3
 reason: NodeSlow
@@ -67,5 +67,5 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
-# Warning NodeSlow: valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load of its worker, and long-running commands and scripts
+# Warning NodeSlow: valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and look for long-running commands and scripts
 # shards {"lost": 0, "ready": 3, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 6, "silent": 0} spread 0

@@ -1,18 +1,18 @@
 conditions:
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Writes fail because maxmemory is reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
   observedGeneration: 1
   reason: MemoryFull
   status: "False"
   type: Ready
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Writes fail because maxmemory is reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
   observedGeneration: 1
   reason: MemoryFull
   status: "False"
   type: Progressing
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Writes fail because maxmemory is reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
   observedGeneration: 1
   reason: MemoryFull
   status: "True"
@@ -30,7 +30,7 @@ conditions:
   status: "True"
   type: SlotsAssigned
 formed: true
-message: "Writes fail because maxmemory is reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
 observedGeneration: 1
 readyShards: 3
 reason: MemoryFull
@@ -67,5 +67,5 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
-# Warning MemoryFull: Writes fail because maxmemory is reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys
+# Warning MemoryFull: Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys
 # shards {"lost": 0, "ready": 3, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 6, "silent": 0} spread 0

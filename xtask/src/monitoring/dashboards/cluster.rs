@@ -220,7 +220,7 @@ const REPLICATION: &[Panel] = &[
         unit: "bytes",
         queries: &[(
             "clamp_min(max by (shard) (redis_master_repl_offset{@, role=\"master\"}) - on (shard) \
-             group_permission () max by (shard, valkey_pod) (redis_slave_repl_offset{@, role=\"slave\"}), 0)",
+             group_right () max by (shard, valkey_pod) (redis_slave_repl_offset{@, role=\"slave\"}), 0)",
             BY_POD,
         )],
     },
