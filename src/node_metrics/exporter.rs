@@ -113,7 +113,7 @@ impl NodePage {
             let user = self.flags.user.as_deref().filter(|user| !user.is_empty()).unwrap_or("default");
             write.write_all(encode_command(&["AUTH", user, password]).as_bytes()).await?;
             write.flush().await?;
-            read_text_reply(&mut read).await.context("the node rejected the login")?;
+            read_text_reply(&mut read).await.context("the node refuses the login")?;
         }
         let asked = [encode_command(&["INFO", "everything"]), encode_command(&["CLUSTER", "INFO"])].concat();
         write.write_all(asked.as_bytes()).await?;
@@ -140,15 +140,14 @@ async fn read_text_reply(read: &mut (impl AsyncBufRead + Unpin)) -> anyhow::Resu
         Some(("+", text)) => Ok(text.to_owned()),
         Some(("-", error)) => bail!("{error}"),
         Some(("$", length)) => {
-            let length: u64 =
-                length.parse().ok().filter(|n| *n < LONGEST).context("unexpected reply length")?;
+            let length: u64 = length.parse().ok().filter(|n| *n < LONGEST).context("an unexpected length")?;
             let mut text = Vec::new();
             // The text ends with a line break.
             read.take(length + 2).read_to_end(&mut text).await?;
             ensure!(text.len() as u64 == length + 2, "the reply is incomplete");
             Ok(String::from_utf8_lossy(&text).trim_end().to_owned())
         }
-        _ => bail!("unexpected reply"),
+        _ => bail!("an unexpected reply"),
     }
 }
 

@@ -140,7 +140,7 @@ fn problem_entry(condition: &Condition) -> Entry {
 /// Returns the message of a condition, with its subject if only the reason has that.
 pub fn describe_problem(condition: &Condition) -> String {
     let subject = match cause_of(condition) {
-        StatusReason::BackupFailed => "the backup failed: ",
+        StatusReason::BackupFailed => "backups are failing: ",
         StatusReason::RestoreFailed => "the data cannot be loaded: ",
         _ => "",
     };

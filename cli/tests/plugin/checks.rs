@@ -248,7 +248,7 @@ fn a_backup_that_fails_is_a_failure_and_is_named_once() {
         "message": "no Secret", "lastTransitionTime": now() }]);
     let found =
         ClusterFacts { backup_needs: vec![Trial::Refused(Advice::new("no Secret", ""))], ..facts(&failed) };
-    assert_eq!(judged(&found), "Failure: the backup failed: no Secret (BackupFailed)");
+    assert_eq!(judged(&found), "Failure: backups are failing: no Secret (BackupFailed)");
 }
 
 /// Returns the facts about a cluster whose only shard is closed for this reason.

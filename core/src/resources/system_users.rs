@@ -265,7 +265,7 @@ fn missing_password(secret: &Secret) -> String {
     let name = secret.metadata.name.as_deref().unwrap_or("of the cluster");
     format!(
         "the Secret {name} has no {OPERATOR_USER} password of at least {MIN_PASSWORD_LENGTH} letters and \
-         digits, and no previous one: restore the Secret from a backup, since the running nodes accept no \
+         digits, and no previous one: restore the Secret from your copy, since the running nodes accept no \
          other password"
     )
 }
@@ -323,6 +323,6 @@ mod tests {
         data.insert(OPERATOR_USER.into(), ByteString(b"two\nlines".to_vec()));
         data.remove(FORMER);
         let error = Credentials::from_secret(&secret(data)).unwrap_err();
-        assert!(error.contains("restore the Secret from a backup"), "{error}");
+        assert!(error.contains("restore the Secret from your copy"), "{error}");
     }
 }

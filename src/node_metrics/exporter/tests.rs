@@ -42,7 +42,7 @@ async fn a_refused_login_and_an_absent_node_are_named() {
     .await;
     let text = metrics(&server.addr.to_string()).await;
     assert!(
-        text.contains("redis_up 0\n") && text.contains("the node rejected the login: WRONGPASS"),
+        text.contains("redis_up 0\n") && text.contains("the node refuses the login: WRONGPASS"),
         "{text}"
     );
     let gone = server.addr;

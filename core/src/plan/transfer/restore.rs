@@ -90,7 +90,7 @@ fn step_for_existing_pod(
 
 fn why_obsolete(pod: &TransferPod, load: &WantedLoad<'_>) -> Option<&'static str> {
     if has_other_settings(pod, &load.settings) {
-        return Some("the data source has changed");
+        return Some("its source, settings or slots have changed");
     }
     // Such a Pod may have taken a snapshot without the writes that come after it.
     let cannot_follow = pod.follow != Follow::On && !pod.checks_cut_over();
