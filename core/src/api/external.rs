@@ -1,4 +1,4 @@
-//! External access Kubernetes: the schema of `spec.networking.external`, its validation rules
+//! Access from outside Kubernetes: the schema of `spec.networking.external`, its validation rules
 //! and its conversion. Pure.
 
 use std::collections::BTreeMap;

@@ -60,7 +60,7 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_node_services: Option<PerNodeServicesSpec>,
 
-    /// External access Kubernetes. Applied live.
+    /// Access from outside Kubernetes. Applied live.
     ///
     /// Requires `Hostname` discovery, and either mutual TLS or passwords for all enabled users,
     /// including `default`. Internal clients are also redirected to the external hostnames. Connect

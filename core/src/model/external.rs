@@ -1,4 +1,4 @@
-//! External access Kubernetes: what the spec asks for, and the Services of single nodes.
+//! Access from outside Kubernetes: what the spec asks for, and the Services of single nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -47,7 +47,7 @@ pub enum Hold {
     CertificatesPending,
 }
 
-/// External access Kubernetes.
+/// Access from outside Kubernetes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct External {
     /// The way of clients to a node.

@@ -1327,7 +1327,7 @@ versions:
                   type: object
                 external:
                   description: |-
-                    External access Kubernetes. Applied live.
+                    Access from outside Kubernetes. Applied live.
                     
                     Requires `Hostname` discovery, and either mutual TLS or passwords for all enabled users, including `default`. Internal clients are also redirected to the external hostnames. Connect to `status.endpoints`.
                   nullable: true
