@@ -1,16 +1,16 @@
-//! Selects the nodes of a large cluster that give a full report. All others give a summary of their
-//! own state.
+//! Selects which nodes in a large cluster are asked for a full report. The rest only summarise their own
+//! state.
 //!
 //! Full reports come from:
 //!
 //! - a few slot owners in rotation (the sample)
 //! - one other node in rotation
-//! - nodes without a full report so far, or with a command since then
-//! - nodes whose own state the sample does not confirm
-//! - all members of a shard with a member that is unreachable, not settled, missing or stopping
-//! - a majority of the slot owners while the death of a node has to be proven
+//! - nodes that have not given a full report yet, or have been sent a command since their last one
+//! - nodes whose self-reported state the sample does not confirm
+//! - all members of a shard in which a member is unreachable, unsettled, missing or stopping
+//! - a majority of the slot owners while a node has to be proven dead
 //!
-//! Without this memory, more nodes give full reports; no other decision depends on it.
+//! Losing this state only causes more full reports; no other decision depends on it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -24,7 +24,7 @@ use crate::model::plan::Waiting;
 use crate::model::pod::{Phase, Pod};
 use crate::model::step::{NodeStep, Step};
 
-/// Size from which a cluster is sampled, and the number of nodes in the rotation.
+/// The cluster size above which sampling is used, and the number of nodes in the rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sampling {
     /// Up to this number of nodes, all give full reports.
@@ -270,7 +270,7 @@ fn changed_shards(step: &Step) -> Vec<Shard> {
     }
 }
 
-/// Returns slot owners whose lists are inferred, as many as a majority of all slot owners.
+/// Returns enough slot owners with inferred lists to make up a majority of all slot owners.
 fn majority_of_owners(
     sampled: &[(ClusterCounters, PeerEntries)],
     inferred: &BTreeMap<PodUid, NodeReport>,
@@ -281,8 +281,8 @@ fn majority_of_owners(
     owners.map(|(uid, _)| uid.clone()).take(voters.len() / 2 + 1).collect()
 }
 
-/// Whether a node does not reply and is possibly dead according to the sample. Decisions about it
-/// need the own lists of a majority.
+/// Whether a node is unresponsive and the sample suggests that it may be dead. Decisions about it require
+/// first-hand lists from a majority.
 fn must_prove_death(
     sampled: &[(ClusterCounters, PeerEntries)],
     answers: &BTreeMap<PodUid, ProbeResult>,

@@ -1,13 +1,13 @@
-//! Migrates slots key by key, where a node is older than Valkey 9.0 and has no slot migrations, or
-//! where keys are in several databases.
+//! Migrates slots key by key. This is used when a node predates Valkey 9.0 and its atomic slot migration, or
+//! when keys are in multiple databases.
 //!
-//! What an earlier pass or an earlier operator has left half done is completed, unless it has
-//! stalled and is [rolled back](roll_back). After a crash or a failover in between, that loses nothing
-//! (measured with Valkey 8.0.1 and 9.1.2).
+//! A migration left unfinished by an earlier pass or operator process is completed, unless it has stalled and
+//! is [rolled back](roll_back). No data is lost, even after an intervening crash or failover (measured with
+//! Valkey 8.0.1 and 9.1.2).
 //!
-//! Each call works for a limited time and leaves the rest to the next pass. It leaves all of it as
-//! soon as the connection to a member is lost, because the next pass looks for dead nodes. Slots
-//! are opened and closed in groups, so that equal commands for them wait together.
+//! Each call runs for a limited time and leaves the rest to the next pass. It stops as soon as the connection
+//! to a member is lost, so that the next pass can check for dead nodes. Slots are opened and closed in
+//! groups, so their commands share the same wait.
 
 mod batches;
 mod lanes;
@@ -30,29 +30,28 @@ use crate::valkey::commands::{self, Key, SlotState};
 use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
 
-/// Time within which one call opens further slots.
+/// How long one call keeps opening additional slots.
 const OPEN_LIMIT: Duration = Duration::from_millis(400);
 
-/// Time within which one call continues with its open slots: the rest stays open until the next
-/// pass.
+/// How long one call keeps working on its open slots. The rest stay open until the next pass.
 const WORK_LIMIT: Duration = Duration::from_millis(600);
 
-/// Time between two looks for an interrupt.
+/// The polling interval for interrupts.
 const INTERRUPT_POLL: Duration = Duration::from_millis(10);
 
 /// How long a command may still take after an interrupt. One that waits for the lost member would
 /// take seconds.
 const LAST_REPLY: Duration = Duration::from_millis(50);
 
-/// How long the measured sizes of keys are relied on. Clients may make a key large meanwhile.
+/// How long measured key sizes are trusted. Clients may grow a key in the meantime.
 const SIZES_HOLD: Duration = Duration::from_millis(50);
 
-/// Time limit of a burst: below that of the connection, so that the replies arrive.
+/// The timeout for a burst. It is shorter than the connection timeout, so that the replies arrive in time.
 const BURST_TIME: Duration = Duration::from_secs(4);
 
-/// Bytes per second that the transfer of one large key can be expected to reach; both nodes are
-/// blocked meanwhile. Measured with Valkey 8.1.1 and lists that do not compress: 38 MB/s on a
-/// machine with four times the load that it can carry, 53 MB/s and more elsewhere.
+/// The expected transfer rate for one large key, in bytes per second. Both nodes are blocked during the
+/// transfer. Measured with Valkey 8.1.1 and incompressible lists: 38 MB/s on a machine loaded to four times
+/// its capacity, and at least 53 MB/s elsewhere.
 const BYTES_A_SECOND: u64 = 32 << 20;
 
 /// The setting that says how long other nodes wait for a node before they suspect it.
@@ -61,12 +60,12 @@ const NODE_TIMEOUT: &str = "cluster-node-timeout";
 /// Longest part of a key's name that a message shows, in bytes.
 const SHOWN: usize = 64;
 
-/// The time of one call.
+/// The time budget of one call.
 struct Turn {
     begun: Instant,
     interrupt: Interrupt,
     /// Held while a large key moves. Its nodes may seem lost meanwhile, and the next pass would
-    /// restore the limit that ends the transfer.
+    /// restore the client memory limit on the target, which would abort the transfer.
     large_key: tokio::sync::Mutex<()>,
 }
 
@@ -89,13 +88,13 @@ impl Turn {
 struct MigrationPath<'a> {
     on: MigrationEndpoint<'a>,
     to: MigrationEndpoint<'a>,
-    /// Most slots in a group.
+    /// The maximum number of slots in a group.
     lanes: usize,
     /// Mean size of a key of the source, in bytes.
     key_bytes: u64,
 }
 
-/// A node, the connection of this pass to it, and what it reported when the step began.
+/// A node, this pass's connection to it, and its report from the start of the step.
 struct MigrationEndpoint<'a> {
     at: &'a Target,
     node: Arc<dyn Connection>,
@@ -113,7 +112,8 @@ struct SlotsLeft {
 }
 
 impl ValkeyExecutor {
-    /// Migrates slots until the time is over. What it abandons is as after a crash of the operator.
+    /// Migrates slots until time runs out. Abandoned work is left in the same state as after an operator
+    /// crash.
     pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let interrupt = Arc::clone(&self.interrupt);
         let turn = Turn { begun: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
@@ -274,7 +274,7 @@ impl ValkeyExecutor {
         moved.map_err(|e| refusal_error(on.at, &e))
     }
 
-    /// Opens a connection that nothing else uses, with other time limits.
+    /// Opens a dedicated connection with its own timeouts.
     async fn own_connection(
         &self,
         at: &Target,
@@ -330,7 +330,7 @@ impl MigrationPath<'_> {
         Ok(shortest)
     }
 
-    /// Removes the first of these slots, as many as make a group, and returns them.
+    /// Removes and returns the first group of these slots.
     async fn take_group(&self, slots: &mut Vec<u16>) -> Result<Vec<u16>, StepError> {
         let next = slots.get(..self.lanes).unwrap_or(slots);
         let counts = commands::count_keys_in_slots(self.on.node.as_ref(), next).await;

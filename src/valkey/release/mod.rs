@@ -1,16 +1,17 @@
-//! Executes the writes that wait on a paused node, and pauses it again, in one go. Whenever the
-//! operator dies, the node does either both or neither.
+//! Atomically runs the writes waiting on a paused node and pauses it again. No matter when the operator
+//! crashes, the node does either both or neither.
 //!
-//! A node resumes unblocked clients in their order, and reads from no socket until none is left.
-//! Two connections with [held bursts](super::held_burst) therefore take turns:
+//! A node resumes unblocked clients in order, and does not read from any socket until it has resumed them
+//! all. Two connections with [held bursts](super::held_burst) therefore take turns:
 //!
 //! 1. The pauser unblocks the lifter, and blocks again.
 //! 2. The lifter lifts the pause, which unblocks the writers. Then it unblocks the pauser.
 //! 3. The writers run.
 //! 4. The pauser pauses them.
 //!
-//! The pauser has to begin. A node that read the lift from a socket could read the close of the
-//! pauser in the same moment, and would discard the pause (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+//! The pauser must go first. If the node read the unpause command from a socket, it could see the pauser's
+//! connection close at the same moment, and would discard the new pause (measured on Valkey 8.0.1, 8.1.1 and
+//! 9.1.2).
 
 use std::net::SocketAddr;
 
@@ -26,7 +27,7 @@ pub struct Releaser {
 }
 
 impl Releaser {
-    /// Opens them. `node` is a third connection of the same user to the node at `addr`.
+    /// Opens both connections. `node` is a third connection to the node at `addr`, as the same user.
     pub async fn connect(
         node: &dyn Connection,
         connector: &dyn Connector,
@@ -47,8 +48,8 @@ impl Releaser {
         self.pauser.is_open() && self.lifter.is_open()
     }
 
-    /// Executes the writes that wait, and replaces the pause by one of `pause_ms` milliseconds. While a
-    /// hand-over or the end of a slot migration pauses the node, too, the writes keep waiting.
+    /// Runs the waiting writes and replaces the pause with one of `pause_ms` milliseconds. If a planned
+    /// failover or the final phase of a slot migration has also paused the node, the writes keep waiting.
     ///
     /// # Errors
     /// If a connection fails. The releaser must then be dropped, and the node stays paused.

@@ -1,4 +1,4 @@
-//! Judges the load of a cluster, and makes the layout of a round or of another number of shards.
+//! Evaluates a cluster's load and computes the slot layout for a balancing round or a new shard count.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,11 @@ use crate::model::Shard;
 use crate::model::balance::{LOOKS, Layout, LoadFacts};
 use crate::model::memory_budget::percent_of;
 
-/// The most load that the busiest shard has after a round, in percent of that before. A smaller
-/// gain is not worth the moves.
+/// The busiest shard's maximum load after a round, as a percentage of its load before. A smaller gain is not
+/// worth the moves.
 const WORTHWHILE_PERCENT: u64 = 90;
 
-/// The same for a gain that is more than the noise of the load above that limit.
+/// A stricter threshold, for a gain that beats the one above by more than the noise in the load.
 const CLEARLY_WORTHWHILE_PERCENT: u64 = 85;
 
 /// A shard that has been above the tolerance for a whole window.
@@ -27,7 +27,7 @@ pub struct Imbalance {
 /// What can be done about a busy shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Remedy {
-    /// A round to this layout.
+    /// Run a balancing round to reach this layout.
     Round(Layout),
     /// A round would help if other shards had room for its slots.
     NoRoom,
@@ -35,8 +35,8 @@ pub enum Remedy {
     HotSlot,
 }
 
-/// Returns the imbalance, if the busiest shard has a load that matters and was above the tolerance
-/// in all looks of the window.
+/// Returns the imbalance if the busiest shard's load is significant and exceeded the tolerance in every
+/// sample of the window.
 pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
     let (shard, load) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current())?;
     if load < facts.floor || facts.load.looks_above(shard, facts.settings.tolerance_percent) < LOOKS {
@@ -45,8 +45,8 @@ pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
     Some(Imbalance { shard, remedy: remedy(facts, WORTHWHILE_PERCENT) })
 }
 
-/// Returns the remedy if only a clear gain counts. A report that no round helps stands until then,
-/// so that a gain at the limit causes no writes.
+/// Returns the remedy, counting only a clear gain. A report that no round would help stays until there is
+/// such a gain, so a borderline one causes no status writes.
 pub fn clear_remedy(facts: &LoadFacts) -> Remedy {
     remedy(facts, CLEARLY_WORTHWHILE_PERCENT)
 }
@@ -61,8 +61,8 @@ fn remedy(facts: &LoadFacts, most_percent: u64) -> Remedy {
     }
 }
 
-/// Whether an imbalance that was reported still counts. It ends only when the load is clearly even
-/// or low, so that neither a load at the limit nor a failed look causes writes.
+/// Whether a reported imbalance still applies. It clears only when the load is clearly even or low, so
+/// neither a borderline load nor a failed sample causes status writes.
 pub fn imbalance_lingers(facts: &LoadFacts) -> bool {
     let is_above = |shard| {
         facts.load.looks.is_empty() || facts.load.looks_above(shard, facts.settings.tolerance_percent) > 0
@@ -74,14 +74,14 @@ pub fn imbalance_lingers(facts: &LoadFacts) -> bool {
             .is_some_and(|(shard, load)| load >= facts.floor / 2 && is_above(shard))
 }
 
-/// Returns the layout of a round; `None` unless it takes a tenth of the load off the busiest shard.
-/// No shard ends as busy as that one was, and a second round with the same weights finds nothing.
+/// Returns the layout for a round, or `None` unless it takes a tenth of the load off the busiest shard. No
+/// shard ends up as busy as that one was, and a second round with the same weights moves nothing.
 pub fn round_layout(facts: &LoadFacts) -> Option<Layout> {
     improved(facts, &Draft { layout: facts.owners.clone(), room: facts.room.clone() }, WORTHWHILE_PERCENT)
 }
 
-/// Returns the layout for this number of shards: even numbers of slots as far as there is room,
-/// and then as even a load as possible, if that load matters.
+/// Returns the layout for this shard count. It evens out slot counts as far as memory allows, and then the
+/// load, if the load is significant.
 pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     let room_of = |shard| (shard, facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard));
     let mut room: BTreeMap<Shard, u64> = (0..shards).map(Shard).map(room_of).collect();
@@ -108,8 +108,8 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     improved(facts, &best, WORTHWHILE_PERCENT).unwrap_or(best.layout)
 }
 
-/// Evens out the load as often as that takes the busiest shard down to so many percent; `None` if
-/// it never does.
+/// Evens out the load repeatedly, as long as each attempt reduces the busiest shard's load to the given
+/// percentage. Returns `None` if no attempt does.
 fn improved(facts: &LoadFacts, start: &Draft, most_percent: u64) -> Option<Layout> {
     let next = |draft: &Draft| {
         let (before, next) = (busiest_load(facts, &draft.layout), even_out_load(facts, draft));

@@ -1,5 +1,4 @@
-//! Chooses one location per shard, so that workers and zones have numbers of shards that are as
-//! equal as possible.
+//! Chooses one location per shard to spread the shards as evenly as possible across workers and zones.
 //!
 //! The choice is a minimum-cost flow: the n-th shard on a worker costs 2n − 1, so that the total is
 //! the sum of the squared loads. Zones are counted in the same way. Cycles of negative cost are
@@ -13,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::Shard;
 
-/// A location from which a shard may be led: a worker, and its zone if it has one.
+/// A possible location for a shard's primary: a worker and its zone, if any.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Location<'a> {
     /// The name of the worker.
@@ -22,7 +21,7 @@ pub struct Location<'a> {
     pub zone: Option<&'a str>,
 }
 
-/// The numbers of shards that are balanced.
+/// Which shard counts to balance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BalanceScope {
     /// Whether the numbers per worker are balanced.

@@ -1,4 +1,4 @@
-//! Makes a layout for another number of shards when even numbers of slots would not fit.
+//! Computes a layout for a new shard count when equal slot counts would not fit in memory.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use super::slot_moves::{SlotMove, balancing_moves, layout_after};
 use crate::model::balance::Layout;
 use crate::model::{Shard, Slots};
 
-/// Returns a layout for the shards of `room` that is as near to even numbers of slots as their
-/// memory allows. `bytes` returns the size of a slot.
+/// Returns a layout for the shards of `room` with slot counts as equal as their memory allows. `bytes`
+/// returns a slot's size.
 ///
 /// Shards that leave give all their slots away, and each new shard gets at least one. The result
 /// may therefore still not fit, and needs the check of [`Room::shortage`].

@@ -1,4 +1,4 @@
-//! Pure algorithms: they read no cluster state and are tested by properties.
+//! Pure algorithms that read no cluster state and are covered by property tests.
 
 pub mod balance;
 pub mod even_spread;

@@ -1,5 +1,5 @@
-//! Chooses the slot layout of closed shards from the sizes of the data that is to be loaded. The Pod
-//! of a restore, a refill or an import runs this before its first key, because only it knows them.
+//! Chooses the slot layout of closed shards based on the size of the data to load. Only the restore, refill
+//! or import Pod knows the sizes, so it runs this before loading its first key.
 
 use std::fmt;
 
@@ -14,8 +14,7 @@ use crate::model::{Shard, Slots};
 /// estimates. A remedy aims at this level, too.
 const COMFORTABLE_PERCENT: u64 = 75;
 
-/// The size of the fullest shard up to which a layout is as good as another one, in percent of that
-/// of the other.
+/// A layout counts as equally good if its fullest shard is at most this percentage of the other layout's.
 const AS_GOOD_PERCENT: u64 = 105;
 
 /// How many large slots are placed individually. The first number whose layout fits into a
@@ -103,7 +102,7 @@ impl Fit<'_> {
             .min()
     }
 
-    /// Returns the bytes beside the keys: a value is also in memory as read, and for the replicas.
+    /// Returns the extra bytes needed during loading: a value is also buffered as input and for the replicas.
     fn loading_bytes(&self) -> u64 {
         self.data.largest_value.saturating_mul(2)
     }
@@ -128,8 +127,8 @@ impl Fit<'_> {
         self.largest_part(parts) <= percent_of(self.largest_part(other), AS_GOOD_PERCENT)
     }
 
-    /// Returns a layout for this number of shards. Even numbers of slots come first, because no slot
-    /// moves afterwards. Next is the layout of the source, whose sizes were measured.
+    /// Returns a layout for this shard count. Equal slot counts are preferred, because no slots have to move
+    /// afterwards. The second choice is the source's layout, whose sizes were measured.
     fn best_layout(&self, count: usize) -> Vec<Slots> {
         let even = spread_by_count(self.slots, count);
         if self.holds(&even, COMFORTABLE_PERCENT) {

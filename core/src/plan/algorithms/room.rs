@@ -1,5 +1,5 @@
-//! The check that every change of the slot layout goes through: whether the shards have room for
-//! the slots that move to them, by the eviction policy and the TTLs that their nodes really have.
+//! The capacity check for every slot layout change: whether each shard can hold the slots that move to it,
+//! given its nodes' actual eviction policy and TTLs.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use crate::model::balance::Layout;
 use crate::model::memory_budget::percent_of;
 use crate::model::{Memory, Shard, Slots};
 
-/// Free memory that a scale-in, a round or the end of balancing needs for the data that moves in, in
-/// percent of its size. Sizes are estimates, and clients go on writing. More shards are the remedy
-/// for full ones, so a scale-out needs no such margin.
+/// The free memory required for incoming data, as a percentage of its size, during a scale-in, a balancing
+/// round or after balancing is disabled. Sizes are estimates, and clients keep writing. A scale-out requires
+/// no margin, because adding shards is the fix for full ones.
 const ROOM_PERCENT: u64 = 150;
 
-/// The share of `maxmemory` of all shards together from which a cache counts as full, in percent.
+/// The percentage of all shards' combined `maxmemory` at which a cache counts as full.
 const FULL_PERCENT: u64 = 95;
 
 /// A shard without room for the data that would move to it. Sizes are in bytes.
@@ -97,8 +97,8 @@ impl Room {
         free_bytes(&memory, self.may_evict()).map_or(u64::MAX, |free| free / ROOM_PERCENT * 100)
     }
 
-    /// Whether keys may be evicted for the new layout: the data would fill these shards of a cache
-    /// in any layout, so that it evicts keys anyway. The end of balancing never evicts.
+    /// Whether keys may be evicted to reach the new layout: the cluster is a cache whose data would fill
+    /// these shards in any layout, so it evicts keys anyway. Disabling balancing never evicts keys.
     pub fn may_evict(&self) -> bool {
         let (mut used, mut limit) = (0_u64, 0_u64);
         for shard in (0..self.shards).map(Shard) {
@@ -112,7 +112,7 @@ impl Room {
     }
 }
 
-/// Returns the bytes in some slots of a node with this much data, by its average slot.
+/// Estimates the bytes in some of a node's slots from its average slot size.
 pub fn bytes_in_slots(data: u64, some: &Slots, all: &Slots) -> u64 {
     data.saturating_mul(u64::from(some.len())) / u64::from(all.len()).max(1)
 }

@@ -1,4 +1,4 @@
-//! Suggests a valid spelling for the value of a setting that Valkey refuses.
+//! Suggests a valid spelling for a setting value that Valkey rejects.
 
 use crate::resources::quantity;
 

@@ -1,5 +1,5 @@
-//! Divides slots among empty shards by their sizes: even bytes first, and even numbers of slots as
-//! far as empty slots allow. Where a slot is now does not matter, since an empty one moves for free.
+//! Divides slots among empty shards by size. It evens out bytes first, then slot counts as far as empty slots
+//! allow. A slot's current owner is irrelevant, because moving an empty slot costs nothing.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,10 +7,10 @@ use std::collections::BinaryHeap;
 use crate::model::balance::PerSlot;
 use crate::model::{SlotRange, Slots};
 
-/// The size from which a slot may be placed individually, as a divisor of the mean size of a part.
+/// A slot may be placed individually once it reaches the mean part size divided by this number.
 const HEAVY_SHARE: u64 = 200;
 
-/// The number of consecutive empty slots from which they are used to even out the numbers of slots.
+/// The shortest run of empty slots that is used to even out slot counts.
 const SHORTEST_GAP: u16 = 32;
 
 /// The slots of one shard, and their size in bytes.

@@ -1,5 +1,5 @@
-//! Moves slots from busy shards to idle ones, on paper: few heavy slots if these suffice, and light
-//! ones in runs, so that the number of ranges stays small.
+//! Computes a layout that shifts slots from busy shards to idle ones. It moves a few heavy slots if that is
+//! enough, and moves light slots in consecutive runs to keep the number of ranges small.
 //!
 //! No move makes its target as busy as its source was. Each slot moves at most once, and each shard
 //! keeps a slot.
@@ -14,14 +14,14 @@ use crate::model::{SLOTS, Shard, SlotRange, Slots};
 /// It is well below the lowest tolerance, because weights predict the load only roughly.
 const GOAL_PERCENT: u64 = 105;
 
-/// The weight from which a slot is moved by itself, in percent of the mean load of a shard.
+/// The minimum weight of a slot that is moved individually, as a percentage of the mean shard load.
 const HEAVY_PERCENT: u64 = 1;
 
-/// The most weight of such a slot, in percent of the difference between source and target.
+/// The maximum weight of such a slot, as a percentage of the load gap between source and target.
 const GAP_PERCENT: u64 = 75;
 
-/// The least weight of a run of slots, in percent of that of as many average slots. A lighter run
-/// would move much data for nothing.
+/// The minimum weight of a run, as a percentage of the weight of the same number of average slots. A lighter
+/// run would move a lot of data for no benefit.
 const RUN_PERCENT: u64 = 10;
 
 /// A layout, and the bytes that may still move to each of its shards.
@@ -121,8 +121,8 @@ impl<'f> Shards<'f> {
         self.by_load.keys().rev().find(|(_, shard)| !shards.contains(shard)).copied()
     }
 
-    /// Returns the idlest shard that can take slots of this one, and these slots. `longest_run`
-    /// returns the most weight of a run to a shard with a given load.
+    /// Returns the least busy shard that can take slots from this one, along with those slots. `longest_run`
+    /// returns the maximum weight of a run for a target with a given load.
     fn next_move(
         &self,
         from: Shard,
@@ -153,7 +153,7 @@ impl<'f> Shards<'f> {
         light_enough.find(|slot| self.facts.load.bytes.of(*slot) <= room)
     }
 
-    /// Returns the highest light slots that weigh at most so much together.
+    /// Returns the highest-numbered light slots whose total weight is within the limit.
     fn light_run(&self, source: &ShardState, most: u64, room: u64) -> Option<Vec<u16>> {
         let load = &self.facts.load;
         let (mut run, mut weight, mut bytes, mut worthwhile) = (Vec::new(), 0_u64, 0_u64, 0);

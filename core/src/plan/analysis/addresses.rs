@@ -1,8 +1,8 @@
-//! The stable addresses of a shard: who holds which, and which one suits a member best.
-//! See docs/contribute/design/stable-addresses.md.
+//! A shard's stable addresses: which member holds each one, and which one suits a member best. See
+//! docs/contribute/design/stable-addresses.md.
 //!
-//! Those with the indexes up to `replicas` are the usual ones, which a settled shard announces. The
-//! next one is the spare, for a member that is being added.
+//! Indexes up to `replicas` are the usual addresses, which a settled shard announces. The next index is the
+//! spare, used by a member that is being added.
 
 use std::net::IpAddr;
 
@@ -56,8 +56,8 @@ pub(crate) fn are_wanted(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.access.has_stable_addresses()
 }
 
-/// Whether the operator routes the Services of the nodes. After a switch to Pod addresses it goes
-/// on for as long as a DNS cache can hold a stable one.
+/// Whether the operator routes the per-node Services. After a switch to Pod addresses, it continues for as
+/// long as a DNS cache may hold a stable address.
 pub(crate) fn are_routed(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     let is_recent = s.history.clients.last_used.is_none_or(|at| s.now.since(at) < DNS_CACHE_MS);
@@ -92,14 +92,14 @@ pub(crate) fn wanted_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option
     best_held(v, member).filter(|_| are_needed(v, member.pod.shard))
 }
 
-/// Whether the members of the shard are to hold addresses. With host names, a switch to Pod
-/// addresses waits until each member has the address with the name of its Pod. No name then changes
-/// its node, which would mislead clients for as long as DNS caches last.
+/// Whether the shard's members should hold stable addresses. With hostnames, a switch to Pod addresses waits
+/// until each member holds the address named after its Pod. That way no name moves to another node, which
+/// would misdirect clients until their DNS caches expire.
 pub(crate) fn are_needed(v: &ClusterView<'_>, shard: Shard) -> bool {
     are_wanted(v) || (has_names(v, shard) && v.members(shard).iter().any(|m| has_name_of_other(v, m)))
 }
 
-/// Whether the member announces an address with another index than that of its Pod.
+/// Whether the member announces an address whose index differs from its Pod's.
 fn has_name_of_other(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| address.index != member.pod.index)
 }
@@ -109,8 +109,8 @@ fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
         || v.members(shard).iter().filter_map(Member::node).any(NodeReport::refers_to_names)
 }
 
-/// Whether only the address with the name of its Pod suits the member for good, because DNS has or
-/// will have the address of the Pod under that name.
+/// Whether the only address that the member can keep permanently is the one named after its Pod, because DNS
+/// resolves that name to the Pod's address, or will.
 pub(crate) fn is_bound_to_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let has_ended = matches!(member.pod.phase, Phase::Finished { .. });
     (member.pod.has_own_name || !are_wanted(v)) && !has_ended && has_names(v, member.pod.shard)

@@ -1,15 +1,15 @@
-//! When the next backup is due, and where one is verified.
+//! Determines when the next backup is due and which storage is verified.
 
 use super::journal::journal_report;
 use crate::model::transfer::{BackupRecord, PodSettings, Storage, fingerprint_of, next_scheduled};
 use crate::model::{Desired, Moment, Snapshot};
 
-/// The milliseconds by which the clocks of two operators may differ without being wrong.
+/// The tolerated clock skew between two operator processes, in milliseconds.
 const SKEW_MS: i64 = 60_000;
 
-/// Why a backup is made that the journal asks for.
+/// The reason given for a backup that the journal requests.
 pub(crate) const FOR_JOURNAL: &str = "the journal needs it";
-/// The milliseconds for which the journal may not have found the last backup yet.
+/// How long the journal may take to notice the latest backup, in milliseconds.
 const UNSEEN_MS: i64 = 120_000;
 
 /// Returns when the next backup is due, which may be in the past, and why. `None` if there is no
@@ -39,8 +39,8 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     })
 }
 
-/// After a backup, the cluster rests for as long as that has taken. A storage that is too slow for the
-/// writes would otherwise cause one fork after another.
+/// After a backup, the next one waits for as long as that backup took. Otherwise, storage that cannot keep up
+/// with the writes would cause back-to-back forks.
 fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let report =
         journal_report(s).filter(|report| report.wants_backup.is_some() && last.run.failures == 0)?;

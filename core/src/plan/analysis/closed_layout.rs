@@ -11,7 +11,7 @@ use crate::model::transfer::RestoreReason;
 use crate::model::{NodeReport, Shard, Slots};
 use crate::view::ClusterView;
 
-/// The closed shards, with the slots that they have and those that they are to have.
+/// The closed shards with their current and desired slots.
 pub(crate) struct ClosedLayout {
     /// The slots of each closed shard that has some.
     pub(crate) owners: Layout,

@@ -1,10 +1,10 @@
-//! Closed shards: their users get no key until a restore, an import or a refill has loaded them.
+//! Closed shards: clients cannot access any keys until a restore, import or refill has loaded the data.
 //!
-//! The status records them. A restore empties its shards first, so a record that is outdated must
-//! never close a shard again that users have written to. The nodes therefore have the last word:
-//! the user of the restore is switched off before any other gets its keys back, and a shard with
-//! such a node is open. So is a shard that serves keys which no restore has brought. Replacement
-//! Pods never had that user, but their readiness gate shows that a new cluster was opened.
+//! The status records which shards are closed. A restore starts by emptying its shards, so an outdated record
+//! must never close a shard that clients have since written to. The nodes are therefore authoritative: the
+//! restore user is disabled before any other user regains key access, and a shard with a node in that state
+//! is open. So is a shard that serves keys that did not come from a restore. Replacement Pods never had the
+//! restore user, but their readiness gate shows that a new cluster has been opened.
 
 use std::collections::BTreeSet;
 
@@ -85,7 +85,7 @@ pub struct WantedLoad<'a> {
     pub follow: Follow,
     /// The Pod that loads it.
     pub pod: &'a PodSettings,
-    /// Identifies all that makes a running load useless when it changes.
+    /// A fingerprint of every setting whose change invalidates a running load.
     pub settings: Fingerprint,
 }
 

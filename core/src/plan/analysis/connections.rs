@@ -1,7 +1,7 @@
-//! Clients that stay connected to a node which is no longer the right one for them.
+//! Detects clients that are still connected to a node they should no longer use.
 //!
-//! A connection outlasts a change of its Service. A client that is redirected to an address to
-//! which it has a connection already uses that one again, and would be redirected forever.
+//! Existing connections survive a change to their Service. A client that is redirected to an address it is
+//! already connected to reuses that connection, and would be redirected forever.
 
 use super::addresses;
 use super::shards::{has_slots, primary_or_designated};
@@ -10,7 +10,7 @@ use crate::model::external::ServiceTarget;
 use crate::model::{Moment, NodeId, NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
-/// How long a former primary must have redirected no client before it may end, in milliseconds.
+/// How long a previous primary must go without redirecting a client before it may exit, in milliseconds.
 const QUIET_MS: i64 = 5_000;
 
 /// How long it goes on redirecting at most, in milliseconds. Lettuce reads the topology at most
@@ -32,7 +32,7 @@ pub(crate) fn primary_behind<'v, 'a>(
     primary.map(|(member, _)| member).filter(|member| member.pod.place() == route.to)
 }
 
-/// Returns the moment from which no worker uses a route any more that was last seen at `seen`.
+/// Returns the time by which every worker has stopped using a route last seen at `seen`.
 pub(crate) fn end_of_route(seen: Moment) -> Moment {
     seen.plus_ms(PROXY_LAG_MS)
 }
@@ -55,8 +55,8 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
     node.slots().is_empty() && has_other && visits.any(|(_, seen)| end_of_route(*seen) > s.now)
 }
 
-/// Whether the node is a former primary whose clients still need its redirects. Its address ends
-/// with it, unless that is a stable one.
+/// Whether the node is a previous primary whose clients still need its redirects. Unless it has a stable
+/// address, its address disappears when it exits.
 pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let s = v.snapshot;
     let Some(former) = s.history.clients.primaries.get(&node.id) else { return false };

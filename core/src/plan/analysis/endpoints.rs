@@ -1,4 +1,4 @@
-//! The name and port that each node is to announce, and whether the other nodes know them.
+//! The hostname and port that each node should announce, and whether the other nodes know them.
 
 use super::external::{self, ExternalNames};
 use super::settings::host_names;
@@ -21,12 +21,12 @@ pub(crate) struct WantedEndpoints<'a> {
 enum InsideNames {
     /// Host names that end with this domain.
     InDomain(String),
-    /// Those that they have, since their certificates may lack others. Nodes without a name get one
-    /// that ends with this domain, as clients are referred to names.
+    /// Nodes keep their current names, because their certificates may not cover others. A node without a name
+    /// gets one in this domain, because clients are redirected to hostnames.
     Kept(String),
-    /// None.
+    /// No hostnames.
     Without,
-    /// Those that they have: they cannot be used yet, or a node may still refer clients to them.
+    /// Names are left unchanged: they cannot be used yet, or a node may still redirect clients to them.
     AsTheyAre,
 }
 
@@ -90,8 +90,8 @@ impl<'a> WantedEndpoints<'a> {
         Some(Endpoint { host, port: CLIENT_PORT })
     }
 
-    /// Counts the members that are on their way to an external name or port, or away from one: they
-    /// announce something else, or another node still lists that.
+    /// Counts the members that are switching to or from an external name or port: they still announce a
+    /// different endpoint, or another node still lists one.
     pub(crate) fn count_members_on_the_way(&self, v: &ClusterView<'_>) -> usize {
         if !self.are_names() {
             return 0;
@@ -107,13 +107,13 @@ impl<'a> WantedEndpoints<'a> {
         v.responding().filter(|(m, _)| !m.is_unused()).filter(is_on_the_way).count()
     }
 
-    /// Whether no node, not even a silent one, can refer clients to an earlier outside endpoint.
+    /// Whether no node, even an unresponsive one, can redirect clients to a previous external endpoint.
     pub(crate) fn are_settled(&self, v: &ClusterView<'_>) -> bool {
         !has_silent_member(v) && self.count_members_on_the_way(v) == 0
     }
 }
 
-/// A node in plain text is listed with its separate port to those that ask with TLS.
+/// TLS clients see a plaintext node listed with its separate TLS port, so that port also matches.
 fn is_same(wanted: &Endpoint, shown: &Endpoint) -> bool {
     wanted.host == shown.host
         && (wanted.port == shown.port || (wanted.port, shown.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))
@@ -123,8 +123,7 @@ fn has_silent_member(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|m| m.pod.phase == Phase::Running && m.node().is_none())
 }
 
-/// Returns what a client from outside is given, once every member in service is reached as the
-/// spec says.
+/// Returns the initial endpoint for external clients, once every member in service is reachable as specified.
 pub(crate) fn first_contact(v: &ClusterView<'_>) -> Option<Endpoint> {
     let wanted = external::is_in_use(v).then(|| WantedEndpoints::new(v))?;
     let names = wanted.external.as_ref().filter(|names| !names.is_frozen)?;

@@ -17,9 +17,9 @@ use crate::view::{ClusterView, Member};
 pub(crate) enum Obstacle {
     /// A user has to correct something.
     Refused(BlockReason, String),
-    /// The same, and another rule says what.
+    /// A user has to correct something, which another rule reports.
     Reported,
-    /// It ends by itself.
+    /// It resolves automatically.
     Pending(String),
 }
 
@@ -97,7 +97,7 @@ fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
     external.mode.has_own_ports() && versions.any(|version| version < CLIENT_PORTS_SINCE)
 }
 
-/// Returns the obstacle of a node that anybody could use, whatever the spec says.
+/// Returns an obstacle if a node allows unauthenticated access, regardless of the spec.
 pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
     let (member, _) = v.responding().find(|(_, n)| may_have_open_user(n) && !requires_certificates(n))?;
     let name = &member.pod.name;
@@ -139,8 +139,8 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
     Some(Obstacle::Pending(format!("External access is on hold until {what}")))
 }
 
-/// Whether the first nodes may get external names. A port must not be announced while a node refers
-/// clients to addresses, because it would name that port beside the address of a Pod.
+/// Whether nodes may start getting external names. A port must not be announced while any node redirects
+/// clients to IP addresses, because that node would combine the port with a Pod address.
 fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
     let targets = v.responding().filter_map(|(m, _)| target_of(v, m));
     host_names::are_in_use(v)
@@ -188,7 +188,7 @@ impl<'a> ExternalNames<'a> {
         })
     }
 
-    /// Whether external clients reach this member by what it announces.
+    /// Whether external clients can reach this member at the endpoint it announces.
     pub(crate) fn reach(&self, v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         let Some(announced) = member.node().and_then(|node| external_endpoint(v, node)) else { return false };
         if self.is_frozen {

@@ -10,17 +10,17 @@
 //! - It has working links to and from a majority of the slot owners, because it requests each vote
 //!   only once.
 //!
-//! After a network interruption links are open again before they carry data: TCP waits for up to
-//! the length of the interruption before it retransmits. A replica on a worker that was cut off for
-//! 17 s lacked what its primary wrote for 3 to 4 s more (measured).
+//! After a network partition, links appear open before they carry data, because TCP may wait as long as the
+//! partition lasted before it retransmits. A replica on a worker that was partitioned for 17 s missed its
+//! primary's writes for another 3 to 4 s (measured).
 //!
-//! A replica is no candidate while another replica of the shard has no link to it. That one learns
-//! of the change only from the former primary and may stop replicating forever (seen once on
-//! Valkey 9.1.2, with a replica that had been attached 0.2 s before).
+//! A replica is not a candidate while another replica in the shard has no link to it. The other replica would
+//! learn of the failover only from the previous primary and might stop replicating forever (seen once on
+//! Valkey 9.1.2, with a replica attached 0.2 s earlier).
 //!
-//! Nor is it a candidate while a node that refers clients to host names does not know its name,
-//! while clients cannot reach it at its address, while it lacks users that the other members have, or
-//! while it fills its search indexes.
+//! Nor is it a candidate while its hostname is unknown to a node that redirects clients by hostname, while
+//! clients cannot reach its address, while it is missing users that the other members have, or while it is
+//! building its search indexes.
 
 use super::modules::is_indexing;
 use super::settings::host_names;

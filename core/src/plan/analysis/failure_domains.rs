@@ -1,8 +1,8 @@
-//! Failure domains: the parts of the Kubernetes cluster that are lost as a whole, and how the
-//! primaries are spread over them.
+//! Failure domains: the parts of the Kubernetes cluster that fail as a unit, and how the primaries are spread
+//! across them.
 //!
-//! Replicas take over without a majority only from primaries in one domain. A majority that spans
-//! two domains can therefore never be replaced, and needs no Lease to keep serving.
+//! Without a quorum, replicas take over only from primaries in a single domain. A majority that spans two
+//! domains can therefore never be replaced, and does not need the Lease to keep serving.
 
 use std::collections::{BTreeMap, BTreeSet};
 

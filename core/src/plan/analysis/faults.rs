@@ -1,4 +1,4 @@
-//! Known faults of the Valkey versions that run, and of the change to the wanted version.
+//! Known bugs in the running Valkey versions and in the upgrade to the desired version.
 
 use std::collections::BTreeSet;
 

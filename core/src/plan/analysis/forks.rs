@@ -1,4 +1,4 @@
-//! The forks of a primary: how much memory they may use, and what delays the next full sync.
+//! A primary's forks: how much memory they may use, and what delays the next full sync.
 
 use crate::model::full_sync::{GuardState, SyncAttempts};
 use crate::model::memory_budget::MemoryBudget;
@@ -26,9 +26,9 @@ pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u32 {
     v.snapshot.history.copies.attempts.get(&primary.id).map_or(0, SyncAttempts::delay_s)
 }
 
-/// Whether the replica cannot take a full sync beside its keys, which it keeps until the sync is
-/// complete: it has no room, or a module does not allow it. One that does not reply may have as many
-/// keys as its primary.
+/// Whether the replica cannot load a full sync alongside its existing keys, which it keeps until the sync
+/// completes: it has too little memory, or a module does not allow it. An unresponsive replica may hold as
+/// many keys as its primary.
 pub(crate) fn cannot_sync_beside_keys(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
     let used = |node: &NodeReport| node.memory.map_or(0, |memory| memory.used);
     let own = replica.node().unwrap_or(primary);

@@ -1,4 +1,4 @@
-//! Conditions of the formation: whether every node replies, and whether all agree on the cluster.
+//! Checks for cluster formation: whether every node responds, and whether all agree on the topology.
 
 use crate::model::{NodeReport, Observed, Peer, Phase, Role, valkey_config};
 use crate::view::peer_lists::PeerList;
@@ -66,9 +66,8 @@ pub(crate) fn may_meet(v: &ClusterView<'_>) -> bool {
         })
 }
 
-/// Whether the formation is complete: all slots are owned, every node lists every other one as that
-/// reports itself, all report that the cluster is ok, and all run with the final node-timeout
-/// again.
+/// Whether formation is complete: all slots are owned, every node's list matches what its peers report about
+/// themselves, and all nodes report the cluster as ok and are back on the final node timeout.
 pub fn is_complete(v: &ClusterView<'_>) -> bool {
     let members: Vec<_> = v.responding().filter(|(m, _)| m.is_staying() && !m.is_prestarted()).collect();
     // A member that does not reply now may still run with the low node-timeout.

@@ -1,4 +1,4 @@
-//! Shards that the spec gives up, because none of their copies has been reachable for
+//! Shards that are given up because none of their copies has been reachable for
 //! `spec.failoverPolicy.giveUpShardAfterSeconds`.
 //!
 //! The operator may be cut off itself, so it needs a second witness: the other primaries, or
@@ -23,8 +23,7 @@ pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     true
 }
 
-/// Whether a primary without a Pod is given up, because this worker of it has been unreachable for
-/// long enough.
+/// Whether a podless primary on this worker is given up because the worker has been unreachable long enough.
 pub(crate) fn is_given_up_with(s: &Snapshot, worker: &Worker) -> bool {
     let Some(patience_ms) = patience_ms(s) else { return false };
     worker.unreachable_since.is_some_and(|since| s.now.since(since) >= patience_ms)

@@ -1,4 +1,4 @@
-//! Chooses the first primary of each shard, evenly over workers and zones.
+//! Chooses each shard's initial primary, spreading them evenly across workers and zones.
 
 use std::collections::BTreeMap;
 

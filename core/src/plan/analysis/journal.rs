@@ -1,5 +1,4 @@
-//! The state of the journal, as far as other decisions depend on it. None of them waits for a journal that
-//! does not work.
+//! The journal state that other decisions depend on. None of them waits for a broken journal.
 
 use crate::model::acl::is_on;
 use crate::model::transfer::journal::{JournalReport, REPLAY_SINCE};
@@ -8,9 +7,9 @@ use crate::model::{Fingerprint, NodeReport, Snapshot, Version};
 use crate::resources::system_users::JOURNAL_USER;
 use crate::view::{ClusterView, Member};
 
-/// The milliseconds without a reply from which the Pod of the journal counts as gone.
+/// How long the journal Pod may be unresponsive before it counts as gone, in milliseconds.
 pub(crate) const SILENT_MS: u64 = 10_000;
-/// The milliseconds for which others wait for a new Pod.
+/// How long other work waits for a new journal Pod, in milliseconds.
 const PATIENCE_MS: i64 = 60_000;
 
 /// Returns `spec.backup` if it asks for a journal.
@@ -18,13 +17,13 @@ pub fn journal_settings(s: &Snapshot) -> Option<&BackupSettings> {
     s.desired.backup.as_ref().filter(|backup| backup.journal_interval_ms.is_some())
 }
 
-/// Returns what the Pod of the journal says, unless it has fallen silent.
+/// Returns the journal Pod's report, unless the Pod has stopped responding.
 pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
     let contact = s.kubernetes.transfers.contact.as_ref().filter(|contact| contact.silent_ms < SILENT_MS)?;
     journal_settings(s).and(contact.report.as_ref())
 }
 
-/// Identifies all for which the Pod is replaced, including its password and the release of the operator.
+/// Fingerprints everything whose change requires a new Pod, including its password and the operator version.
 pub(crate) fn journal_essentials(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
     let process = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));

@@ -1,4 +1,4 @@
-//! Applies the check of [`Room`] to the cluster, with the measured sizes, and words its refusals.
+//! Runs the [`Room`] capacity check with the cluster's measured sizes, and builds its rejection messages.
 
 use crate::model::balance::Layout;
 use crate::model::{BlockReason, Blocked, Memory, Shard, Slots};
@@ -36,8 +36,8 @@ pub(crate) fn shortage(v: &ClusterView<'_>, room: &Room, moves: &[SlotMove]) -> 
     room.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| most_bytes_in(v, node, &m.slots)))
 }
 
-/// Returns the layout for the shards of `room` that ignores the load: even numbers of slots if they
-/// fit, and otherwise as near to these as the sizes allow.
+/// Returns a layout for the shards of `room` that ignores load: equal slot counts if they fit, and otherwise
+/// as close to equal as the sizes allow.
 pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, room: &Room, owners: &Layout) -> Layout {
     let even = balancing_moves(owners, room.shards);
     if shortage(v, room, &even).is_none() {

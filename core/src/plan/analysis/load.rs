@@ -1,4 +1,4 @@
-//! The measured load of the cluster with the limits for moving it.
+//! The cluster's measured load and the limits on rebalancing it.
 
 use crate::model::Shard;
 use crate::model::balance::{LoadFacts, Measure, covers_all_slots_once};
@@ -7,11 +7,12 @@ use crate::plan::analysis::slot_ownership::owners_after_migration;
 use crate::resources::quantity::parse_thousandths;
 use crate::view::ClusterView;
 
-/// The CPU time from which a shard is worth a round, in percent of a core or of its lower limit.
+/// The minimum CPU usage that justifies a round, as a percentage of one core or of the CPU limit if lower.
 const CPU_FLOOR_PERCENT: u64 = 30;
-/// The traffic from which a shard is worth a round, in bytes per second.
+/// The minimum shard traffic that justifies a round, in bytes per second.
 const TRAFFIC_FLOOR: u64 = 10_000_000;
-/// The data from which a shard without `maxmemory` is worth a round, in bytes. With it, half of it.
+/// The minimum shard size that justifies a round, in bytes. If `maxmemory` is set, half of it is used
+/// instead.
 const MEMORY_FLOOR: u64 = 256 << 20;
 
 /// Returns the facts; `None` without `spec.balance`, without weights, or while slots change their

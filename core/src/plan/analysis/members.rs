@@ -1,4 +1,4 @@
-//! State of the members: which stay, which leave, and which hold obsolete data.
+//! Member state: which members are staying, which are leaving, and which hold obsolete data.
 
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::{NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName};
@@ -8,14 +8,14 @@ use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
 use crate::view::{ClusterView, Member};
 
-/// The most data of a shard whose members on a lost worker are replaced early, in bytes. Its full
-/// sync takes a few seconds at most.
+/// The largest shard, in bytes, whose members on a lost worker are replaced early. Its full sync takes a few
+/// seconds at most.
 const SMALL_SHARD_BYTES: u64 = 256 << 20;
 
 /// How long such a member has to be unreachable, in milliseconds.
 const SMALL_SHARD_PATIENCE_MS: i64 = 1000;
 
-/// How long backups give way to a member that finds no room, in milliseconds.
+/// How long backups yield to a member that a quota or the scheduler rejects, in milliseconds.
 const ROOM_PATIENCE_MS: i64 = 60_000;
 
 /// Returns the copies that a shard has or will have: members that stay, and are neither missing nor
@@ -90,7 +90,7 @@ pub(crate) fn has_just_found_no_room(v: &ClusterView<'_>) -> bool {
     needed.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < ROOM_PATIENCE_MS)
 }
 
-/// Whether the node has not replied to this operator for long.
+/// Whether the node has not responded to this operator for a long time.
 pub(crate) fn is_silent(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
         && v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS

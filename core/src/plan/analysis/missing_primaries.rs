@@ -1,9 +1,9 @@
-//! Evidence about a node that others list with slots and that does not reply: how it fails to
-//! reply, which other nodes have lost it, and what would prove that it is dead.
+//! Evidence about an unresponsive node that others list as a slot owner: how it fails to respond, which nodes
+//! have lost contact with it, and what would prove it dead.
 //!
-//! Votes are no evidence: a replica that had never synced won against its living primary within 2
-//! ms and emptied it (measured on Valkey 9.1.2, `CLUSTER FAILOVER FORCE`). Rules that act on a
-//! missing primary must therefore check this evidence first.
+//! Votes are not evidence: a replica that had never synced won an election against its live primary within
+//! 2 ms and wiped its data (measured on Valkey 9.1.2, `CLUSTER FAILOVER FORCE`). Rules that act on a missing
+//! primary must therefore check this evidence first.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -25,7 +25,7 @@ pub(crate) enum Reachability {
     TimedOut,
     /// It replies although it has no Pod.
     Responding,
-    /// Anything else, from which nothing follows.
+    /// Any other failure, which proves nothing.
     Unknown,
 }
 
@@ -61,8 +61,8 @@ pub(crate) fn evidence_about<'v, 'a>(
     MissingPrimary { id, address, slots, reachability: reachability_of(v, id, address, pod), pod, replicas }
 }
 
-/// Returns the Pods to keep as evidence while slots have no owner that replies: nothing else than
-/// an ended Pod shows which node is dead.
+/// Returns the Pods to keep as evidence while slots have no responding owner. Only an exited Pod shows which
+/// node is dead.
 pub(crate) fn pods_needed_as_evidence<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a PodUid> {
     if v.missing_slot_owners().is_empty()
         && (v.owned_slots().is_all() || !v.snapshot.recorded.formation_complete)
@@ -205,7 +205,7 @@ impl<'a> MissingPrimary<'_, 'a> {
         }
     }
 
-    /// Returns its shard: that of its Pod, or else that of its replicas.
+    /// Returns its shard, taken from its Pod or else from its replicas.
     pub(crate) fn shard(&self) -> Option<Shard> {
         self.pod.or_else(|| self.replicas.first().copied()).map(|m| m.pod.shard)
     }

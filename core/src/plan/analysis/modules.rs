@@ -6,8 +6,9 @@ use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
-/// Whether the operator makes the node end on a write that it cannot apply. It does so while the node
-/// lacks a module of another member, and goes on while that member may only be silent.
+/// Whether the operator configures the node to exit on a write that it cannot apply. It does so while the
+/// node is missing a module that another member has, and continues while that member may merely be
+/// unresponsive.
 ///
 /// A stale member is left as it is, since the setting would hide that it may have skipped writes.
 pub(crate) fn must_end_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {

@@ -1,4 +1,4 @@
-//! The Services of single nodes: which are wanted, and which Pod names they are ready for.
+//! Per-node Services: which should exist, and which Pod names they are ready for.
 
 use std::collections::BTreeSet;
 
@@ -26,8 +26,8 @@ pub struct WantedServices {
 
 /// Returns the wanted Services; `None` if the cluster is to have none.
 ///
-/// They exist ahead for the names that replacements get, so that no upgrade waits for a load
-/// balancer. A Pod with another name has one while it exists, unless a stable address can lead to
+/// Services for replacement Pod names are created in advance, so a rolling update never waits for a load
+/// balancer. A Pod with any other name has a Service while it exists, unless a stable address can route to
 /// it.
 pub fn wanted_services(v: &ClusterView<'_>) -> Option<WantedServices> {
     let desired = &v.snapshot.desired;

@@ -1,7 +1,7 @@
-//! Prestarted Pods: which of them an upgrade uses next, and when they have to give their room back.
+//! Prestarted Pods: which one a rolling update uses next, and when they must free their resources.
 //!
-//! They hold nothing, and only save time. So they are given up whenever anything else happens, and
-//! the upgrade then creates one replacement after another.
+//! They hold no data and exist only to save time, so they are deleted whenever anything else happens. The
+//! rolling update then creates its replacements one at a time.
 
 use crate::model::{Reason, Shard};
 use crate::plan::analysis::members::expected_members;

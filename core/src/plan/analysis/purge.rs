@@ -1,5 +1,5 @@
-//! The purge of `spec.purgeKeysOnRebalance`: whether it is due or done, by the layout of the data
-//! that the status records.
+//! Determines whether the `spec.purgeKeysOnRebalance` purge is due or done, based on the data layout recorded
+//! in the status.
 
 use super::shards::has_slots;
 use crate::model::DataLayout;
@@ -22,7 +22,7 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
 /// Whether the keys were purged for the present spec, so that replacing one shard after another
 /// would protect nothing.
 ///
-/// Without a member of an earlier revision nothing was purged for new Pods: the layout is that of a
+/// If no member has an older revision, no purge was made for new Pods: the recorded layout belongs to a
 /// settled cluster, whose Pods can be outdated for other reasons.
 pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
     let has_earlier_revision = |m: &Member<'_>| m.is_staying() && m.pod.revision != v.snapshot.revision;
@@ -31,7 +31,7 @@ pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
         && v.all_members().any(has_earlier_revision)
 }
 
-/// Returns the layout that is recorded after this pass: what the data is spread for.
+/// Returns the layout to record after this pass, meaning the one that the data is distributed for.
 pub fn layout_to_record(v: &ClusterView<'_>) -> Option<DataLayout> {
     if v.snapshot.recorded.formation_complete && has_wanted_layout(v) {
         Some(wanted_layout(v))

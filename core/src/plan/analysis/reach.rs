@@ -6,8 +6,8 @@ use super::members::is_retired;
 use crate::model::NodeReport;
 use crate::view::{ClusterView, Member};
 
-/// How long a member may lack its stable address, in milliseconds. It is then reported, and serves
-/// at the address of its Pod: a Service that cannot be had must not stop upgrades and drains.
+/// How long a member may go without its stable address, in milliseconds. After that, it is reported and
+/// serves at its Pod address, because an unavailable Service must not block rolling updates and drains.
 pub(crate) const PATIENCE_MS: i64 = 20_000;
 
 /// Returns for how many milliseconds the node has lacked the stable address that it is to announce.
@@ -16,8 +16,8 @@ pub(crate) fn unsettled_ms(v: &ClusterView<'_>, node: &NodeReport) -> i64 {
     since.map_or(0, |since| v.snapshot.now.since(*since))
 }
 
-/// Whether the node has waited in vain for its stable address. In a large cluster it waits for as
-/// long as other nodes get theirs.
+/// Whether the node has timed out waiting for its stable address. In a large cluster, it keeps waiting as
+/// long as other nodes are still getting theirs.
 pub(crate) fn is_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let progress_at = v.snapshot.history.clients.progress_at;
     unsettled_ms(v, node) >= PATIENCE_MS
@@ -41,7 +41,7 @@ pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &
         || announced_ms(v, member, node) >= PATIENCE_MS
 }
 
-/// Whether clients that learn of the member get a stable address for it, if they are to.
+/// Whether clients that discover the member get a stable address for it, where one is required.
 pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(node) = member.node().filter(|_| addresses::are_wanted(v)) else { return true };
     match addresses::announced_by(v, member) {

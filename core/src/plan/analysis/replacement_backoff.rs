@@ -1,14 +1,13 @@
-//! Back-off for new Pods that fail: how many of a shard failed in a row, how long the next one
-//! waits, and which Pod is kept to explain it.
+//! Backoff for failing new Pods: how many have failed in a row in a shard, how long the next one waits, and
+//! which Pod is kept for diagnosis.
 //!
-//! Some Pods end right after their start, before they were ever in service, or by a kill after a
-//! few minutes. The next Pod has the same spec, settings and data, and will fail in the same way.
-//! Each Pod therefore waits longer than the last one, whether it fills a missing copy or replaces a
-//! member that serves. The annotation [`crate::resources::labels::FAILURES`] carries the count from
-//! Pod to Pod.
+//! Some Pods exit right after starting or before entering service, or are killed after a few minutes. The
+//! next Pod has the same spec, settings and data, and will fail the same way. Each Pod therefore waits longer
+//! than the previous one, whether it restores a missing copy or replaces a serving member. The
+//! [`crate::resources::labels::FAILURES`] annotation carries the count from Pod to Pod.
 //!
-//! The Pod that failed last is kept until the next one exists or, after the first failure, is in
-//! service. It has the last messages of its node, and the delay begins with its end.
+//! The most recently failed Pod is kept until the next one exists or, after repeated failures, is in service.
+//! It holds its node's last log messages, and the delay is measured from its exit.
 
 use crate::model::backoff::doubled_delay;
 use crate::model::{Phase, Shard};
@@ -31,7 +30,7 @@ const PAUSE_MS: i64 = 1_000;
 /// milliseconds. It is the first backoff of the kubelet.
 const LONG_PAUSE_MS: i64 = 10_000;
 
-/// The longest delay, in milliseconds: that of the backoff of the kubelet for containers.
+/// The maximum delay, in milliseconds. It matches the kubelet's maximum container backoff.
 const LONGEST_MS: i64 = 300_000;
 
 /// Returns how a Pod failed, as a part of a message.

@@ -1,4 +1,4 @@
-//! The hand-over that an annotation requests: its target and its progress.
+//! The target and progress of a planned failover requested by annotation.
 
 use crate::model::{HandOverRequest, PodName, Shard};
 use crate::plan::analysis::failover_candidates::failover_candidates;

@@ -1,16 +1,16 @@
 //! The config epochs that nodes across a partition may reach after their primaries were replaced.
 //!
-//! A majority that is cut off elects the replicas of the remaining primaries, and the target of an
-//! atomic slot migration takes a new epoch without any vote. When the partition ends, such a node wins
-//! if its epoch is higher, and discards all writes since the partition started. It also wins if any
-//! primary has the same epoch, because Valkey resolves that by giving one of the two a new highest one
-//! (measured on 9.1.2).
+//! A partitioned majority elects replicas to replace the remaining primaries, and the target of an atomic
+//! slot migration takes a new epoch without a vote. When the partition heals, such a node wins if its epoch
+//! is higher, discarding all writes since the partition started. It also wins if any primary has the same
+//! epoch, because Valkey resolves the collision by giving one of the two a new highest epoch (measured on
+//! 9.1.2).
 
 use super::missing_primaries::{election_quorum, may_hold_copy};
 use crate::model::Shard;
 use crate::view::{ClusterView, Member};
 
-/// The epochs that the other side may use besides one for each primary, as for elections that fail.
+/// Extra epochs that the other side may use beyond one per primary, for example in failed elections.
 const SPARE_EPOCHS: u64 = 4;
 
 /// Returns the highest epoch that a node across a partition may have, unless all primaries are above

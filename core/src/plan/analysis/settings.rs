@@ -1,5 +1,5 @@
-//! Settings of the spec on a node: which are in effect, which are to be set at run time, and why
-//! others cannot be set.
+//! Compares the spec's settings with a node's: which are in effect, which must be set at runtime, and why the
+//! rest cannot be set.
 
 pub(crate) mod host_names;
 
@@ -89,7 +89,7 @@ fn is_in_file(v: &ClusterView<'_>, key: &str) -> bool {
     template.at_start.as_ref().map_or_else(|| !is_live(key), |at_start| at_start.contains_key(key))
 }
 
-/// Returns the lower one of the memory limits that the member has and is to have.
+/// Returns the lower of the member's current and desired memory limits.
 fn lower_memory_limit(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
     [member.pod.memory_limit, valkey_conf::memory_limit(&v.snapshot.desired)].into_iter().flatten().min()
 }
@@ -208,8 +208,8 @@ fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64>
     })
 }
 
-/// Whether the operator sets this key on the member whatever the spec says, because a full sync
-/// could otherwise kill it or never end, because it would give wrong answers, or for its fence.
+/// Whether the operator overrides the spec for this key on the member: to keep a full sync from killing it or
+/// never finishing, to prevent wrong replies, or for its fence.
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,

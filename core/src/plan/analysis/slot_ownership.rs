@@ -1,4 +1,4 @@
-//! Slot ownership: which shard owns which slots, now and when all slot migrations have ended.
+//! Slot ownership: which shard owns which slots, now and after all slot migrations have finished.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -148,9 +148,9 @@ pub(crate) fn wanted_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
 /// Returns the moves to the wanted layout, except those from and to shards with two slot owners,
 /// which are merged first. There are none while keys have to be purged or shards are closed.
 ///
-/// A recorded layout does without the moves that no longer fit, unless they empty a shard that
-/// leaves or bring a shard its first slots. Until a layout is recorded and the sizes are measured,
-/// nothing is checked, and [`next_moves`] has no move.
+/// A recorded layout skips moves that no longer fit, unless they empty a shard that is being removed or give
+/// a shard its first slots. Until a layout is recorded and the sizes are measured, nothing is checked and
+/// [`next_moves`] returns no moves.
 ///
 /// # Errors
 /// If a shard could not hold its slots.

@@ -1,4 +1,4 @@
-//! The sizes of slots, and of one migration.
+//! Estimates slot sizes and decides how much data one migration moves.
 
 use crate::model::balance::{PerSlot, part_of};
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
@@ -7,24 +7,24 @@ use crate::plan::algorithms::room::{bytes_in_slots, can_take};
 use crate::plan::analysis::forks::member_budget;
 use crate::view::{ClusterView, Member};
 
-/// The bytes that one migration moves from a node whose fork is short. Besides its transfer a
-/// migration takes 0.2 s, and at its end all clients of the source wait while it deletes the moved
-/// keys: 120–130 ms for 200 MB (measured on Valkey 9.1.2). With this size the first is a tenth of
-/// the time, and the second stays far below a second.
+/// The bytes per migration from a node that forks quickly. Each migration has 0.2 s of overhead on top of the
+/// transfer, and then blocks all of the source's clients while the moved keys are deleted: 120–130 ms for
+/// 200 MB (measured on Valkey 9.1.2). At this size, the overhead is a tenth of the time and the pause stays
+/// well under a second.
 const JOB_BYTES: u64 = 256 << 20;
 
-/// Divisor of the data for one migration from a node whose fork is long. The fork stops the source
-/// for 30 to 45 µs for each MB that it has, so that it then takes as long as the deletion.
+/// A node that forks slowly moves its data size divided by this number per migration. Forking blocks the
+/// source for 30 to 45 µs per MB of data, so at this size the fork takes as long as the deletion.
 const JOB_SHARE: u64 = 20;
 
-/// The largest number of keys in each [`KEYS_BYTES`] of a migration: deleting them takes time for
-/// each key, too.
+/// The maximum number of keys per [`KEYS_BYTES`] in a migration, because deletion also has a per-key cost.
 const JOB_KEYS: u64 = 100_000;
 
 /// See [`JOB_KEYS`]; in bytes.
 const KEYS_BYTES: u64 = 128 << 20;
 
-/// How long slots wait for their sizes, in milliseconds. After that they move if the worst case fits.
+/// How long moves wait for slot sizes to be measured, in milliseconds. After that, they proceed if the worst
+/// case fits.
 const MEASURING_MS: i64 = 30_000;
 
 /// Whether the sizes of some slots are still being measured.
@@ -32,14 +32,14 @@ pub(crate) fn awaits_sizes(v: &ClusterView<'_>) -> bool {
     v.snapshot.valkey.sizes.incomplete_since.is_some_and(|since| v.snapshot.now.since(since) < MEASURING_MS)
 }
 
-/// Returns the bytes for which a migration is worth its fork. `data` is that of the source.
+/// Returns the migration size that justifies a fork, in bytes. `data` is the source's data size.
 fn bytes_worth_a_fork(data: u64) -> u64 {
     (data / JOB_SHARE).max(JOB_BYTES)
 }
 
-/// Returns how many bytes one migration between these members moves: what is worth a fork, as far
-/// as the target's replica buffer has room for that of several sources. `data` is that of the
-/// source, in bytes.
+/// Returns the bytes per migration between these members: enough to justify a fork, but capped so that the
+/// target's replica buffer can hold migrations from several sources. `data` is the source's data size in
+/// bytes.
 pub(crate) fn migration_bytes<'m, 'a: 'm>(
     v: &ClusterView<'_>,
     ends: impl IntoIterator<Item = &'m Member<'a>>,
@@ -86,7 +86,7 @@ pub(crate) fn bytes_of_slots(v: &ClusterView<'_>) -> PerSlot {
     bytes
 }
 
-/// Returns the share of each slot of a node, and their sum. Without figures they are equal.
+/// Returns the share of each of a node's slots, and their sum. Without measurements, the shares are equal.
 fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64) {
     let sum = measured.sum(node.slots());
     let all = if sum == 0 { node.slots().len().into() } else { sum };

@@ -1,4 +1,4 @@
-//! The statistics of slots: on which nodes `spec.balance` switches them on, and why it cannot.
+//! Slot statistics: on which nodes `spec.balance` enables them, and what can prevent that.
 
 use crate::model::balance::Measure;
 use crate::model::known_faults::statistics_crash_until;
@@ -7,14 +7,13 @@ use crate::model::valkey_config::SLOT_STATISTICS;
 use crate::model::{Desired, NodeReport, Version};
 use crate::view::ClusterView;
 
-/// First version that tells the time of its main thread without the spinning of `io-threads`.
+/// The first version that reports main thread time without the busy-waiting caused by `io-threads`.
 const ACTIVE_TIME_SINCE: Version = Version::new(9, 1, 0);
 
-/// How long moves wait for the first figures, in milliseconds: three looks.
+/// How long moves wait for the first measurements (three samples), in milliseconds.
 const MEASURING_MS: i64 = 30_000;
 
-/// Whether `spec.balance` switches the statistics on for this node. A value in `spec.config` holds
-/// over it.
+/// Whether `spec.balance` enables statistics on this node. A value in `spec.config` takes precedence.
 pub(crate) fn wants_statistics(desired: &Desired, node: &NodeReport) -> bool {
     desired.balance.is_some_and(|settings| settings.by.needs_statistics())
         && !desired.config.contains_key(SLOT_STATISTICS)

@@ -1,4 +1,4 @@
-//! Compares the Pod of a transfer with the status and the spec.
+//! Compares a transfer Pod with the status and the spec.
 
 use crate::model::Fingerprint;
 use crate::model::transfer::{LastRun, TransferPod};

@@ -43,7 +43,7 @@ pub(crate) fn explain_unconfirmed_failures(
     ))
 }
 
-/// Returns the clause that says what a user gives up who declares the nodes dead.
+/// Returns the clause that explains what a user loses by declaring the nodes dead.
 fn price_of_declaring(primary: &MissingPrimary<'_, '_>) -> &'static str {
     if primary.replicas.iter().all(|m| has_no_data(m) && m.link().is_some_and(|(_, link)| link.offset <= 1)) {
         " and lose the data in these slots"

@@ -1,4 +1,4 @@
-//! Users that are limited to some databases: the rules for that on each version of Valkey.
+//! The ACL rules that restrict a user to specific databases, for each Valkey version.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Users of the spec: which rules each should have, and where they are missing.
+//! The users in the spec: which ACL rules each should have, and which nodes are missing them.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +19,9 @@ pub(crate) const DEFAULT_USER: &str = "default";
 /// Rules that deny the commands which write the data into a file.
 const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 
-/// Rules that deny all keys, at once also to open connections, scripts and blocked clients
-/// (measured on Valkey 8.0.1 to 9.1.2), and the commands that delete keys without naming them.
+/// Rules that deny all keys, as well as the commands that delete keys without naming them. Key access is
+/// revoked immediately, even for open connections, scripts and blocked clients (measured on Valkey 8.0.1 to
+/// 9.1.2).
 const CLOSED: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", "-flushdb", "-swapdb"];
 
 /// The rules of the users of the spec and of the user `default`.
@@ -114,8 +115,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
     }
 }
 
-/// Returns the users that stay although the spec does not list them: it is refused, because it
-/// would open an exposed cluster. Without them no client could log in.
+/// Returns the users to keep although the spec omits them. Such a spec is rejected because it would leave an
+/// exposed cluster unauthenticated, and without these users no client could log in.
 fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     let access = &v.snapshot.desired.access;
     if access.hold != Some(Hold::SpecIsOpen) || access.external.is_none() {
@@ -134,14 +135,14 @@ fn with_more_rules(rules: &AclRules, more: &[impl AsRef<str>]) -> AclRules {
     )
 }
 
-/// Whether the member admits the same clients as the others, so that it may get slots or lead. One
-/// that is in service stays so while a user changes.
+/// Whether the member accepts the same clients as the others, so it may get slots or become primary. A member
+/// in service still qualifies while a user is being changed.
 pub(crate) fn admits_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     member.is_in_service() || member.node().is_some_and(|node| UserRules::new(v).has_all_users(node))
 }
 
-/// Returns the rules of a user of the spec; `None` while its passwords are missing, or while it
-/// would open an exposed cluster.
+/// Returns the ACL rules for a user in the spec, or `None` while its passwords are missing or it would allow
+/// unauthenticated access to an exposed cluster.
 pub(crate) fn wanted_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String>> {
     if v.snapshot.desired.access.hold.is_some()
         && v.snapshot.desired.users.get(user).is_none_or(User::is_open)

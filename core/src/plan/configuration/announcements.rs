@@ -1,9 +1,9 @@
-//! What nodes announce to clients: their addresses, zones, host names and ports, and whether clients
-//! are referred to host names or to addresses.
+//! What nodes announce to clients: their addresses, zones, hostnames and ports, and whether redirects use
+//! hostnames or IP addresses.
 //!
-//! A node answers `?` instead of a host name that it does not know. Therefore every node gets its
-//! name first, and a node refers clients to names only when it lists those of all others. In the
-//! other direction, the names are removed when no node refers clients to them any more.
+//! A node returns `?` for a hostname that it does not know. Every node therefore gets its name first, and
+//! redirects clients by name only once it knows the names of all its peers. When switching back, the names
+//! are removed once no node redirects clients to them.
 
 use std::collections::BTreeMap;
 

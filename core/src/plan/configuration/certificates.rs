@@ -1,12 +1,11 @@
-//! Certificates: publishes one certificate set after another to the nodes, and waits until every
-//! node has loaded it.
+//! Certificates: publishes one certificate set at a time and waits until every node has loaded it.
 //!
-//! The next set is published only when every node shows that it runs with the present one (see
-//! `model::certificates`). Nodes show the names of files, and a file is named after its contents,
-//! so that the names are proof.
+//! The next set is published only when every node reports that it uses the current one (see
+//! `model::certificates`). Nodes report file names, which are sufficient proof because each name is derived
+//! from the file's contents.
 //!
-//! An unreachable node delays the next set. A podless node does so, too, while it owns slots: it
-//! cannot get new files, and it has to be trusted by the replica that takes over from it.
+//! An unreachable node delays the next set. So does a podless node while it owns slots: it cannot receive new
+//! files, and the replica that takes over from it must still trust it.
 
 use crate::model::{
     ApiStep, BlockReason, Blocked, Plan, Proposal, PublishedCertificates, Reason, Stage, Waiting,

@@ -1,9 +1,9 @@
-//! Closes the connections of clients that have to go to another node.
+//! Disconnects clients that need to reconnect to another node.
 //!
-//! A former primary closes them once: its sharded subscriptions have ended without an error, and it
-//! publishes no `expired` events any more. A node that a Service has led to closes them when
-//! clients expect a primary behind that Service. It does so as soon as the Service works for the
-//! operator, and again when every worker has had time to learn of the change.
+//! A demoted primary disconnects its clients once, because its sharded subscriptions have silently stopped
+//! and it no longer publishes `expired` events. A node that a Service used to route to disconnects them if
+//! they expect a primary behind that Service. It does so as soon as the Service works for the operator, and
+//! again once the change has had time to reach every worker.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::connections::{end_of_route, has_closed_after, primary_behind};

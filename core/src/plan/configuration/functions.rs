@@ -1,5 +1,5 @@
-//! Function libraries: copies what was loaded, replaced or deleted on some slot owners to the
-//! others. Replicas get the libraries of their primary.
+//! Function libraries: when a library is loaded, replaced or deleted on some slot owners, propagates the
+//! change to the others. Replicas get their libraries from their primary.
 //!
 //! The rule waits while a user may still be changing a library on all nodes. It never acts where
 //! the library was changed in two different ways (see `model::functions`).

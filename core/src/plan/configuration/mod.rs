@@ -1,4 +1,4 @@
-//! Rules that apply the objects, settings, users, certificates and function libraries of the spec.
+//! Rules that apply the spec's objects, settings, users, certificates and function libraries.
 
 pub(crate) mod announcements;
 pub mod certificates;

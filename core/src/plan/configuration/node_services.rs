@@ -1,6 +1,5 @@
-//! Services of single nodes and of the primary: creates them once the cluster may be exposed, and
-//! removes them when no node refers clients to them any more. Also reports what keeps the cluster
-//! from being exposed.
+//! Per-node Services and the primary Service: creates them once the cluster may be exposed, and removes them
+//! when no node redirects clients to them any more. Also reports what blocks external access.
 
 use crate::model::addresses::Route;
 use crate::model::external::{KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget};

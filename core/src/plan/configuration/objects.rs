@@ -1,5 +1,5 @@
-//! Objects other than Pods: applies Secret, `ConfigMap`, Service and others as the spec asks,
-//! before any Pod needs them.
+//! Applies the Secret, `ConfigMap`, Service and other non-Pod objects from the spec before any Pod needs
+//! them.
 
 use crate::model::{ApiStep, BlockReason, Object, Plan, Proposal, Reason};
 use crate::resources::labels::secret_name;

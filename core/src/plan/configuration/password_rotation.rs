@@ -1,8 +1,7 @@
-//! Changes the passwords of the operator's own users, as a part of the rule for users.
+//! Rotates the passwords of the operator's own users, as part of the users rule.
 //!
-//! A new password is added on all nodes before it is used, and the previous one is removed only
-//! when it is no longer in use. The progress is read from the nodes, so that a rotation continues
-//! after any interruption.
+//! A new password is added to all nodes before it is used, and the previous one is removed only when it is no
+//! longer in use. Progress is read from the nodes, so a rotation resumes after any interruption.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Routes: gives each member a stable address, and points every such address and the Service of the
-//! primary at a node that serves. See docs/contribute/design/stable-addresses.md.
+//! Routes: gives each member a stable address, and points each stable address and the primary Service at a
+//! serving node. See docs/contribute/design/stable-addresses.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use crate::plan::analysis::shards::has_slots;
 use crate::resources::node_services::service_name;
 use crate::view::{ClusterView, Member};
 
-/// How long a member may be silent before its address leads to another one, in milliseconds.
+/// How long a member may be unresponsive before its address is routed to another member, in milliseconds.
 const SILENT_MS: i64 = 1000;
 
 pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
@@ -62,8 +62,8 @@ fn as_holder(member: &Member<'_>) -> Option<Holder> {
     Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
 }
 
-/// Points the Service of the primary at it. The former one stays its holder until it has closed its
-/// connections, so that the next operator knows of them.
+/// Points the primary Service at the primary. The previous primary remains the recorded holder until it has
+/// closed its connections, so that the next operator process knows about them.
 fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
     let target = ServiceTarget::Primary;
     let present = v.snapshot.kubernetes.services.get(&target)?.present()?.route.as_ref()?;

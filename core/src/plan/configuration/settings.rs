@@ -1,14 +1,14 @@
-//! Run-time settings: every pass corrects what differs, and above all restores the node-timeout
-//! after the formation.
+//! Runtime settings: every pass corrects drift and, most importantly, restores the node timeout after
+//! formation.
 //!
-//! A node runs with the low node-timeout only while an empty cluster forms, or while the node waits
-//! empty for its first slots. This ends when the node reports the cluster as ok and, in a young
-//! cluster, the others list its present state (see docs/contribute/design/formation.md).
-//! A lost `CONFIG SET` is repaired here, too: the configuration file has the final value.
+//! A node uses the low node timeout only while an empty cluster is forming, or while the node is empty and
+//! waiting for its first slots. The timeout is restored when the node reports the cluster as ok and, in a new
+//! cluster, its peers list its current state (see docs/contribute/design/formation.md). A lost `CONFIG SET`
+//! is also repaired here: the configuration file has the final value.
 //!
-//! Before `spec.config` sets a key on a node for the first time, the original value is recorded on
-//! the Pod. The key returns to this value when it is removed from `spec.config`, even under another
-//! operator process, because the Pod exists as long as its node.
+//! Before a `spec.config` key is first set on a node, its original value is recorded on the Pod. Removing the
+//! key from `spec.config` restores that value, even after an operator restart, because the Pod lives as long
+//! as its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,8 +105,8 @@ fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
         && !formation::is_listed_by_all(v, node)
 }
 
-/// The age of the youngest Pod, in milliseconds, from which the cluster no longer waits until every
-/// node lists the present state of every other one.
+/// Once the newest Pod is this old, in milliseconds, the cluster stops waiting for every node to list the
+/// current state of all its peers.
 const YOUNG_MS: i64 = 30_000;
 
 /// The managed settings of a node by its version and node-timeout. Nearly all nodes have the same.

@@ -1,7 +1,7 @@
 //! TLS mode: whether the nodes use plain text or TLS, and the step that switches all of them at
 //! once.
 //!
-//! The mode follows from the observed members, and no phase is stored:
+//! The mode is derived from the observed members; no phase is stored:
 //!
 //! - A member without certificates can only use plain text. As long as there is one, all nodes use
 //!   plain text.
@@ -9,9 +9,9 @@
 //! - When all members have certificates and the spec asks for TLS, all nodes are switched at once.
 //! - When the spec no longer asks for TLS, all nodes are switched back first and then replaced.
 //!
-//! Between the first and the last node the two modes cannot talk to each other. No node fails over
-//! in this time (see docs/contribute/valkey-behaviour.md), so that another operator process can
-//! finish what one has begun.
+//! While the switch is in progress, nodes in different modes cannot communicate. No failover happens during
+//! that time (see docs/contribute/valkey-behaviour.md), so another operator process can finish an interrupted
+//! switch.
 
 use crate::model::{NodeStep, Plan, Proposal, Reason, Stage, TlsMode, Waiting};
 use crate::plan::analysis::tls::{current_tls_mode, members_not_in_mode, switch_obstacle, target_tls_mode};

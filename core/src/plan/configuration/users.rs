@@ -1,8 +1,8 @@
-//! Users: every node has the users of the spec and the operator's own, with their current
-//! passwords, and no others.
+//! Users: ensures that every node has exactly the spec's users and the operator's own, with current
+//! passwords.
 //!
-//! Users are set at run time, one at a time, by a command that applies either all rules or none. A
-//! user that cannot be set therefore stays as it was.
+//! Users are applied at runtime, one at a time, with a command that applies either all rules or none. A user
+//! that cannot be applied therefore stays unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,8 +69,8 @@ fn apply_system_users<'a>(
     }
 }
 
-/// Admits a restore to closed shards, and backups and the journal to all others. A user that is not wanted any
-/// more is reset, which also takes the permissions of its open connections.
+/// Grants restores access to closed shards, and backups and the journal access to all others. A user that is
+/// no longer needed is reset, which also revokes the permissions of its open connections.
 fn apply_transfer_users(
     v: &ClusterView<'_>,
     member: &Member<'_>,

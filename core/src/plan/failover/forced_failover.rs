@@ -1,24 +1,23 @@
-//! Forced failover: the replica of a dead primary takes over immediately, instead of after Valkey's
-//! own election, which begins after the node timeout.
+//! Forced failover: promotes a dead primary's replica immediately instead of waiting for Valkey's own
+//! election, which starts only after the node timeout.
 //!
 //! A failover is forced only if the primary cannot be both alive and reachable:
 //!
-//! - its address refuses connections, and every replica and another node have lost it; or
-//! - its host acknowledges nothing, and its replicas and the majority of the slot owners wait for
-//!   it; or
-//! - it does not reply, and the majority of the slot owners suspects it.
+//! - its address refuses connections, and every replica and one other node have lost contact with it; or
+//! - its host acknowledges nothing, and its replicas and a majority of slot owners are awaiting a reply; or
+//! - it does not respond, and a majority of slot owners suspect it.
 //!
-//! The replica must have been observed in sync with this very primary. Without this record, or
-//! without a second witness, Valkey's own election decides. If no node is left to elect a replica,
-//! or the others refuse their votes, a replica takes over without votes when its primary is proven
-//! dead, or [cannot go on accepting writes](crate::plan::analysis::takeover).
+//! The replica must have been observed in sync with this same primary. Without that record or a second
+//! witness, the decision is left to Valkey's own election. If no node is left to elect a replica, or the
+//! others withhold their votes, a replica takes over without an election once its primary is proven dead or
+//! [can no longer accept writes](crate::plan::analysis::takeover).
 //!
 //! A stale replica is the last resort: it takes over only when the primary and all other copies are
 //! proven dead.
 //!
-//! Only one election is forced at a time: simultaneous candidates take votes from each other, and a
-//! running election is not visible to the operator. Shards take turns, so that an election without
-//! a chance does not block the others.
+//! Only one election is forced at a time, because simultaneous candidates split the vote and the operator
+//! cannot see an election in progress. Shards take turns, so an unwinnable election does not block the
+//! others.
 
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
@@ -47,7 +46,7 @@ const ELECTION_MS: i64 = 10_000;
 /// Milliseconds that a node must have been unreachable before a user is asked to act.
 const PATIENCE_MS: i64 = 5_000;
 
-/// Why a shard with replicas that reply is not served.
+/// Why a shard is unavailable although its replicas respond.
 const ONLY_STALE: &str = "only a stale copy is responding, and it is missing writes";
 
 pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
@@ -127,7 +126,7 @@ enum Decision {
     Nothing,
 }
 
-/// Decides about a missing primary. The first condition that applies decides.
+/// Decides what to do about a missing primary. The first matching condition wins.
 fn decide_failover<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -306,7 +305,7 @@ fn is_election_overdue(v: &ClusterView<'_>) -> bool {
     v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > patience)
 }
 
-/// Whether the slot owners are asked for their votes again and again, and refuse them.
+/// Whether the slot owners have repeatedly withheld their votes.
 fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     v.snapshot.history.forced_since(primary.id).is_some_and(|since| v.snapshot.now.since(since) > ELECTION_MS)
 }

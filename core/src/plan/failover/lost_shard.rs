@@ -1,9 +1,9 @@
-//! Lost shard: if every copy of a shard is lost, its slots go to new empty members, which is
-//! reported clearly. Everything else stays as it is.
+//! Lost shard: if every copy of a shard is lost, assigns its slots to new, empty members and clearly reports
+//! the loss. The rest of the cluster is unchanged.
 //!
-//! The dead owner is forgotten on all nodes. Then a new member is introduced, gets the slots and
-//! bumps its epoch (measured on Valkey 8.0.1 and 9.1.2, 2.1 s in all). If the owner is not
-//! forgotten first, the others take the slots away from the new member again.
+//! First, all nodes forget the dead owner. A new member is then introduced, takes the slots and bumps its
+//! epoch (2.1 s in total, measured on Valkey 8.0.1 and 9.1.2). Unless the owner is forgotten first, the other
+//! nodes take the slots back from the new member.
 //!
 //! Only a node that is proven dead loses its slots. A node that is merely unreachable keeps them,
 //! however long that lasts.

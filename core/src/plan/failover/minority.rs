@@ -1,6 +1,6 @@
-//! Serving without a majority: when half of the primaries or more are lost with one worker or zone,
-//! the other nodes would answer `CLUSTERDOWN` after the node timeout, and for up to 5 s after a
-//! takeover. Their node timeout is suspended until they have a majority again.
+//! Serving without a majority: if a worker or zone failure takes out at least half of the primaries, the
+//! remaining nodes would return `CLUSTERDOWN` after the node timeout, and for up to 5 s after a takeover.
+//! Their node timeout is suspended until they regain a majority.
 //!
 //! That timeout also stops a primary that was replaced across a partition. It is therefore suspended
 //! only on the side of the API server, and only where a fence does that job or none is needed.

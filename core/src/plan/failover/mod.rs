@@ -1,4 +1,4 @@
-//! Rules for the primary of a shard: it is dead, it has no Pod, or another member should lead.
+//! Rules for a primary that is dead, has no Pod, or should hand over to another member.
 
 pub(crate) mod fences;
 pub(crate) mod forced_failover;

@@ -1,13 +1,12 @@
-//! Podless primaries: a primary whose Pod object is gone (deleted by force) and that still replies
-//! hands its role over.
+//! Podless primaries: a primary whose Pod was force-deleted hands over if it still responds.
 //!
-//! A deleted Pod object does not end the process: it serves for a few seconds more, and for minutes
-//! in its preStop hook (both measured). A hand-over in this time loses nothing, whereas the end of
-//! the process would be a crash for its clients. The failover is never forced, because the primary
-//! is alive.
+//! Deleting the Pod object does not stop the process: it keeps serving for a few seconds, or for minutes in
+//! its preStop hook (both measured). A planned failover in that window loses nothing, whereas letting the
+//! process exit would look like a crash to its clients. The failover is never forced, because the primary is
+//! alive.
 //!
-//! Afterwards the node is a replica until it ends, and is then forgotten. The same applies during
-//! the formation.
+//! The node then runs as a replica until it exits, and is forgotten afterwards. This also applies during
+//! formation.
 
 use crate::model::ids::short_id;
 use crate::model::{NodeReport, NodeStep, Observed, Plan, PodName, PodUid, Proposal, Reason, Stage, Target};

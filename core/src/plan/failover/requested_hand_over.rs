@@ -1,8 +1,8 @@
-//! Requested hand-over: a user asks for it by an annotation that names a Pod or a shard.
+//! A planned failover that a user requests with an annotation specifying a Pod or a shard.
 //!
-//! Before it begins, the request is recorded in the status together with the current primary. This
-//! shows when the request is fulfilled, whatever caused the change, and prevents that it is done
-//! twice. While the annotation exists, the balance of primaries does not change that shard.
+//! The request and the current primary are first recorded in the status. That record shows when the request
+//! has been fulfilled, whatever caused the change, and keeps it from running twice. Primary balancing skips
+//! the shard while the annotation exists.
 
 use crate::model::{Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::requested_hand_over::{

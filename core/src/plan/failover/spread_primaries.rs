@@ -1,10 +1,10 @@
-//! Balance: hands over primaries until they are spread evenly over the workers and zones, when
-//! nothing else is to be done.
+//! Primary balancing: when there is no other work, uses planned failovers to spread the primaries evenly
+//! across workers and zones.
 //!
-//! Failovers leave some workers with more primaries than others, so that the loss of one worker
-//! could take the majority that elections need. Every hand-over ends the connections of clients, so
-//! there is one at a time, and only as many as the most even spread needs. If the spec requires an
-//! even spread that no hand-over can reach, this is reported.
+//! Failovers leave some workers with more primaries than others, so losing one worker could cost the quorum
+//! for elections. Each planned failover disconnects clients, so they run one at a time, and only as many as
+//! the most even spread requires. The rule reports when the spec requires a spread that failovers cannot
+//! achieve.
 
 use std::collections::BTreeMap;
 

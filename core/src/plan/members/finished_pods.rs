@@ -1,7 +1,6 @@
-//! Deletes Pods that hold nothing: ended ones, and empty ones that are outdated or in the way
-//! of a drain.
+//! Deletes Pods that hold no data: exited Pods, and empty ones that are outdated or blocking a drain.
 //!
-//! A failed Pod is kept as long as it explains why the next ones wait.
+//! A failed Pod is kept as long as it explains why its replacements are delayed.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, BlockReason, NodeId, Observed, Phase, Plan, Proposal, Reason, Shard, Stage};

@@ -1,5 +1,5 @@
-//! Members of a shard that the spec gives up: their Pods are deleted, so that new members are
-//! created, and the old ones end if their worker returns.
+//! Deletes the Pods of a shard that is given up under the spec's policy, so that new members are created and
+//! the old ones terminate if their worker comes back.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Plan, Proposal, Reason};

@@ -1,7 +1,6 @@
-//! Creates missing members: every wanted shard has its primary and its replicas.
+//! Creates missing members, so that every desired shard has its primary and replicas.
 //!
-//! Pod names are deterministic, so that creating a member twice yields one Pod. A name that is
-//! still in use is skipped.
+//! Pod names are deterministic, so creating a member twice yields one Pod. Names still in use are skipped.
 
 use crate::model::{Phase, Plan, Reason, Shard, Stage, Waiting};
 use crate::plan::analysis::layout_check::wanted_shards;

@@ -1,4 +1,4 @@
-//! Creates a member: the step that the rules for missing, outdated and unreachable members share.
+//! Builds the step that creates a member, shared by the rules for missing, outdated and unreachable members.
 
 use crate::model::external::ServiceTarget;
 use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, known_faults};

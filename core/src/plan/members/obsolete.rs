@@ -1,12 +1,12 @@
 //! Deletes members with obsolete data, so that new members take their place.
 //!
-//! Such a member owns no slots and replicates from no slot owner, while every slot has an owner.
-//! Its keys belong to other nodes by now: it was promoted before it had learned of its slots, or
-//! its primary is missing together with a shard that is no longer wanted. It cannot become a
-//! replica, because Valkey refuses this for a primary with keys.
+//! Such a member neither owns slots nor replicates from a slot owner, although every slot has an owner. Its
+//! keys now belong to other nodes: either it was promoted before it learned of its slots, or its primary is
+//! missing and its shard is no longer wanted. It cannot become a replica, because Valkey rejects that for a
+//! primary with keys.
 //!
-//! A replica without keys is deleted, too, if its primary is missing before its shard got slots: it
-//! can neither be elected nor be made a primary.
+//! An empty replica is also deleted if its primary goes missing before the shard gets slots, because it can
+//! neither be elected nor made a primary.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Plan, Proposal, Reason};

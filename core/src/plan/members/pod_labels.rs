@@ -1,5 +1,5 @@
-//! Labels and annotations of running Pods: which copies keep others away, which Pod leads, and what
-//! the spec asks for.
+//! Maintains the metadata of running Pods: the anti-affinity label, the role label, and the labels and
+//! annotations from the spec.
 
 use crate::model::pod::RoleLabel;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason};

@@ -1,7 +1,7 @@
 //! Shuts down podless nodes that are not needed.
 //!
-//! The Pods of a lost worker are deleted by force. If the worker returns, its kubelet gives their
-//! servers the whole grace period, and their preStop hooks wait for a release that needs a Pod.
+//! Pods on a lost worker are force-deleted. If the worker comes back, its kubelet gives their servers the
+//! full grace period, and their preStop hooks wait to be released, which requires a Pod object.
 
 use crate::model::ids::short_id;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role};
@@ -25,9 +25,9 @@ pub(crate) fn shut_down_podless_nodes(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node has a newer claim to slots than a member, or is a copy that a shard would lack.
-/// An older claim ends even if the new owner began empty: that needs a user who has declared the
-/// node dead, and Valkey itself would delete the keys as soon as the node learns of the new owner.
+/// Whether the node has a newer claim to slots than a member, or is a copy that its shard still needs. A node
+/// with an older claim is shut down even if the new owner started empty: that only happens after a user has
+/// declared the node dead, and Valkey would delete the keys anyway once the node learns of the new owner.
 fn is_needed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     match &node.role {
         Role::Primary { slots } => {

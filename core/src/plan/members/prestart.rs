@@ -1,5 +1,5 @@
-//! Starts the next replacements of an upgrade before their turn, and deletes those that are in the
-//! way. With little data, the start of a Pod takes longer than its sync.
+//! Starts a rolling update's next replacement Pods ahead of their turn, and deletes any that get in the way.
+//! For small shards, starting a Pod takes longer than syncing it.
 //!
 //! A prestarted Pod disrupts nothing: no node knows it until the rule for outdated members lets it
 //! join. See docs/contribute/design/member-replacement.md.
@@ -13,15 +13,15 @@ use crate::plan::analysis::prestarted::{
 use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
 
-/// How many Pods an upgrade may have beyond one for each shard of `spec.maxDisruptedShards`. An
-/// empty node joins in about a third of the time in which a Pod starts.
+/// How many extra Pods a rolling update may have, beyond one per shard allowed by `spec.maxDisruptedShards`.
+/// An empty node joins in about a third of the time it takes to start a Pod.
 pub const MOST_AHEAD: usize = 3;
 
-/// The most data of a shard, in bytes, with which Pods are prestarted. Beyond it the start of a Pod
-/// is a small part of a replacement, and its room is worth more.
+/// The largest shard, in bytes, for which Pods are prestarted. Above this size, Pod startup is a small part
+/// of a replacement and does not justify the reserved resources.
 const MOST_DATA: u64 = 2 << 30;
 
-/// How long no Pod is prestarted after one was given up, in milliseconds.
+/// How long prestarting is suspended after a prestarted Pod is discarded, in milliseconds.
 const PAUSE_MS: i64 = 300_000;
 
 pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
@@ -67,8 +67,7 @@ fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     !has_lost_member && v.all_members().any(|m| has_just_started(v, m))
 }
 
-/// Whether the member shows that Pods of the current spec start. A wrong image therefore costs a
-/// single Pod.
+/// Whether the member proves that Pods with the current spec can start. This limits a bad image to one Pod.
 fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()
         && m.node().is_some()

@@ -1,12 +1,12 @@
 //! Readiness gate: a Pod is Ready only while its node has joined the cluster, is in sync and is
 //! known to the slot owners.
 //!
-//! The gate is closed only because of a reply, never because a reply is missing. Otherwise an
-//! operator without network would remove every Pod from the Service. The gates of replicas do not
-//! change either while their primary does not reply.
+//! The gate is set to false only based on a reply, never on a missing one. Otherwise, an operator that lost
+//! its network would remove every Pod from the Service. Replicas' gates also stay unchanged while their
+//! primary is unresponsive.
 //!
-//! During the formation no gate is written: some nodes still run with the low node-timeout, which
-//! must be restored before the first client writes.
+//! No gate is written during formation, because some nodes still use the low node timeout. The normal timeout
+//! must be restored before the first client write.
 
 use crate::model::{ApiStep, NodeReport, Plan, Proposal, Reason};
 use crate::plan::analysis::members::check_serving;

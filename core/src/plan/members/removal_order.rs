@@ -1,5 +1,5 @@
-//! Removal order for a shard with a copy too many. The remaining members hold the data on more than
-//! one worker wherever that is possible.
+//! The removal order for a shard with a surplus copy. Wherever possible, the remaining members keep the data
+//! on more than one worker.
 
 use crate::model::{NodeReport, Phase, PodName, Reason, Shard, WorkerName};
 use crate::plan::analysis::failover_candidates::{failover_candidates, last_resort_candidates};

@@ -1,9 +1,8 @@
-//! Removes surplus members: a shard with more copies than wanted gives up one at a time.
+//! Removes surplus members, one at a time, from a shard that has more copies than desired.
 //!
-//! A removal has two observable steps: the replica is retired, so that it cannot be elected any
-//! more, and then its Pod is deleted. The retirement is cancelled as soon as the copy is needed
-//! again. Where members are to be replaced, the surplus member is their replacement, and one of
-//! them is removed instead.
+//! Removal has two observable steps: the replica is retired so that it can no longer be elected, and then its
+//! Pod is deleted. Retirement is cancelled as soon as the copy is needed again. If some members need
+//! replacing, the surplus member is their replacement, and one of them is removed instead.
 
 use super::removal_order::{Removal, is_replacing, never_started, next_removal};
 use crate::model::step::DeletionPrecondition;

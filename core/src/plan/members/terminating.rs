@@ -1,10 +1,9 @@
-//! Terminating members: a stopping member continues to serve until its shard is complete without
-//! it.
+//! Terminating members: a stopping member keeps serving until its shard is fully replicated without it.
 //!
-//! The preStop hook holds a deleted or evicted Pod, which still serves. The member no longer counts as
-//! staying, so that its replacement is created immediately. Its role moves to a replica that stays,
-//! and when enough other copies are in sync the member may end. The grace period of the Pod limits the
-//! delay, so that no disruption budget applies here.
+//! The preStop hook keeps a deleted or evicted Pod serving. The member no longer counts as staying, so its
+//! replacement is created immediately. A primary hands over to a replica that is staying, and the member may
+//! exit once enough other copies are in sync. The Pod's grace period bounds the wait, so no disruption budget
+//! applies.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{

@@ -1,13 +1,13 @@
-//! Unreachable members: another copy is created elsewhere, because no data is on a disk. The
-//! unreachable member is deleted when it has not replied for long and its shard is complete without
+//! Unreachable members: because no data is stored on disk, another copy is created elsewhere. The unreachable
+//! member is deleted once it has been unresponsive for a long time and its shard is fully replicated without
 //! it.
 //!
-//! Creating a copy destroys nothing, so that it does not wait until Kubernetes gives up the worker
-//! (40 s and more). A member that comes back meanwhile is one copy more than wanted.
+//! Creating a copy is harmless, so the rule does not wait for Kubernetes to give up on the worker (40 s or
+//! more). A member that comes back in the meantime is a surplus copy.
 //!
-//! Nothing happens here while a shard has no primary, which is the task of the forced failover. The
-//! same applies while the operator reaches only a minority of the slot owners: then the operator
-//! may be the one that is cut off.
+//! The rule does nothing while a shard has no primary; forced failover handles that. It also does nothing
+//! while the operator can reach only a minority of slot owners, because the operator itself may be
+//! partitioned.
 
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::step::DeletionPrecondition;

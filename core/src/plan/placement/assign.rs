@@ -1,10 +1,10 @@
 //! Assigns a worker to each new member: hard constraints first, then separate workers for the
 //! copies of a shard, then an even number of members per worker.
 //!
-//! All new Pods of a pass are placed together, after the limits, so that each counts for the next
-//! one. The order of the fields of [`Score`](super::choice::Score) is the policy. The scheduler has
-//! the final decision: the chosen worker is a preference and the hard constraints are terms of the
-//! Pod, never `nodeName`.
+//! All new Pods in a pass are placed together, after the limits are applied, so each placement accounts for
+//! the previous ones. The field order of [`Score`](super::choice::Score) defines the policy. The scheduler
+//! makes the final decision: the chosen worker is a preference, the hard constraints are scheduling terms on
+//! the Pod, and `nodeName` is never set.
 
 use std::collections::BTreeSet;
 
@@ -57,8 +57,8 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.sort();
 }
 
-/// Takes the prestarted Pods out of the counts that this plan deletes. They would keep a repair
-/// from the best workers.
+/// Excludes the prestarted Pods that this plan deletes from the counts. They would otherwise keep a repair
+/// off the best workers.
 fn leave_out_deleted_prestarts(v: &ClusterView<'_>, plan: &Plan, occupancy: &mut Occupancy<'_>) {
     let is_deleted = |m: &Member<'_>| {
         let mut steps = plan.steps.iter().map(|p| &p.step);
@@ -92,8 +92,8 @@ fn must_leave(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     matches!(v.replacement_reason(m), Some(Reason::Upgrade | Reason::Evacuate))
 }
 
-/// Whether the scheduler could place a new Pod without the anti-affinity label beside a remaining
-/// copy of the shard: one that has no worker yet, or no label by which the new Pod keeps away.
+/// Whether the scheduler could put a new Pod without the anti-affinity label next to one of the shard's
+/// remaining copies, because that copy is not scheduled yet or is missing the label that the new Pod avoids.
 fn has_unplaced_copy(v: &ClusterView<'_>, shard: Shard) -> bool {
     let by_label = v.snapshot.desired.template.scheduling.node.shard == SpreadMode::Required;
     let unlabelled =

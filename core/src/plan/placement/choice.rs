@@ -33,12 +33,12 @@ pub(crate) struct Score {
     ring_distance: usize,
 }
 
-/// Returns what a new member of the shard demands beyond the terms that all Pods of the spec have.
+/// Returns a new member's scheduling constraints, beyond those that the spec gives every Pod.
 ///
-/// Beside a member that leaves, the new one does not get the anti-affinity label, because the
-/// scheduler would keep it away from the worker of that member, too. It still keeps away from the
-/// remaining copies, which have the label. A spread over zones counts only labelled Pods, so the
-/// zones that it must avoid are named. The same applies if a copy does not have the label yet.
+/// While a member is leaving, the new one does not get the anti-affinity label, because the scheduler would
+/// also keep it off the leaving member's worker. It still avoids the remaining copies, which have the label.
+/// Zone spreading counts only labelled Pods, so the zones to avoid are listed explicitly. The same applies if
+/// a copy does not have the label yet.
 pub(crate) fn placement_constraints(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -175,8 +175,8 @@ pub(crate) fn current_or_next_primary<'v, 'a>(
     if primary.is_staying() { Some(primary) } else { candidate().or(last_copy) }
 }
 
-/// Members near a place, as far as the spec asks to spread them. The relocation of a member is
-/// judged by these counts.
+/// The members that share a worker or zone, counted only where the spec asks to spread them. Relocations are
+/// evaluated with these counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct ColocationCounts {
     /// Copies of the same shard on the worker.

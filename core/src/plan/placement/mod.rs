@@ -1,4 +1,4 @@
-//! Placement: the worker of each new member, chosen after the rules.
+//! Placement: chooses a worker for each new member after the rules have run.
 
 pub(crate) mod assign;
 pub(crate) mod choice;

@@ -9,8 +9,8 @@ use crate::plan::analysis::members;
 use crate::plan::analysis::replacement_backoff::was_squeezed_out;
 use crate::view::{ClusterView, Member};
 
-/// Up to this number of open workers, all clusters begin with the first one. So few workers get
-/// members of most clusters in any case, and their placement stays easy to foresee.
+/// With at most this many open workers, every cluster starts at the first one. So few workers host members of
+/// most clusters anyway, and this keeps placement predictable.
 const FEW_WORKERS: usize = 4;
 
 /// The members per worker and zone. A Pod without a worker counts at the worker that was requested

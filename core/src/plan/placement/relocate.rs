@@ -1,14 +1,14 @@
-//! Relocation: moves one member to a better place, once nothing else has happened for a while.
+//! Relocation: moves one member to a better worker once the cluster has been stable for a while.
 //!
-//! Reasons are copies of one shard that share a worker or a zone, a member outside its pinned zone,
-//! and a new worker without members. Such a member is replaced like an outdated one. A relocation
-//! that has begun is recognised by the replacement, which names the member.
+//! A member is relocated if copies of a shard share a worker or zone, if it is outside its pinned zone, or if
+//! a new worker has no members. It is replaced in the same way as an outdated member. A relocation in
+//! progress is recognised by its replacement Pod, which refers to the member.
 //!
-//! Every relocation makes the cluster strictly better in the order of the policy, so that
-//! relocations come to an end. The scheduler decides where the replacement runs. If that is no
-//! better place, the replacement leaves again and the member stays. The worker that was asked for
-//! is then not tried again for a while, each time for longer (`RefusedWorker`). The whole cluster
-//! pauses, too: among many full workers, the next one would otherwise be tried at once.
+//! Every relocation strictly improves placement in the policy's order of priority, so the process terminates.
+//! The scheduler decides where the replacement runs. If that location is no better, the replacement is
+//! removed and the member stays. The requested worker is then skipped with an increasing backoff
+//! (`RefusedWorker`). Relocation also pauses for the whole cluster; with many full workers, the next one
+//! would otherwise be tried immediately.
 
 use super::choice::{best_worker_to_move_to, colocation_counts, pinned_zone, placement_constraints};
 use super::occupancy::{Occupancy, actual_or_requested_worker};
@@ -32,9 +32,9 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     relocation_under_way(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
 }
 
-/// Returns the relocation that has begun: the replacement names the member that it is for. It is
-/// given up if no worker takes the replacement, or one that is no better. If the shard has lost
-/// another member since, the replacement takes the place of that one.
+/// Returns the relocation in progress, identified by a replacement that refers to its member. It is abandoned
+/// if the replacement is unschedulable or lands on a worker that is no better. If the shard has since lost
+/// another member, the replacement takes that member's place.
 fn relocation_under_way(v: &ClusterView<'_>) -> Option<Misplaced> {
     v.all_members().filter(|m| m.is_staying() && !m.pod.is_unschedulable()).find_map(|m| {
         let uid = m.pod.placement.replaces.as_ref().filter(|_| is_surplus(v, m.pod.shard))?;
@@ -95,8 +95,8 @@ fn best_relocation(v: &ClusterView<'_>) -> Option<Misplaced> {
     found.map(|relocation| relocation.misplaced)
 }
 
-/// Whether a new Pod can be sent to an emptier place. With Karpenter it prefers no worker, so only
-/// a required spread does that.
+/// Whether a new Pod can be steered to an emptier worker or zone. With Karpenter, Pods have no preferred
+/// worker, so only a required spread can do that.
 fn can_even_out_pods(v: &ClusterView<'_>) -> bool {
     let scheduling = &v.snapshot.desired.template.scheduling;
     !v.snapshot.kubernetes.has_karpenter()
@@ -119,7 +119,7 @@ impl LowestOccupancy {
     }
 }
 
-/// By how much the numbers of members nearby decrease. The order of the fields is the policy.
+/// The reduction in each count of colocated members. The field order defines the policy.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct SpreadImprovement {
     /// Whether the member is outside its pinned zone.
@@ -145,8 +145,8 @@ struct Relocation {
 }
 
 impl Relocation {
-    /// Returns the rank among all relocations. A primary hands over to separate copies of a shard,
-    /// but not for an even number of Pods if a replica could be relocated instead.
+    /// Returns this relocation's rank. Separating a shard's copies justifies a planned failover, but evening
+    /// out Pod counts does not if a replica could move instead.
     fn rank(&self) -> (bool, i64, i64, bool, i64, i64) {
         let gain = &self.gain;
         (

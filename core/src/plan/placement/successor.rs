@@ -1,8 +1,8 @@
 //! Chooses the successor of a deleted primary, so that its shard hands over only once.
 //!
-//! A replica could take over at once, but often on a worker that has its share of primaries
-//! already, and the balance of primaries would then hand over again. So the primary waits for its
-//! replacement instead, if that keeps the spread and has ample time to sync.
+//! A replica could take over immediately, but its worker often has its share of primaries already, so primary
+//! balancing would trigger a second failover. The primary therefore waits for its replacement if that
+//! preserves the spread and there is ample time to sync.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::plan::analysis::initial_primaries::{balance_scope, location_of};
 use crate::plan::analysis::members;
 use crate::view::{ClusterView, Member};
 
-/// A speed of full syncs that slow networks reach too, in bytes per second.
+/// A full sync rate that even slow networks achieve, in bytes per second.
 const SLOW_SYNC: u64 = 30_000_000;
 
 /// How long the node of the replacement may take to start, in milliseconds.
@@ -48,8 +48,7 @@ fn location_on<'a>(v: &ClusterView<'a>, worker: &'a WorkerName) -> Location<'a> 
     Location { worker: worker.as_str(), zone: zone.map(crate::model::Zone::as_str) }
 }
 
-/// Whether the balance of primaries would change nothing if the shard were led from this one of its
-/// options.
+/// Whether primary balancing would change nothing if the shard's primary were at the chosen location.
 fn stays(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chosen: usize) -> bool {
     let of_shard = |(other, _): (Shard, _)| {
         let members = [v.primary(other)?.0].into_iter().chain(v.synced_replicas(other));

@@ -1,9 +1,9 @@
-//! Unschedulable members: why no worker may take a member, with the field of the spec and what
-//! would help.
+//! Unschedulable members: explains why no worker can take a member, which spec field is responsible, and how
+//! to fix it.
 //!
-//! A member that has to leave waits for its replacement, which waits for a worker. A constraint
-//! that came with a change of the spec and that no relocation can satisfy is reported as well: the
-//! members continue to serve where they are.
+//! A member that must leave waits for its replacement, which in turn waits for a worker. A constraint added
+//! by a spec change is also reported if no relocation can satisfy it; the members keep serving where they
+//! are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::model::{
 };
 use crate::view::{ClusterView, Member};
 
-/// Returns the fields of the spec that keep members off workers, and off how many.
+/// Returns the spec fields that exclude workers, and how many each one excludes.
 fn excluding_fields(v: &ClusterView<'_>) -> Vec<String> {
     let mut all: BTreeMap<&str, usize> = BTreeMap::new();
     for field in v.snapshot.kubernetes.workers.values().filter_map(|w| w.excluded_by.as_deref()) {

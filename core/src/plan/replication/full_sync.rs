@@ -1,7 +1,7 @@
-//! Full syncs: lets a primary fork for the replicas that wait, under a guard that keeps the fork
-//! within the memory limit. Syncs that fail again and again are delayed and reported.
+//! Full syncs: lets a primary fork for its waiting replicas, with a fork guard that keeps it within the
+//! memory limit. Syncs that fail repeatedly are delayed and reported.
 //!
-//! Under a memory limit no full sync begins by itself (see docs/contribute/design/memory.md).
+//! With a memory limit, a full sync never starts without the operator (see docs/contribute/design/memory.md).
 
 use crate::model::full_sync::SyncAttempts;
 use crate::model::valkey_config::is_marked_by_guard;
@@ -55,8 +55,8 @@ fn starts_guard_on(plan: &Plan, member: &Member<'_>) -> bool {
     })
 }
 
-/// Whether the fork is that of a migration which has ended. A node notices the end of a child only
-/// with its next timer, and tells the age of a migration in whole seconds.
+/// Whether the fork belongs to a finished migration. A node notices that a child process has exited only on
+/// its next timer tick, and reports a migration's age in whole seconds.
 fn has_just_migrated(node: &NodeReport) -> bool {
     node.syncs.receivers.is_empty()
         && !node.runs_slot_migration()

@@ -1,5 +1,5 @@
-//! Rules about copying the data of a shard: when a primary may fork, and what happens to a copy
-//! that cannot catch up.
+//! Rules for replicating a shard's data: when a primary may fork, and what happens to a replica that cannot
+//! catch up.
 
 pub(crate) mod full_sync;
 pub(crate) mod stale;

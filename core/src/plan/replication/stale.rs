@@ -1,12 +1,12 @@
-//! Stale copies: a replica that cannot become equal to its primary is replaced by an empty member.
+//! Stale copies: a replica that can no longer converge with its primary is replaced by an empty member.
 //!
-//! Such a replica needs a full sync and cannot take it beside its keys, or it may have skipped writes
-//! of a module. Or it was deposed as a primary while it ran: a script that goes on in a replica keeps
-//! its writes through a partial sync (measured on Valkey 9.1.2).
+//! A replica is stale if it needs a full sync that it cannot load alongside its existing keys, or if it may
+//! have skipped a module's writes. So is a primary that was deposed while still running: if a script
+//! continues after the demotion, its writes survive a partial sync (measured on Valkey 9.1.2).
 //!
-//! It is marked on the node, which ends its attempts to sync and keeps it out of elections. It no
-//! longer counts as a copy, so that the rule for missing members creates another one. Until that is
-//! in sync it stays, as the last resort.
+//! The mark is set on the node itself, which stops its sync attempts and excludes it from elections. It no
+//! longer counts as a copy, so the rule for missing members creates a replacement. The stale replica is kept
+//! as a last resort until the replacement is in sync.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
@@ -15,7 +15,7 @@ use crate::plan::analysis::layout_check::wanted_shards;
 use crate::view::member::may_skip_writes;
 use crate::view::{ClusterView, Member};
 
-/// How long a new member may find no worker before a stale one gives up its place, in milliseconds.
+/// How long a new member may be unschedulable before a stale one is removed to make way, in milliseconds.
 const PATIENCE_MS: i64 = 10_000;
 
 pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
@@ -93,7 +93,7 @@ fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     ));
 }
 
-/// Whether a new member of the shard finds no worker, and could take the place of this one.
+/// Whether a new member of the shard is unschedulable and could take this member's place.
 fn is_in_the_way(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let s = v.snapshot;
     s.worker_of(m.pod).is_some_and(|worker| worker.schedulable)

@@ -1,5 +1,5 @@
-//! Records the layout that slots follow under `spec.balance`: for another number of shards, for a
-//! round, and when it is reached. This rule moves nothing.
+//! Records the target slot layout under `spec.balance`: when the shard count changes, when a balancing round
+//! starts, and when the layout is reached. This rule does not move slots.
 
 use crate::model::balance::{BalanceRecord, Layout, LayoutPurpose, covers_all_slots_once};
 use crate::model::{Plan, Shard, Stage};
@@ -38,7 +38,7 @@ pub(crate) fn record_layout(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether several shards are silent, so that it is only guessed which of them has which slots.
+/// Whether several shards are unresponsive, so their slot ownership can only be guessed.
 fn are_owners_guessed(v: &ClusterView<'_>) -> bool {
     let shards = (0..shards::count_shards_with_slots(v)).map(Shard);
     shards.filter(|shard| shards::has_slots(v, *shard) && v.primary(*shard).is_none()).count() > 1

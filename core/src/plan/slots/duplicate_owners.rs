@@ -1,7 +1,7 @@
-//! Merges two slot owners of the same shard (the result of an earlier accident) into one.
+//! Merges two slot owners in the same shard, left by an earlier failure, into one.
 //!
-//! The node with the newest epoch leads. The slots of the other one are migrated to it with their
-//! keys, before the shards are balanced.
+//! The node with the newest epoch remains the primary. The other node's slots and keys are migrated to it
+//! before the shards are rebalanced.
 
 use super::next_migration::{self, Move};
 use super::open_slots;

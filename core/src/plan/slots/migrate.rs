@@ -1,9 +1,8 @@
 //! Slot migration: the steps that the rules for duplicate owners, scale-in and balancing share.
 //!
-//! Everything is derived from what is observed: the owners of the slots, the running migrations,
-//! and the slots that are partly migrated. A change of the spec therefore needs no special
-//! handling. A source runs one migration after another, and has the next ones queued before the
-//! first has ended. Different sources work in parallel.
+//! Everything is derived from observed state: slot owners, running migrations and partly migrated slots. A
+//! spec change therefore needs no special handling. Each source runs one migration at a time, with the next
+//! ones queued before it finishes. Different sources work in parallel.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,9 +22,9 @@ use crate::plan::analysis::users::admits_clients;
 use crate::view::member::is_in_sync_with;
 use crate::view::{ClusterView, Member};
 
-/// The number of migrations that a source has at the same time. It runs them one after another (one
-/// snapshot at a time), so that it is never idle until the next pass. A hand-over, which waits for
-/// them, does not wait for long (see docs/contribute/design/slot-migration.md).
+/// The length of a source's migration queue. Migrations run sequentially (one snapshot at a time), and the
+/// queue keeps the source busy until the next pass. It is short enough not to hold up a planned failover for
+/// long (see docs/contribute/design/slot-migration.md).
 const QUEUED_MIGRATIONS: usize = 3;
 
 /// Proposes those of these moves that can begin now, and reports what the others wait for and why a
@@ -61,7 +60,7 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, wanted: &[SlotMove], note: &str
     }
 }
 
-/// Returns why no migration may begin because of a network cut.
+/// Returns the reason if a network partition prevents migrations from starting.
 fn why_no_slots_move(v: &ClusterView<'_>) -> Option<&'static str> {
     // They may have replaced a source on their side. A new shard would serve its slots a second
     // time, because it never hears of them.

@@ -1,5 +1,4 @@
-//! The next migrations from one node to another: their kind, their size, and the delay after a
-//! failure.
+//! Plans the next migrations between two nodes: their kind, their size and the backoff after a failure.
 
 use super::modules;
 use crate::model::backoff::doubled_delay;
@@ -142,12 +141,12 @@ fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: 
     others.filter_map(|(from, _, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
 }
 
-/// Whether the slots move key by key: an end is older than Valkey 9.0, or the target may have to
-/// evict keys. During a slot migration it evicts none of those that arrive, and does not tell its
-/// replicas of the others (measured on Valkey 9.1.2).
+/// Whether the slots must move key by key: either node is older than Valkey 9.0, or the target may have to
+/// evict keys. During an atomic slot migration, the target never evicts incoming keys and does not propagate
+/// other evictions to its replicas (measured on Valkey 9.1.2).
 ///
-/// They also do with modules. Valkey refuses a slot migration unless every module declares it, and
-/// even then it fails if a command of the module is outside of `@write`.
+/// Slots also move key by key when modules are loaded. Valkey rejects an atomic migration unless every module
+/// declares support, and even then it fails if a module command is outside `@write`.
 fn is_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
     let evicts = source.memory.is_some() && target.memory.is_some_and(|there| may_evict_for(&there, bytes));
     evicts || [source, target].iter().any(|end| end.version < SLOT_MIGRATION_SINCE || !end.modules.is_empty())
@@ -176,8 +175,8 @@ fn is_exporting_to(node: &NodeReport, to: &Target) -> bool {
     node.slot_migrations.iter().any(|j| gives(j) && j.state == MigrationState::Running)
 }
 
-/// Returns the last migrations to this target as far as they failed, the newest first; none if that
-/// was long ago, unless a backup may have delayed the next attempt.
+/// Returns the latest consecutive failed migrations to this target, newest first. Returns none if the last
+/// failure is old, unless a backup may have delayed the retry.
 fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target, is_backing_up: bool) -> Vec<&'n SlotMigration> {
     let ended = |j: &&SlotMigration| {
         !j.incoming && j.other.as_ref() == Some(&to.node) && j.state != MigrationState::Running

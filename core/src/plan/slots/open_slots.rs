@@ -1,4 +1,4 @@
-//! Partly migrated slots: they are finished, rolled back, or cleared from replicas.
+//! Finishes or rolls back partly migrated slots, or clears their state from replicas.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,12 @@ use crate::plan::analysis::forks::running_guard;
 use crate::plan::analysis::slot_ownership::{can_import_from, can_read_all_keys};
 use crate::view::{ClusterView, Member};
 
-/// The most bytes of one slot that return to its source. The operator holds them in memory, and the
+/// The maximum bytes per slot that are rolled back to the source. The operator holds them in memory, and the
 /// source is blocked while it loads them.
 const ROLLBACK_BYTES: u64 = 64 << 20;
 
-/// Divisor of the memory limit of the source for the same. It holds them twice for a moment.
+/// A rollback is also capped at the source's memory limit divided by this number, because the source briefly
+/// holds the data twice.
 const ROLLBACK_SHARE: u64 = 8;
 
 /// Finishes partly migrated slots towards their target, whatever is wanted now. If the target has

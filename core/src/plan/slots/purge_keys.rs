@@ -1,13 +1,12 @@
-//! Purge: drops all keys once, before a change of the number of shards or of the Pods begins, if
-//! `spec.purgeKeysOnRebalance` asks for it. The change then takes the usual course, with nothing to
-//! move and nothing to copy.
+//! Purge: if `spec.purgeKeysOnRebalance` is set, drops all keys once before a shard count change or a rolling
+//! update starts. The change then proceeds as usual, with no data to migrate or sync.
 //!
-//! The status records the layout that the data was last spread for (see
-//! [`purge`](crate::plan::analysis::purge)). Keys are dropped only if the spec asks for another
-//! layout: failures, migrations and lost members do not change the spec.
+//! The status records the layout that the data was last distributed for (see
+//! [`purge`](crate::plan::analysis::purge)). Keys are dropped only if the spec requests a different layout;
+//! failures, migrations and lost members do not change the spec.
 //!
-//! The executor reads the spec again before it acts, and records the purge. The same change
-//! therefore drops the keys only once, whichever process dies in between.
+//! The executor rereads the spec before acting, and records the purge. Each change therefore drops the keys
+//! only once, even if a process crashes partway through.
 
 use crate::model::{ApiStep, Plan, Proposal, Reason, Stage, Waiting};
 use crate::plan::analysis::purge::{is_purge_pending, wanted_layout};

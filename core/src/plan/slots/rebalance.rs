@@ -1,8 +1,8 @@
-//! Balances the slots: follows the recorded layout. Without one it moves as few slots as possible,
-//! so that the numbers of slots of all wanted shards differ by at most one.
+//! Rebalances slots to match the recorded layout. Without one, it moves as few slots as possible until the
+//! desired shards' slot counts differ by at most one.
 //!
-//! This covers scaling out, too: a new shard owns no slots yet. If the new layout does not
-//! fit, the present one stays.
+//! This also covers scaling out, since a new shard owns no slots yet. If the new layout does not fit, the
+//! current one is kept.
 
 use super::migrate;
 use crate::model::{Plan, Stage};

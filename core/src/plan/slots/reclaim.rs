@@ -1,9 +1,8 @@
-//! Gives a primary the slots back that it has given up without a new owner.
+//! Returns slots to a primary that dropped them without a new owner taking over.
 //!
-//! After `CLUSTER DELSLOTS` or `CLUSTER RESET` the other nodes keep listing the slots for it, so
-//! they never become free, and it refuses their keys with `CLUSTERDOWN`. It still has the keys that
-//! were not deleted, and `CLUSTER ADDSLOTS` makes it serve them again (measured on Valkey 8.0.1 and
-//! 9.1.2).
+//! After `CLUSTER DELSLOTS` or `CLUSTER RESET`, the other nodes still list it as the owner, so the slots
+//! never become free, while it rejects requests for them with `CLUSTERDOWN`. It still holds any keys that
+//! were not deleted, and serves them again after `CLUSTER ADDSLOTS` (measured on Valkey 8.0.1 and 9.1.2).
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::view::ClusterView;

@@ -1,8 +1,7 @@
-//! Scales in: shards beyond the wanted number give all their slots away, each slot directly to its
-//! final owner.
+//! Scale-in: shards beyond the desired count migrate all their slots, each directly to its final owner.
 //!
-//! This is refused while the data would not fit into the remaining shards. The cluster then
-//! continues as it is.
+//! Scale-in is blocked while the data would not fit in the remaining shards. The cluster keeps running
+//! unchanged.
 
 use super::migrate;
 use crate::model::Plan;

@@ -19,7 +19,7 @@ pub(crate) enum GuardPurpose {
     Migration(u64),
     /// A fork that runs already: an earlier operator has allowed it, or a client has started it.
     Running,
-    /// The end of the pause that the guard of a killed operator has left.
+    /// Lifting a write pause left behind by the guard of an operator that was killed.
     Abandoned,
 }
 

@@ -1,4 +1,4 @@
-//! Builds the step of a planned failover.
+//! Builds the planned failover step.
 
 use crate::model::{NodeStep, Proposal, Reason};
 use crate::view::Member;

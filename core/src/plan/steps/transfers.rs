@@ -1,4 +1,4 @@
-//! Builds the steps that start and stop the Pod of a backup, a restore or the journal.
+//! Builds the steps that start and stop backup, restore and journal Pods.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ use crate::plan::analysis::{forks, tls};
 use crate::resources::valkey_conf::CLIENT_PORT;
 use crate::view::ClusterView;
 
-/// The number of nodes that a Pod is told. Any one of them lists all others.
+/// The number of seed nodes passed to a Pod. Any one of them lists all the others.
 const SEEDS: usize = 16;
 
 /// Returns the step that starts this work now; `None` while nodes are switched to TLS or back.
@@ -85,8 +85,8 @@ fn is_module_limit(name: &str, value: &str) -> bool {
     name.contains('.') && parse_bytes(without_quotes(value)).is_some()
 }
 
-/// Returns the findings with which an import begins if it has to follow its source. Once one has followed, so
-/// do all later Pods: a single snapshot would open the cluster without the checks of the cutover.
+/// Returns the initial findings for an import that must follow its source. Once one Pod has followed it, all
+/// later Pods do too, because a one-off snapshot would open the cluster without the cutover checks.
 fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
     let restore = s.desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)))?;
     match s.recorded.restore.as_ref().and_then(|record| record.findings.clone()) {

@@ -1,15 +1,14 @@
-//! Raises the epoch of a primary whose replica another node keeps listing as a primary.
+//! Bumps a primary's epoch when another node keeps listing one of its replicas as a primary.
 //!
-//! A replica sends the epoch of its primary. A node that has received its first messages out of
-//! order lists it as an empty primary with its former epoch. If that is the higher one, the node
-//! ignores all further messages as stale, forever, and would never vote for the replica (measured
-//! on Valkey 9.1.2).
+//! A replica advertises its primary's epoch. A node that receives the replica's first messages out of order
+//! lists it as an empty primary with its previous epoch. If that epoch is higher, the node ignores all later
+//! messages as stale and would never vote for the replica (measured on Valkey 9.1.2).
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::view::member::is_in_sync_with;
 use crate::view::{ClusterView, Member};
 
-/// The age of a process, in milliseconds, from which gossip has had the time to spread its role.
+/// The process age, in milliseconds, by which gossip has had time to spread its role.
 const KNOWN_AFTER_MS: i64 = 10_000;
 
 pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {

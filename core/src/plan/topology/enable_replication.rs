@@ -1,9 +1,8 @@
-//! Enables replication on new nodes: turns on the replication user, after which a node may
-//! replicate and be replicated.
+//! Enables the replication user on new nodes, which lets them act as a replica or a replication source.
 //!
-//! A node starts with this user turned off. While another id is still listed under its address, a
-//! replica may reconnect to that address and would copy an empty data set. With the user turned
-//! off, the replica keeps its data (measured on Valkey 8.0.1 and 9.1.2).
+//! A node starts with this user disabled. While another node ID is still listed at its address, a replica
+//! could reconnect to that address and sync an empty dataset. With the user disabled, the replica keeps its
+//! data (measured on Valkey 8.0.1 and 9.1.2).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

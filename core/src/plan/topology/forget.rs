@@ -1,4 +1,4 @@
-//! Forgets missing nodes: an id without a Pod is removed from the list of every node.
+//! Forgets missing nodes: removes a node ID that has no Pod from every node's list.
 //!
 //! Some nodes are not forgotten:
 //!
@@ -65,8 +65,8 @@ fn members_listing<'v, 'a>(v: &'v ClusterView<'a>, id: &'v NodeId) -> impl Itera
     lists.filter(may).map(|(m, _)| m).filter(|m| m.pod.ip.is_some())
 }
 
-/// The targets by the lists that contain an id. The nodes that list one id nearly always list the
-/// next one, too, so that their targets are built once.
+/// Caches targets by the set of lists that contain a node ID. Nodes that list one ID nearly always list the
+/// next one too, so their targets are built only once.
 #[derive(Default)]
 struct TargetCache(BTreeMap<Vec<usize>, Arc<[Target]>>);
 

@@ -1,8 +1,8 @@
 //! Formation: assigns slots and unique epochs to isolated nodes, after `status.formed` is written.
 //!
-//! Nothing is assigned before every running Pod has replied, and no slot is assigned unless all
-//! nodes are empty. The rule continues from whatever an earlier pass or another operator process
-//! has left: what is assigned stays.
+//! Nothing is assigned until every running Pod has responded, and slots are assigned only if all nodes are
+//! empty. The rule resumes where an earlier pass or another operator process left off, and keeps existing
+//! assignments.
 
 use crate::model::{
     ApiStep, BlockReason, Blocked, NodeStep, Observed, Phase, Plan, Proposal, Reason, Slots, Stage, Target,

@@ -1,5 +1,4 @@
-//! Rules that connect the nodes to one cluster: formation, new nodes, replication and removed
-//! nodes.
+//! Rules that join the nodes into one cluster: formation, new nodes, replication and removed nodes.
 
 pub(crate) mod bump_epoch;
 pub(crate) mod enable_replication;

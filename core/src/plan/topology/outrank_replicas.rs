@@ -1,5 +1,5 @@
-//! Raises the epochs of all primaries above [those of their rivals](crate::plan::analysis::rival_epochs)
-//! behind a cut.
+//! Raises every primary's epoch above [any rival's](crate::plan::analysis::rival_epochs) on the other side of
+//! a network partition.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;

@@ -1,9 +1,8 @@
-//! Replication: every other member of a shard replicates from its slot owner.
+//! Replication: makes all other members of a shard replicate from its slot owner.
 //!
-//! A node whose present primary still owns slots is never attached to another one: it may be the
-//! last good copy and about to be elected (found by simulation). A node without keys has nothing to
-//! lose and may be attached. Otherwise the replica of a primary that died during the formation
-//! would follow the dead node forever.
+//! A node whose current primary still owns slots is never attached to another primary, because it may be the
+//! last good copy and about to be elected (found by simulation). An empty node has nothing to lose and is
+//! exempt. Otherwise, a replica whose primary died during formation would follow the dead node forever.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Stage, Waiting};
 use crate::plan::analysis::settings::host_names;
@@ -78,8 +77,8 @@ fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> boo
 /// Whether clients may learn of this node in a cluster that refers them to host names. They do so
 /// as soon as it replicates.
 ///
-/// Names take up to 1.6 s. A node that has none after much more time replicates all the same: a
-/// copy is worth more than a name.
+/// Hostnames take up to 1.6 s to propagate. A node that still has none much later replicates anyway, because
+/// a copy matters more than a name.
 fn is_presentable(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     node.uptime_ms > LONGEST_WITHOUT_NAME_MS
         || (node.refers_to_names() && host_names::is_known_by_name(v, node))

@@ -1,9 +1,9 @@
-//! Backups and their verifications: starts the Pod when one is due, and deletes it once the status has
-//! its result. Both use the same Pod, so that no backup is deleted while it is verified.
+//! Backups and backup verification: starts the Pod when a run is due, and deletes it once its result is in
+//! the status. Both use the same Pod, so a backup is never deleted while it is being verified.
 //!
-//! A backup waits for nothing but a cluster whose slots are all served and at rest, and only a
-//! stalled migration waits for a backup. It gives way to full syncs by itself, and is stopped when
-//! slots move. A verification does not touch the nodes.
+//! A backup waits only until all slots are served and none are migrating, and only a stalled migration waits
+//! for a backup. A backup automatically yields to full syncs, and is stopped when slots move. Verification
+//! does not touch the nodes.
 
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Slots};
@@ -55,8 +55,8 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
     stop_step(v, TransferKind::Backup, s.recorded.backup.as_ref().map(|last| &last.run), obsolete)
 }
 
-/// Identifies the settings that a Pod may be stuck on, and the backups that it must not delete. Other
-/// settings count from the next backup on.
+/// Fingerprints the settings that a Pod may be stuck on, and the backups that it must not delete. Other
+/// settings take effect with the next backup.
 fn essentials_of(settings: &BackupSettings) -> Fingerprint {
     fingerprint_of(&(&settings.storage, &settings.pod, &settings.keep.pinned))
 }
@@ -85,7 +85,7 @@ fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal>
     stop_step(v, TransferKind::Backup, s.recorded.verification.as_ref().map(|last| &last.run), obsolete)
 }
 
-/// Returns why a backup would be wrong now.
+/// Returns why a backup should not run now.
 fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if v.snapshot.recorded.restore.is_some() {
         return Some("shards are being loaded");

@@ -1,7 +1,8 @@
-//! The journal: keeps one Pod that records the replication streams.
+//! The journal: keeps one Pod running to record the replication streams.
 //!
-//! Every replacement works in the same way, whoever has deleted the Pod. It goes on while it terminates, the
-//! next one starts under the other name, and the first ends when it finds the next one in the storage.
+//! Replacement works the same way no matter who deleted the Pod. The old Pod keeps recording while it
+//! terminates, the new one starts under the alternate name, and the old one exits once it sees its successor
+//! in storage.
 
 use crate::model::backoff::doubled_delay;
 use crate::model::transfer::{LastRun, TransferKind, TransferPod, TransferResult, Turn, Work};
@@ -92,7 +93,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     start_step(v, work, Slots::all(), journal_essentials(s, settings), "spec.backup.continuous is on")
 }
 
-/// The first failure is repeated at once, while the backlogs still have the writes.
+/// The first failure is retried immediately, while the replication backlogs still hold the writes.
 fn repeated_at(run: &LastRun, generation: i64) -> Moment {
     match run.failures.checked_sub(2).filter(|_| run.generation == generation) {
         Some(doublings) => run.ended.plus_ms(doubled_delay(FIRST_DELAY_MS, doublings, LONGEST_DELAY_MS)),

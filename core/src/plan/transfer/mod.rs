@@ -1,4 +1,4 @@
-//! Rules that start and stop the Pods of backups, restores and the journal.
+//! Rules that start and stop backup, restore and journal Pods.
 
 pub(crate) mod backup;
 pub(crate) mod journal;

@@ -1,8 +1,8 @@
-//! Restore, import and refill: starts the Pod that loads the closed shards, as often as it takes.
+//! Restore, import and refill: starts the Pod that loads the closed shards, and retries until it succeeds.
 //!
-//! Each Pod begins with empty shards, so that nothing has to be continued. The report opens the
-//! shards when a Pod has loaded the very primaries that they have then. A Pod may ask for another
-//! slot layout instead, and the next one starts when the slots have moved.
+//! Each Pod starts with empty shards, so there is never anything to resume. The report opens the shards once
+//! a Pod has loaded exactly their current primaries. A Pod may instead request a different slot layout, in
+//! which case the next Pod starts after the slots have moved.
 
 use std::collections::BTreeSet;
 
@@ -149,8 +149,8 @@ fn cut_over_refusal<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     }
 }
 
-/// Returns why the shards are not loaded yet. A Pod that has got as far as the data shows that
-/// the last failure is over.
+/// Returns why the shards are not loaded yet. Once a Pod reaches the data, the last failure no longer
+/// applies.
 fn last_failure(v: &ClusterView<'_>, record: &RestoreRecord) -> Option<String> {
     match v.snapshot.kubernetes.transfers.restore.as_ref().map(|pod| &pod.state) {
         Some(TransferState::Pending(Some(problem))) => Some(problem.clone()),

@@ -1,43 +1,41 @@
-//! The preStop hook: a terminating Pod serves until the operator releases it. Pure.
+//! Builds the preStop hook, which keeps a terminating Pod serving until the operator releases it. This module
+//! is pure.
 //!
-//! The hook works with any image that has `sh` and `sleep`, without a password and without a
-//! network. It finds the release mark in `nodes.conf` on /dev/shm, where Valkey 8.0 to 9.1 write a
-//! change of `cluster-announce-human-nodename` at once (measured). Without `timeout` or
-//! `valkey-cli` it only fails to detect a node that hangs.
+//! The hook works with any image that has `sh` and `sleep`, and requires no password or network. It looks for
+//! the release marker in `nodes.conf` on /dev/shm, where Valkey 8.0 to 9.1 immediately write any change to
+//! `cluster-announce-human-nodename` (measured). Without `timeout` or `valkey-cli` it still works, but cannot
+//! detect a hung node.
 //!
-//! What the hook cannot do without is tested before the node starts: otherwise its failure would be
-//! noticed only when the keys are lost.
+//! The hook's requirements are checked before the node starts. Otherwise, a broken hook would go unnoticed
+//! until data was lost.
 
 use k8s_openapi::api::core::v1::{ExecAction, Lifecycle, LifecycleHandler};
 
 use crate::model::node::RELEASED;
 use crate::resources::valkey_conf::SOCKET;
 
-/// Seconds before the end of the grace period at which the hook gives up. They are left to the node
-/// for a hand-over of its own (`shutdown-on-sigterm failover`, Valkey 9.0 and newer). After a hook
-/// that does not end, it would have only 2 s (measured).
+/// How many seconds before the grace period expires the hook gives up. This leaves the node time for its own
+/// failover (`shutdown-on-sigterm failover`, Valkey 9.0 and newer). If the hook never exited, the node would
+/// get only 2 s (measured).
 const RESERVED_SECONDS: i64 = 15;
 
-/// Shortest grace period of a Pod, in seconds, whatever the spec says. Half of it is for a
-/// replacement to start and to copy a small node, the other half is for the node itself. 30 s is
-/// the default of Kubernetes.
+/// The minimum Pod grace period, in seconds, regardless of the spec. Half is for a replacement to start and
+/// sync a small node, and half is for the node itself. 30 s is the Kubernetes default.
 const MIN_GRACE_SECONDS: i64 = 30;
 
-/// Script that replaces its own process by the program `$0` with the arguments that follow, if the
-/// hook can run in this container. The container runtime reports a missing shell, and the shell a
-/// missing program.
+/// A script that execs the binary `$0` with the remaining arguments, provided the hook can run in this
+/// container. The container runtime reports a missing shell, and the shell reports a missing binary.
 const START: &str = r#"if read -r _ < /proc/uptime && sleep 0; then exec "$0" "$@"; fi
 echo "not started, since a deleted pod could lose its keys: its preStop hook needs sh and sleep in the image, and /proc/uptime" >&2
 exit 1
 "#;
 
-/// Script of the hook. `$1` is the longest time to wait, in seconds. The hook ends in each of these
-/// cases:
+/// The hook script. `$1` is the timeout in seconds. The hook exits in any of these cases:
 ///
 /// - The operator has released the node.
-/// - The node is alone and owns no slot, so nothing depends on it.
-/// - The node has not replied for 5 s. An error is a reply.
-/// - The time is over.
+/// - The node is alone and owns no slots, so nothing depends on it.
+/// - The node has not replied for 5 s. An error counts as a reply.
+/// - The timeout has expired.
 ///
 /// The hook waits up to 30 s for a node that has not written `nodes.conf` yet. Valkey sets its
 /// signal handlers before it writes that file. Until then the kernel drops a SIGTERM for process 1
@@ -79,13 +77,12 @@ pub(crate) fn guarded_command(program_and_arguments: &[&str]) -> Vec<String> {
     ["sh", "-c", START].iter().chain(program_and_arguments).map(|word| (*word).to_owned()).collect()
 }
 
-/// Returns the grace period of a Pod in seconds, from that of the spec.
+/// Returns a Pod's grace period in seconds, given the value in the spec.
 pub(crate) fn grace_seconds(asked: i64) -> i64 {
     asked.max(MIN_GRACE_SECONDS)
 }
 
-/// Returns for how many seconds a terminating Pod serves at most, from the grace period of the
-/// spec.
+/// Returns the maximum seconds that a terminating Pod keeps serving, given the spec's grace period.
 pub(crate) fn serving_seconds(asked: i64) -> i64 {
     grace_seconds(asked) - RESERVED_SECONDS
 }

@@ -1,4 +1,4 @@
-//! Host names: whether nodes refer clients to them, and which nodes are known by name.
+//! Hostnames: whether nodes redirect clients to them, and which nodes are known by name.
 
 use crate::model::announcement::{ENDPOINT_TYPE, HOST_NAME};
 use crate::model::{NodeReport, Phase};
