@@ -187,7 +187,8 @@ pub enum BackupCommand {
     ///
     /// Shows the latest 20 backups and any held ones, as of the last successful backup. With continuous
     /// backup, also shows the recovery windows and the point in time before each `FLUSHALL` or
-    /// `FLUSHDB` in them. Does not require the `patch` permission.
+    /// `FLUSHDB` in them. Unlike the other `backup` commands, it works without the `patch`
+    /// permission.
     List {
         /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]

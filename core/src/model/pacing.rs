@@ -12,8 +12,7 @@ use std::num::NonZeroU64;
 /// Memory that one changed key may copy, in bytes: pages of the hash table, the key and the
 /// allocator. Small values copied one to three pages of 4 kB (measured on Valkey 9.1.2).
 const BYTES_A_CHANGE: u64 = 16 << 10;
-/// How often written bytes may be in memory: in the client's buffer, the value and the replica
-/// buffer.
+/// A write can be in memory three times: in the client's buffer, the value and the replica buffer.
 const COPIES_OF_A_WRITE: u64 = 3;
 /// The fastest growth of memory, in bytes per millisecond: one page fault each microsecond.
 const FASTEST_GROWTH: u64 = 4 << 20;
@@ -45,16 +44,16 @@ const FAR_BEHIND_SHARE: u64 = 3;
 const LONGEST_WAIT_MS: u64 = LONGEST_HOLD_MS / 2;
 /// The same until the child reports its progress: the fork may be much faster than assumed.
 const EARLY_WAIT_MS: u64 = 900;
-/// Pause while replicas are far behind, in milliseconds. It only slows the writers, because the
-/// replica may be dead.
+/// Wait between admissions while replicas are far behind, in milliseconds. Writes are never stopped
+/// completely for a replica, because it may be dead.
 const CATCH_UP_MS: u64 = 25;
 /// The longest pause that a guard sets without marking the node, in milliseconds. A longer one is
 /// taken to be an administrator's.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
 /// Time without any admission after which the fork is aborted, in milliseconds.
 const LONGEST_HOLD_MS: u64 = 30_000;
-/// For how many milliseconds a backup may delay writers, besides the time that the bytes copied so
-/// far take at [`SLOWEST_STORAGE`].
+/// A backup's base allowance for delaying writes, in milliseconds. Progress earns more: the time that
+/// the copied bytes would have taken at [`SLOWEST_STORAGE`].
 pub const DELAY_BUDGET_MS: u64 = 30_000;
 /// The lowest speed at which a backup never exhausts its delay budget, in bytes per millisecond: a
 /// quarter of a node's slowest sending speed.
@@ -387,7 +386,7 @@ impl Pacer {
         }
     }
 
-    /// Whether the replica buffer, with this much in it, has room for free writers.
+    /// Whether the replica buffer stays below half full after another [`CYCLE_MS`] of unthrottled writes.
     fn keeps_up(&self, used: u64, limits: &ForkLimits) -> bool {
         used.saturating_add(self.rate.buffer_per_ms.saturating_mul(CYCLE_MS)) < limits.replica_buffer / 2
     }

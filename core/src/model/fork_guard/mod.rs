@@ -67,7 +67,7 @@ pub const CHILD_EXIT_MS: u64 = 2000;
 const FIRST_SAMPLES: u32 = 2;
 /// Time between two renewals of the dead man's switch, in milliseconds.
 const RENEWAL_MS: u64 = 500;
-/// A node that uses at most the memory limit divided by this can fork under any write load.
+/// An unthrottled node that uses at most the memory limit divided by this gets no dead man's switch.
 const HARMLESS_SHARE: u64 = 8;
 
 /// What a guard is asked to do.
@@ -434,9 +434,8 @@ impl ForkGuard {
 
     /// Whether a child is running, or [`Self::stop`] would leave a slot migration to fork unguarded.
     ///
-    /// A failure cancels migrations only if a child is running. An order that fails before it is
-    /// confirmed starts no migration, but one that is already queued is left to fork unguarded, until
-    /// a reconcile pass starts another guard.
+    /// If the guard fails while no child is running, a queued migration is not cancelled. It can then
+    /// fork unguarded until the next reconcile pass starts another guard.
     fn has_work_to_abort(&self, now: &Reading) -> bool {
         let was_stopped = self.abort_cause == Some(AbortCause::Stopped);
         now.syncs.is_forked || (was_stopped && now.is_exporting)

@@ -329,9 +329,8 @@ impl Writers {
         let elapsed_ms = now.at_ms.saturating_sub(self.forked_at_ms.unwrap_or(now.at_ms));
         let remaining_ms = match now.child.map_or(0, |child| child.percent_done.min(100)) {
             0 if elapsed_ms < REPORTED_MS => (limits.copy / ASSUMED_SPEED).max(UNKNOWN_COPY_MS),
-            // Still no progress, so assume only 1 % is done. Nobody corrects this estimate after a kill,
-            // and a pause that is too short risks the node. The pacer can assume half, because it
-            // estimates again with each sample.
+            // No progress is reported, so assume that only 1% is done. The estimate is pessimistic because
+            // nobody can extend the pause if the operator dies.
             0 => (limits.copy / ASSUMED_SPEED).max(elapsed_ms * 100),
             done => elapsed_ms.max(SHORTEST_ELAPSED_MS) * (100 - done) / done,
         };

@@ -51,7 +51,7 @@ struct ClosedShards<'v, 'a> {
 }
 
 impl ClosedShards<'_, '_> {
-    /// Returns the lost shard that this step would restart empty, although it is to be refilled.
+    /// Returns the shard that must be closed for a refill before this step may give it slots.
     fn shard_to_close_before(&self, step: &Step) -> Option<Shard> {
         let v = self.view;
         let (shard, _) = receiver_without_data(v, step)?;

@@ -84,8 +84,8 @@ impl Budget {
         if self.keys_were_purged && proposal.why == Reason::Upgrade {
             return true;
         }
-        // A planned failover in a disrupted shard finishes what has already started. A new replacement
-        // would start something, even in a shard that has just lost a member.
+        // A shard that is already disrupted may finish with a planned failover, but may not start another
+        // replacement.
         self.disrupted.contains(&shard) && matches!(proposal.step, Step::Node(NodeStep::HandOver { .. }))
     }
 }
