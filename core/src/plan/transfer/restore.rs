@@ -169,8 +169,8 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
         return false;
     }
     let users = UserRules::new(v);
-    let closed = closed_shards(v);
-    let members: Vec<_> = v.responding().filter(|(member, _)| closed.contains(&member.pod.shard)).collect();
+    let members: Vec<_> =
+        v.responding().filter(|(member, _)| users.closed.contains(&member.pod.shard)).collect();
     if !members.iter().all(|(member, node)| is_prepared(v, &users, member, node)) {
         return false;
     }
