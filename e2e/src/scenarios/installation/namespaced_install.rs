@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Api;
-use kube::api::DeleteParams;
+use kube::api::{DeleteParams, ListParams};
 use sandbox::Sandbox;
 use sandbox::command::{self, cargo_command};
 use serde_json::json;
@@ -23,7 +23,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "with rights in one namespace alone the operator does all its work there, and is refused nothing",
+    about: "an operator with permissions in only one namespace works there, and no request is denied",
     run: |context| run(context).boxed_local(),
 };
 
@@ -32,29 +32,40 @@ const LIMIT: Duration = Duration::from_mins(2);
 const CRDGEN: Duration = Duration::from_mins(10);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("takes most of its rights from the operator, and reads the audit log")?;
+    let sandbox = context.sandbox("removes most of the operator's permissions, and reads the audit log")?;
     let (here, elsewhere) = (context.namespace().await?, context.namespace().await?);
     // Stop the operator with all permissions first: it would be refused requests that this installation
     // does not allow.
     operator_install::scale_operator(&context.client, 0).await?;
-    let since = permissions::audit_log_end(sandbox)?;
-    let result = live(context, sandbox, &here, &elsewhere).await;
+    let result = async {
+        let operators = start_operator(context, sandbox, &here).await?;
+        live(context, &here, &elsewhere).await?;
+        anyhow::Ok(operators)
+    }
+    .await;
     // Restore the operator for all namespaces for the next scenario, whatever the result.
     operator_install::scale_operator(&context.client, 0).await?;
-    // Read the log only now: a watch appears in it when it has ended.
-    let seen = permissions::requests_since(sandbox, since);
     operator_install::install_operator(sandbox, &context.client).await?;
-    result?;
-    judge(context, &seen?, &here)
+    // Read the log only now: a watch appears in it when it has ended.
+    judge(context, &AuditedRequests::sent_by(&sandbox.audit_log_path(), &result?)?, &here)
+}
+
+/// Starts the operator for one namespace, and returns the UIDs of its Pods.
+async fn start_operator(context: &TestContext, sandbox: &Sandbox, here: &str) -> Result<BTreeSet<String>> {
+    let began = Instant::now();
+    install(sandbox, here)?;
+    operator_install::scale_operator(&context.client, 2)
+        .await
+        .context("with permissions in one namespace")?;
+    context.say(format_args!("installed for {here} in {:.1} s", began.elapsed().as_secs_f64()));
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
+    let pods = pods.list_metadata(&ListParams::default().labels(operator_install::SELECTOR)).await?;
+    Ok(pods.into_iter().filter_map(|pod| pod.metadata.uid).collect())
 }
 
 /// Creates and deletes a cluster in the operator's namespace, while one in another namespace is
 /// ignored.
-async fn live(context: &TestContext, sandbox: &Sandbox, here: &str, elsewhere: &str) -> Result<()> {
-    let began = Instant::now();
-    install(sandbox, here)?;
-    operator_install::scale_operator(&context.client, 2).await.context("with rights in one namespace")?;
-    context.say(format_args!("installed for {here} in {:.1} s", began.elapsed().as_secs_f64()));
+async fn live(context: &TestContext, here: &str, elsewhere: &str) -> Result<()> {
     let spec = || json!({ "shards": 1, "replicas": 1 });
     let waiting = context.apply(elsewhere, "demo", spec()).await?;
     let cluster = context.apply(here, "demo", spec()).await?;
@@ -90,7 +101,7 @@ fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
 
 /// Judges the requests that the audit log contains of this scenario.
 fn judge(context: &TestContext, seen: &AuditedRequests, here: &str) -> Result<()> {
-    ensure!(seen.requests > 0, "the audit log says nothing of the operator");
+    ensure!(seen.used.contains("watch /pods"), "the operator's watches are missing from the audit log");
     seen.within(&permissions::permission_names(&[rbac::NAMESPACED, rbac::GLOBAL, rbac::OWN].concat()))?;
     let places: BTreeSet<String> = [here, operator_install::NAMESPACE].map(str::to_owned).into();
     let foreign: BTreeSet<_> = seen.namespaces.difference(&places).cloned().collect();

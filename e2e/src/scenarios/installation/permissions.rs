@@ -2,7 +2,7 @@
 //! `core/src/installation/rbac.rs`, permission by permission.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Api;
 use kube::api::DeleteParams;
-use sandbox::Sandbox;
 use serde_json::{Value, json};
 use valkey_cluster_operator::installation::rbac;
 use valkey_cluster_operator::resources::labels;
@@ -70,7 +69,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let whole_suite = context.suite_audit_logs.get();
     let mut seen = AuditedRequests::default();
     for log in whole_suite.unwrap_or(&vec![sandbox.audit_log_path()]) {
-        seen.read(log, 0)?;
+        seen.read(log, |_| true)?;
     }
     let granted = granted();
     seen.within(&granted)?;
@@ -127,13 +126,16 @@ pub(crate) fn permission_names(all: &[rbac::Permission]) -> BTreeSet<String> {
 pub(crate) struct AuditedRequests {
     pub(crate) used: BTreeSet<String>,
     pub(crate) refused: BTreeSet<String>,
-    /// The namespaces of the requests; the empty name stands for all of them at once.
+    /// The namespaces of the requests, or [`ALL_NAMESPACES`] for a cluster-wide one.
     pub(crate) namespaces: BTreeSet<String>,
     pub(crate) requests: usize,
 }
 
 /// A resource that has no namespace.
 const WORKERS: &str = "nodes";
+const ALL_NAMESPACES: &str = "(all namespaces)";
+/// Where an audit event names the Pod whose service account token was used.
+const SENDER: &str = "/user/extra/authentication.kubernetes.io~1pod-uid/0";
 
 impl AuditedRequests {
     /// Checks that nothing was refused, and that no permissions were used except these.
@@ -151,15 +153,27 @@ impl AuditedRequests {
         Ok(())
     }
 
-    /// Adds the requests of an audit log from this offset on.
-    fn read(&mut self, log: &Path, since: u64) -> Result<()> {
-        let mut log = std::fs::File::open(log)?;
-        log.seek(SeekFrom::Start(since))?;
-        for line in BufReader::new(log).lines() {
+    /// Returns the requests that the Pods with these UIDs sent.
+    ///
+    /// The position in the log does not tell who sent a request. A watch is logged when the API
+    /// server ends it, which can be after its Pod is gone.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub(crate) fn sent_by(log: &Path, pod_uids: &BTreeSet<String>) -> Result<Self> {
+        let mut seen = Self::default();
+        seen.read(log, |event| is_sent_by(event, pod_uids))?;
+        Ok(seen)
+    }
+
+    /// Adds the selected requests from an audit log.
+    fn read(&mut self, log: &Path, is_selected: impl Fn(&Value) -> bool) -> Result<()> {
+        for line in BufReader::new(std::fs::File::open(log)?).lines() {
             let line = line?;
             // The last line may be incomplete.
             if line.contains(ACCOUNT)
                 && let Ok(event) = serde_json::from_str(&line)
+                && is_selected(&event)
             {
                 self.take(&event);
             }
@@ -174,7 +188,11 @@ impl AuditedRequests {
         }
         self.requests += 1;
         if field("/objectRef/resource") != WORKERS {
-            self.namespaces.insert(field("/objectRef/namespace").to_owned());
+            let namespace = match field("/objectRef/namespace") {
+                "" => ALL_NAMESPACES,
+                name => name,
+            };
+            self.namespaces.insert(namespace.to_owned());
         }
         let resource = match field("/objectRef/subresource") {
             "" => field("/objectRef/resource").to_owned(),
@@ -195,22 +213,8 @@ impl AuditedRequests {
     }
 }
 
-/// Returns the current end of the audit log.
-///
-/// # Errors
-/// If there is none.
-pub(crate) fn audit_log_end(sandbox: &Sandbox) -> Result<u64> {
-    Ok(std::fs::metadata(sandbox.audit_log_path())?.len())
-}
-
-/// Returns what the audit log contains from this offset on.
-///
-/// # Errors
-/// If it cannot be read.
-pub(crate) fn requests_since(sandbox: &Sandbox, since: u64) -> Result<AuditedRequests> {
-    let mut seen = AuditedRequests::default();
-    seen.read(&sandbox.audit_log_path(), since)?;
-    Ok(seen)
+fn is_sent_by(event: &Value, pod_uids: &BTreeSet<String>) -> bool {
+    event.pointer(SENDER).and_then(Value::as_str).is_some_and(|uid| pod_uids.contains(uid))
 }
 
 #[cfg(test)]
@@ -218,6 +222,20 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn a_watch_that_is_logged_late_belongs_to_the_pod_that_opened_it() {
+        let watch = |pod: &str, namespace: Option<&str>| {
+            json!({ "verb": "watch", "objectRef": { "resource": "pods", "namespace": namespace },
+                "user": { "username": ACCOUNT, "extra": { "authentication.kubernetes.io/pod-uid": [pod] } } })
+        };
+        let log = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&log, format!("{}\n{}\n", watch("new", Some("a")), watch("old", None))).unwrap();
+        for (pod, namespace) in [("new", "a"), ("old", ALL_NAMESPACES)] {
+            let seen = AuditedRequests::sent_by(log.path(), &[pod.to_owned()].into()).unwrap();
+            assert_eq!(seen.namespaces, [namespace.to_owned()].into());
+        }
+    }
 
     #[test]
     fn a_request_is_the_permissions_that_it_takes() {
