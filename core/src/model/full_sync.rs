@@ -41,7 +41,7 @@ impl FullSyncs {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SyncPermission {
     /// Allows no sync, and only guards a fork that is started by other means. An earlier order's
-    /// unused permission is not withdrawn.
+    /// unused permission remains, with its exclusions.
     GuardOnly,
     /// Allows one full sync.
     AllowOne {

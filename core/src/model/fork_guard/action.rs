@@ -69,7 +69,7 @@ pub enum Action {
     Arm,
     /// Disarms the dead man's switch.
     Disarm,
-    /// Disconnects the receivers of the fork, so that the node terminates its child.
+    /// Disconnects the fork's receivers and cancels slot migrations, so that the node terminates its child.
     EndCopy,
     /// Reports that the order is in force.
     Confirm,

@@ -48,6 +48,9 @@
 mod action;
 mod writers;
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use super::full_sync::{FullSyncs, SyncPermission};
 use super::pacing::{ForkLimits, ForkSample, GuardFailure};
 use writers::{POLL_MS, Writers};
@@ -91,19 +94,15 @@ pub struct ForkGuard {
     fork: Option<Fork>,
     has_copied: bool,
     allows_sync: bool,
+    /// The replicas that the last [`SyncPermission::AllowOne`] excluded. That permission can outlive
+    /// its order.
+    excluded: BTreeSet<IpAddr>,
     /// When the dead man's switch was last armed.
     armed_at_ms: Option<u64>,
     /// When the guard ends if no fork is left.
     stays_until_ms: u64,
     phase: Phase,
-    abort_cause: Option<AbortCause>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum AbortCause {
-    /// [`ForkGuard::stop`] was called while a fork depended on throttling.
-    Stopped,
-    Failed(GuardFailure),
+    failure: Option<GuardFailure>,
 }
 
 /// The state of the one fork that an order covers.
@@ -142,10 +141,11 @@ impl ForkGuard {
             fork: None,
             has_copied: false,
             allows_sync: false,
+            excluded: BTreeSet::new(),
             armed_at_ms: None,
             stays_until_ms: 0,
             phase: Phase::Guarding,
-            abort_cause: None,
+            failure: None,
         }
     }
 
@@ -170,11 +170,7 @@ impl ForkGuard {
     /// aborted, and any other fork continues.
     pub fn stop(&mut self) -> Vec<Action> {
         match self.phase {
-            Phase::Guarding if self.fork.is_some() && self.writers.are_paced() => {
-                self.abort_cause = Some(AbortCause::Stopped);
-                self.phase = Phase::Aborting;
-                self.forbid_sync().into_iter().collect()
-            }
+            Phase::Guarding if self.fork.is_some() && self.writers.are_paced() => self.begin_abort(),
             Phase::Guarding => self.leave(),
             Phase::Aborting | Phase::AwaitingChildExit { .. } | Phase::Ended => Vec::new(),
         }
@@ -232,10 +228,7 @@ impl ForkGuard {
 
     /// Returns why the guard aborted or prevented the fork, if it did.
     pub fn failure(&self) -> Option<GuardFailure> {
-        match self.abort_cause {
-            Some(AbortCause::Failed(failure)) => Some(failure),
-            Some(AbortCause::Stopped) | None => None,
-        }
+        self.failure
     }
 
     /// Whether a fork is running or expected.
@@ -281,10 +274,13 @@ impl ForkGuard {
         let throttling = match self.throttle_writes(now) {
             Ok(actions) => actions,
             Err(failure) => {
-                self.abort_cause = Some(AbortCause::Failed(failure));
-                return self.abort_fork(now);
+                self.failure = Some(failure);
+                return if now.syncs.is_forked { self.abort_fork(now) } else { self.begin_abort() };
             }
         };
+        if let SyncPermission::AllowOne { excluded } = &self.order.sync {
+            self.excluded.clone_from(excluded);
+        }
         let is_newly_confirmed = self.advance_confirmation();
         // An order grants its sync once. After that, the permission can only be kept or withdrawn.
         let grants_sync = is_newly_confirmed && self.order.sync.allows_one();
@@ -374,10 +370,7 @@ impl ForkGuard {
         if self.fork.is_none() || syncs.has_started() {
             return true;
         }
-        match &self.order.sync {
-            SyncPermission::GuardOnly => false,
-            SyncPermission::AllowOne { excluded } => excluded.iter().any(|ip| syncs.is_due_for(*ip)),
-        }
+        self.excluded.iter().any(|ip| syncs.is_due_for(*ip))
     }
 
     fn forbid_sync(&mut self) -> Option<Action> {
@@ -409,37 +402,35 @@ impl ForkGuard {
         if was_armed { Some(Action::Disarm) } else { None }
     }
 
+    /// Forbids syncs, and leaves the rest to the next reading. That shows whether a sync has forked in
+    /// the meantime, and whether a slot migration is waiting to fork.
+    fn begin_abort(&mut self) -> Vec<Action> {
+        self.phase = Phase::Aborting;
+        self.forbid_sync().into_iter().collect()
+    }
+
     /// Aborts the fork, or makes sure that it does not start.
     fn abort_fork(&mut self, now: &Reading) -> Vec<Action> {
-        if self.has_work_to_abort(now) {
-            self.phase = Phase::AwaitingChildExit { since_ms: now.sample.at_ms };
-            // Forbid syncs even if someone else allowed this one, or the replica would start another.
-            self.allows_sync = false;
-            return vec![Action::AllowSync(false), Action::EndCopy];
+        if !has_work_to_abort(now) {
+            return self.leave();
         }
-        if let Some(forbid) = self.forbid_sync() {
-            // The sync was allowed until now and may still fork, so take one more reading.
-            self.phase = Phase::Aborting;
-            return vec![forbid];
-        }
-        self.leave()
+        self.phase = Phase::AwaitingChildExit { since_ms: now.sample.at_ms };
+        // Forbid syncs even if someone else allowed this one, or the replica would start another.
+        self.allows_sync = false;
+        vec![Action::AllowSync(false), Action::EndCopy]
     }
 
     fn await_child_exit(&mut self, now: &Reading, since_ms: u64) -> Vec<Action> {
-        if self.has_work_to_abort(now) && now.sample.at_ms < since_ms + CHILD_EXIT_MS {
+        if has_work_to_abort(now) && now.sample.at_ms < since_ms + CHILD_EXIT_MS {
             return vec![Action::Sleep(POLL_MS)];
         }
         self.leave()
     }
+}
 
-    /// Whether a child is running, or [`Self::stop`] would leave a slot migration to fork unguarded.
-    ///
-    /// If the guard fails while no child is running, a queued migration is not cancelled. It can then
-    /// fork unguarded until the next reconcile pass starts another guard.
-    fn has_work_to_abort(&self, now: &Reading) -> bool {
-        let was_stopped = self.abort_cause == Some(AbortCause::Stopped);
-        now.syncs.is_forked || (was_stopped && now.is_exporting)
-    }
+/// Whether a child is running, or a slot migration could fork after the guard has ended.
+fn has_work_to_abort(now: &Reading) -> bool {
+    now.syncs.is_forked || now.is_exporting
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! Runs guards against given readings, and checks the state in which their actions leave a node.
 
-use std::collections::BTreeSet;
-
 use super::*;
 use crate::model::pacing::Child;
 
@@ -71,6 +69,45 @@ fn a_guard_that_stops_leaves_a_copy_alone_that_fits_with_free_writers() {
     guard.next_actions(&small);
     assert_eq!(guard.stop(), [Action::AllowSync(false)]);
     assert!(guard.has_ended());
+}
+
+#[test]
+fn a_failing_guard_cancels_a_queued_migration_before_it_unpauses_writes() {
+    let mut guard = guard_of(Owner::Operator, false);
+    guard.renew(Order { sync: SyncPermission::GuardOnly, ..guard.order.clone() });
+    guard.next_actions(&full(0, None));
+    assert!(guard.next_actions(&full(5, None)).contains(&Action::Confirm));
+
+    let mut actions = Vec::new();
+    for at_ms in [10, 15, 20] {
+        let mut no_room = full(at_ms, None);
+        no_room.sample.allocated = 127 * MIB;
+        no_room.is_exporting = guard.asks_for_exports(at_ms) && !actions.contains(&Action::EndCopy);
+        actions.extend(guard.next_actions(&no_room));
+    }
+    assert_eq!(guard.failure(), Some(GuardFailure::NoRoom));
+    assert_eq!(
+        actions,
+        [Action::AllowSync(false), Action::EndCopy, Action::Disarm, Action::Lift, Action::Mark(false)]
+    );
+}
+
+#[test]
+fn a_replica_stays_excluded_from_an_allowed_sync_when_a_migration_renews_the_guard() {
+    let replica = [10, 0, 0, 2].into();
+    let mut guard = guard_of(Owner::Operator, false);
+    let limits = guard.order.limits;
+    guard.renew(Order { limits, sync: SyncPermission::AllowOne { excluded: [replica].into() } });
+    guard.next_actions(&full(0, None));
+    guard.next_actions(&full(5, None));
+    guard.renew(Order { limits, sync: SyncPermission::GuardOnly });
+    assert!(guard.next_actions(&full(10, None)).contains(&Action::AllowSync(true)));
+
+    let mut waiting = full(15, None);
+    waiting.syncs.receivers.insert(Some(replica));
+    let actions = guard.next_actions(&waiting);
+    assert_eq!(actions.first(), Some(&Action::AllowSync(false)));
+    assert!(!actions.contains(&Action::AllowSync(true)));
 }
 
 #[test]

@@ -42,6 +42,9 @@ impl World {
         }
         let order = Order { limits, sync };
         if let Some(task) = self.guards.get_mut(&key).filter(|task| task.state.is_running) {
+            if let Some(failure) = task.guard.failure() {
+                return Err(failure);
+            }
             task.guard.renew(order);
             return Ok(());
         }
@@ -103,7 +106,7 @@ impl World {
             return;
         }
         if task.actions.is_empty() {
-            task.actions = task.guard.next_actions(&self.reading_of(&task.node)).into();
+            task.actions = task.guard.next_actions(&self.reading_for(task)).into();
             task.state.slows_writers = task.guard.delayed_ms() > 0;
             task.state.failure = task.state.failure.filter(|_| !task.guard.has_copied());
         }
@@ -131,13 +134,14 @@ impl World {
         }
     }
 
-    fn reading_of(&self, id: &NodeId) -> Reading {
-        let node = &self.valkey.nodes[id];
+    fn reading_for(&self, task: &GuardTask) -> Reading {
+        let node = &self.valkey.nodes[&task.node];
+        let sample = self.valkey.fork_sample(node);
         Reading {
-            sample: self.valkey.fork_sample(node),
+            sample,
             syncs: self.valkey.full_syncs(node),
             is_primary: node.of.is_none(),
-            is_exporting: self.valkey.is_exporting(id),
+            is_exporting: task.guard.asks_for_exports(sample.at_ms) && self.valkey.is_exporting(&task.node),
             ..Reading::default()
         }
     }

@@ -75,14 +75,13 @@ impl Valkey {
         self.transfers.iter().any(|t| t.source == *source && t.state == MigrationState::Running)
     }
 
-    /// Ends the child of a node, if one runs: disconnects its replicas and cancels its migrations.
+    /// Cancels a node's migrations. If it has a child, ends that and disconnects its receivers.
     pub(crate) fn end_copy(&mut self, source: &NodeId, now: i64) {
-        if self.get_mut(source).fork.take().is_none() {
-            return;
-        }
-        let replicas = self.linked_to(source).filter(|n| n.repl.is_full).map(|n| n.id.clone());
-        for id in replicas.collect::<Vec<_>>() {
-            self.disconnect(source, &id, now);
+        if self.get_mut(source).fork.take().is_some() {
+            let replicas = self.linked_to(source).filter(|n| n.repl.is_full).map(|n| n.id.clone());
+            for id in replicas.collect::<Vec<_>>() {
+                self.disconnect(source, &id, now);
+            }
         }
         for t in
             self.transfers.iter_mut().filter(|t| t.source == *source && t.state == MigrationState::Running)
