@@ -75,9 +75,9 @@ async fn measure() {
     }
     assert_eq!(links.counts().up, CLUSTERS * NODES, "not all links came up");
     while receiver.try_recv().is_ok() {}
-    let (used, from) = (memory().saturating_sub(before), processor_time());
+    let (used, from) = (memory().saturating_sub(before), cpu_time());
     sleep(WATCHED).await;
-    let share = (processor_time() - from) / WATCHED.as_secs_f64();
+    let share = (cpu_time() - from) / WATCHED.as_secs_f64();
     let each = used / (CLUSTERS * NODES) as u64;
     println!(
         "{} links: {} MiB of memory ({} KiB each), {:.1} % of a core",
@@ -143,7 +143,7 @@ fn memory() -> u64 {
 }
 
 /// Returns the CPU time of this process in seconds, user and system mode.
-fn processor_time() -> f64 {
+fn cpu_time() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
     let ticks = |at: usize| fields[at].parse::<f64>().unwrap();

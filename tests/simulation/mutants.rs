@@ -80,7 +80,7 @@ fn failing_seed(mutant: Mutant, runs: u64) -> Option<u64> {
     .copied()
 }
 
-/// Returns the first item that matches, with a thread for each processor.
+/// Returns the first item that matches, with a thread for each CPU.
 fn find_first<T: Sync>(items: &[T], matches: impl Fn(&T) -> bool + Sync) -> Option<&T> {
     let (next, first) = (AtomicUsize::new(0), AtomicUsize::new(items.len()));
     let search = || {

@@ -13,7 +13,7 @@ use valkey_cluster_operator::plan::plan;
 const REPLICAS: u16 = 2;
 
 /// Returns the CPU time of this thread. Other load on the machine does not count.
-fn on_processor() -> Duration {
+fn thread_cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     Duration::from_nanos(text.split_whitespace().next().unwrap().parse().unwrap())
 }
@@ -21,11 +21,11 @@ fn on_processor() -> Duration {
 /// Returns the mean CPU time of one plan over several plans.
 fn row(snapshot: &Snapshot) -> Duration {
     const ROW: u32 = 5;
-    let began = on_processor();
+    let began = thread_cpu_time();
     for _ in 0..ROW {
         drop(std::hint::black_box(plan(snapshot, &FailureBackoff::default())));
     }
-    on_processor().saturating_sub(began) / ROW
+    thread_cpu_time().saturating_sub(began) / ROW
 }
 
 /// Maximum factor between the times for four times as many nodes. Quadratic growth would mean 16.

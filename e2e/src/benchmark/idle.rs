@@ -45,7 +45,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         let memory = resident_mebibytes(context, &leader).await?;
         let what = format!("idle operator, {clusters} of 3×1");
         table.add(Row::new(format!("{what}: resident memory"), Figure::new(memory, "MiB")));
-        table.add(Row::new(format!("{what}: processor time"), Figure::new(percent, "% of a core")));
+        table.add(Row::new(format!("{what}: CPU time"), Figure::new(percent, "% of a core")));
     }
     Ok(())
 }

@@ -74,7 +74,7 @@ fn identity(role: &str) -> String {
 }
 
 /// Returns the CPU time of this process in seconds, the simulated nodes included.
-fn processor_seconds() -> f64 {
+fn cpu_seconds() -> f64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<f64> = stat.rsplit(')').next().unwrap().split(' ').flat_map(str::parse).collect();
     // User and system time in ticks of 10 ms. The first field after the name has no number.
@@ -100,15 +100,15 @@ async fn a_scrape_of_many_nodes() {
         let mut seen = 0;
         // The first scrapes open the connections.
         for round in 0..8 {
-            let (began, used) = (Instant::now(), processor_seconds());
+            let (began, used) = (Instant::now(), cpu_seconds());
             let text = scrape_nodes(std::slice::from_ref(&all), &FredConnector, detail).await;
             seen = up(&text, " 1");
             println!(
-                "{detail:?} {round}: {seen} of {count} nodes, {} series, {:.2} MB, {:.2} s, {:.2} s of processor time",
+                "{detail:?} {round}: {seen} of {count} nodes, {} series, {:.2} MB, {:.2} s, {:.2} s of CPU time",
                 text.lines().filter(|line| !line.starts_with('#')).count(),
                 text.len() as f64 / 1e6,
                 began.elapsed().as_secs_f64(),
-                processor_seconds() - used,
+                cpu_seconds() - used,
             );
             assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
             assert!(seen < count || text.len() / count < 100_000, "{} bytes", text.len());

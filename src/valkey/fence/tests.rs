@@ -30,8 +30,8 @@ struct Node {
 
 impl Node {
     async fn start(program: &str, subnet: &mut Subnet) -> Self {
-        let rights = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
-        let lines = format!("user {OPERATOR_USER} on >password {rights}\ncluster-node-timeout 60000");
+        let permissions = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+        let lines = format!("user {OPERATOR_USER} on >password {permissions}\ncluster-node-timeout 60000");
         let addr = SocketAddr::new(subnet.next_ip(), PORT);
         let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));
         let client = Client::open(&addr.to_string(), &Access::default()).unwrap();

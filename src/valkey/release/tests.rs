@@ -27,8 +27,8 @@ struct Node {
 
 impl Node {
     async fn start(program: &str) -> Self {
-        let rights = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
-        let lines = format!("cluster-enabled no\nuser {OPERATOR_USER} on >password {rights}");
+        let permissions = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+        let lines = format!("cluster-enabled no\nuser {OPERATOR_USER} on >password {permissions}");
         let mut subnet = Subnet::claim(PORT);
         let addr = SocketAddr::new(subnet.next_ip(), PORT);
         let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));

@@ -106,7 +106,7 @@ fn compile(program: &Program, count: &AtomicU32) -> Option<()> {
     let module = start::root().join(MODULE);
     let go = |arguments: &[&str]| {
         // The Rust compiler has priority. It compiles its last crates one by one, which leaves a
-        // processor free.
+        // CPU free.
         let mut command = Command::new("nice");
         command.args(["-n", "19", "go"]).args(arguments).current_dir(&module).envs(start::GO_ENVIRONMENT);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());

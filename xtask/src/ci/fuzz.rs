@@ -18,7 +18,7 @@ use crate::ci::checks::target_folder;
 
 /// Duration of each fuzzer, in seconds.
 const SECONDS: u64 = 15;
-/// Limit for a fuzzer, which may have to wait for the processor.
+/// Limit for a fuzzer, which may have to wait for the CPU.
 const LIMIT: Duration = Duration::from_mins(10);
 /// Limit for one input, in seconds. It takes milliseconds, but the fuzzer may have to wait.
 const SLOW: u32 = 20;

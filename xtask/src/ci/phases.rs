@@ -119,7 +119,7 @@ fn slowdown_factor(work: Duration) -> f64 {
     (work.as_secs_f64() / REFERENCE.as_secs_f64()).max(1.0)
 }
 
-/// The least time of some arithmetic that depends on the processor alone.
+/// The least time of some arithmetic that depends on the CPU alone.
 fn least_work_time() -> Duration {
     let once = || {
         let began = Instant::now();

@@ -97,8 +97,8 @@ fn apply_transfer_users(
             let former =
                 shown.get(user).filter(|_| keeps_former).into_iter().flat_map(|line| password_digests(line));
             let digests: BTreeSet<&str> = former.chain([accounts.transfer.as_str()]).collect();
-            let rights = transfer_permissions(user, !v.snapshot.desired.template.modules.is_empty());
-            let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), rights));
+            let permissions = transfer_permissions(user, !v.snapshot.desired.template.modules.is_empty());
+            let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), permissions));
             if !is_in_effect(&node.id, user, shown.get(user), &rules, &v.snapshot.valkey.applied) {
                 set_user(member, user, rules.words, "operator system user", plan);
             }
@@ -181,10 +181,14 @@ pub fn system_rules(user: &str, on: bool, imports: bool, digests: &[&str]) -> Ve
 }
 
 /// Returns the rules of a user that has exactly these passwords and permissions.
-fn login_rules(on: bool, digests: &[&str], rights: impl IntoIterator<Item = &'static str>) -> Vec<String> {
+fn login_rules(
+    on: bool,
+    digests: &[&str],
+    permissions: impl IntoIterator<Item = &'static str>,
+) -> Vec<String> {
     let mut rules = vec!["reset".to_owned(), if on { "on" } else { "off" }.to_owned()];
     rules.extend(digests.iter().map(|d| format!("#{d}")));
-    rules.extend(rights.into_iter().map(str::to_owned));
+    rules.extend(permissions.into_iter().map(str::to_owned));
     rules
 }
 

@@ -91,7 +91,7 @@ async fn add_usage(
     ensure!(ready == clusters, "only {ready} clusters are Ready:\n{}", operator.log_tail());
     let of = format!("operator with {clusters} clusters of 3×1 and {WORKERS} workers");
     table.add(Row::new(format!("{of}: peak memory"), Figure::new(operator.peak_mebibytes()?, "MiB")));
-    table.add(Row::new(format!("{of}: processor time at rest"), Figure::new(millicores, "millicores")));
+    table.add(Row::new(format!("{of}: idle CPU"), Figure::new(millicores, "millicores")));
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Generates processor load: scripts that only count, on every primary. The total is the same
+//! Generates CPU load: scripts that only count, on every primary. The total is the same
 //! however many primaries there are.
 //!
 //! Traffic looks like this to an autoscaler: each new shard takes its share.
@@ -24,9 +24,9 @@ const ANSWER: Duration = Duration::from_secs(2);
 /// Steps that the script counts when its cost is measured: some tenths of a second.
 const MEASURED: u64 = 20_000_000;
 
-/// Processor load that continues until this is dropped.
+/// CPU load that continues until this is dropped.
 pub(crate) struct CpuLoad {
-    /// The total load, in thousandths of a processor.
+    /// The total load, in millicores.
     milli: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
@@ -53,7 +53,7 @@ impl CpuLoad {
         Ok(Self { milli, task })
     }
 
-    /// Sets the total load of all primaries, in thousandths of a processor.
+    /// Sets the total load of all primaries, in millicores.
     pub(crate) fn set(&self, milli: u64) {
         self.milli.store(milli, Ordering::Relaxed);
     }

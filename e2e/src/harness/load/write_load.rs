@@ -171,7 +171,7 @@ fn address_of_pod(routes: &Routes, listed: &Endpoint) -> Option<SocketAddr> {
     Some(SocketAddr::new(routes.pod_behind(&listed.host)?, port))
 }
 
-/// Returns the options of a write checker on the sandbox that leaves the processor to others. A
+/// Returns the options of a write checker on the sandbox that leaves the CPU to others. A
 /// write counts when `copies` replicas have it as well.
 pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Options> {
     let nodes = cluster.addresses().await?.values().map(ToString::to_string).collect();

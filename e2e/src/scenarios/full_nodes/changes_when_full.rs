@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Writes a second of each lane of the write checker. It leaves the processor to the overwrites,
+/// Writes a second of each lane of the write checker. It leaves the CPU to the overwrites,
 /// and measures gaps to 20 ms.
 const LEDGER_RATE: f64 = 50.0;
 

@@ -40,7 +40,7 @@ const SCRAPES: Duration = Duration::from_secs(15);
 const CPU: f64 = 0.01;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("reads the audit log and the kernel's account of processor time")?;
+    let sandbox = context.sandbox("reads the audit log and the kernel's CPU accounting")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     wait_for_budgets(context, &cluster).await?;

@@ -22,7 +22,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "kubectl valkey works with the rights that it names, and changes cost what it has said",
+    about: "kubectl valkey works with the permissions it lists, and changes match its plan",
     run: |context| run_all(context).boxed_local(),
 };
 
@@ -91,13 +91,13 @@ async fn with_its_permissions(
     let said = String::from_utf8_lossy(&refused.stderr);
     let explained =
         said.contains("requires permission to get valkeyclusters") && said.contains("kubectl valkey rights");
-    ensure!(refused.status.code() == Some(UNREADABLE) && explained, "without rights: {said}");
+    ensure!(refused.status.code() == Some(UNREADABLE) && explained, "without permissions: {said}");
     let roles: Api<Role> = Api::namespaced(context.client.clone(), &plugin.namespace);
     let mut role: Role = serde_saphyr::from_str(&plugin.run(&["rights", command])?)?;
     role.metadata.name = Some(ACCOUNT.to_owned());
     roles.create(&PostParams::default(), &role).await?;
     // The API server learns of a new Role within moments.
-    let result = eventually("the rights to be enough", Duration::from_secs(5), async || {
+    let result = eventually("the permissions to take effect", Duration::from_secs(5), async || {
         let done = plugin.visit(&words)?;
         let said = String::from_utf8_lossy(&done.stderr);
         ensure!(done.status.code() == Some(code), "{}: {said}", done.status);

@@ -35,11 +35,11 @@ const LEAST: u16 = 3;
 /// Shards under load: three shards at one and a half times their target, rounded up. With replicas
 /// among the counted Pods, the autoscaler would ask for nine.
 const LOADED: u16 = 5;
-/// Requested CPU time, in thousandths of a processor.
+/// Requested CPU time, in millicores.
 const REQUEST: u64 = 200;
 /// Wanted use of the request, in percent.
 const TARGET: u64 = 60;
-/// The whole load in thousandths of a processor, including the other work of the servers: one and a
+/// The whole load in millicores, including the other work of the servers: one and a
 /// half times the target.
 const WORK: u64 = LEAST as u64 * REQUEST * TARGET * 150 / 10_000;
 /// Limit for the first figures of the metrics server, which needs two queries of the kubelets.
@@ -62,7 +62,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let watching = KubectlWatch::start(context, &cluster)?;
     let load = Load::start(context, &cluster).await?;
     let idle = figures(context, &cluster).await?;
-    context.say(format_args!("{idle:.0} thousandths of a processor for each primary before the load"));
+    context.say(format_args!("{idle:.0} millicores for each primary before the load"));
     autoscale(context, &cluster).await?;
     let burn = CpuLoad::start(&cluster).await?;
     check_scale_out(context, &cluster, &load, &burn, idle).await?;
@@ -171,7 +171,7 @@ async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Returns the mean CPU time of a primary in thousandths of a processor, once the metrics
+/// Returns the mean CPU time of a primary in millicores, once the metrics
 /// server has figures for all of them.
 async fn figures(context: &TestContext, cluster: &Cluster) -> Result<f64> {
     let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", cluster.namespace);

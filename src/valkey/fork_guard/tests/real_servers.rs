@@ -94,9 +94,9 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
-    let rights = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
+    let permissions = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
     let lines = format!(
-        "user {OPERATOR_USER} on >password {rights}\n{SYNC_DELAY} {SYNCS_WAIT}\nrdb-key-save-delay 5000"
+        "user {OPERATOR_USER} on >password {permissions}\n{SYNC_DELAY} {SYNCS_WAIT}\nrdb-key-save-delay 5000"
     );
     let addr = SocketAddr::new(subnet.next_ip(), PORT);
     let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));

@@ -75,7 +75,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
 }
 
 /// Builds Kubernetes, and downloads the packages of Valkey at the same time: one needs the
-/// processor, the other the network.
+/// CPU, the other the network.
 fn kubernetes(version: Kubernetes, cache: &Cache, progress: &Progress) -> Result<Programs> {
     std::thread::scope(|scope| {
         let fetched = scope.spawn(|| valkey_roots(cache, progress));

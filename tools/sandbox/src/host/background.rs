@@ -8,7 +8,7 @@ use crate::host::cgroup;
 
 /// Beginning of the name of the cgroup.
 pub(crate) const GROUP: &str = "valkey-sandbox-background";
-/// Files that make a cgroup the last to get the processor, with their values: in Linux 5.15 and
+/// Files that make a cgroup the last to get the CPU, with their values: in Linux 5.15 and
 /// later, then those of cgroup v2 and v1. A cgroup with none of them belongs to another controller.
 const LAST: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
 /// Joins the cgroup, and becomes the program.

@@ -34,7 +34,7 @@ pub fn run_machine(file: &Path) -> Result<()> {
     let description: Description = serde_json::from_slice(&text)?;
     prepare(&description)?;
     // Kubernetes itself yields to Valkey nodes and to the write load, which in a real cluster have
-    // processors of their own. This is the niceness of this session, if the kernel has one.
+    // CPUs of their own. This is the niceness of this session, if the kernel has one.
     let _ = fs::write("/proc/self/autogroup", "6");
     let mut due: BTreeMap<usize, Instant> =
         (0..description.services.len()).map(|index| (index, Instant::now())).collect();

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "takes the rights of root"]
+    #[ignore = "needs root"]
     fn what_a_killed_run_has_left_is_ended_and_other_runs_go_on() {
         let name = format!("test-{}", std::process::id());
         let other_name = format!("{name}-2");

@@ -101,8 +101,8 @@ impl Cluster {
             config = config.with_lines("repl-diskless-load on-empty-db");
         }
         for user in [BACKUP_USER, RESTORE_USER, JOURNAL_USER] {
-            let rights = transfer_permissions(user, has_modules).join(" ");
-            config = config.with_lines(&format!("user {user} on >{PASSWORD} {rights}"));
+            let permissions = transfer_permissions(user, has_modules).join(" ");
+            config = config.with_lines(&format!("user {user} on >{PASSWORD} {permissions}"));
         }
         if replicas > 0 && !is_standalone {
             config = config.with_lines("cluster-ping-interval 200");
