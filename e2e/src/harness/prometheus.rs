@@ -10,8 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Client, ResourceExt as _};
 use sandbox::Sandbox;
 use sandbox::build_cache::Cache;
 use sandbox::command::run_for_stdout;
@@ -85,8 +84,7 @@ impl Prometheus {
     /// # Errors
     /// If they cannot be listed, or none of them leads.
     pub(crate) async fn scrape_operator(&self, client: &Client) -> Result<()> {
-        let pods: Api<Pod> = Api::namespaced(client.clone(), operator_install::NAMESPACE);
-        let pods = pods.list(&ListParams::default().labels(operator_install::SELECTOR)).await?;
+        let pods = operator_install::operator_pods(client).await?;
         let target = |pod: Pod| {
             let ip = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
             let target = SocketAddr::new(ip, u16::try_from(HTTP_PORT).ok()?).to_string();

@@ -145,7 +145,6 @@ fn may_own(there: Option<&CustomResourceDefinition>, context: &str) -> Result<()
 /// Waits until the newest Pods of the Deployment are available. Fails early if a Pod cannot pull
 /// its image.
 async fn wait_until_available(external: &ExternalCluster, api: &Api<Deployment>) -> Result<()> {
-    let pods: Api<Pod> = Api::namespaced(external.client(), NAMESPACE);
     let began = std::time::Instant::now();
     loop {
         let live = api.get(DEPLOYMENT).await?;
@@ -155,7 +154,7 @@ async fn wait_until_available(external: &ExternalCluster, api: &Api<Deployment>)
         if observed && status.updated_replicas == wanted && status.available_replicas == wanted {
             return Ok(());
         }
-        let all = pods.list(&ListParams::default().labels(SELECTOR)).await?.items;
+        let all = operator_pods(&external.client()).await?;
         if let Some(pull) = all.iter().find_map(Pull::of) {
             bail!(pull.sentence(external.context(), "--operator-image"));
         }
@@ -195,11 +194,10 @@ pub(crate) async fn scale_operator(client: &Client, replicas: i32) -> Result<()>
     let api: Api<Deployment> = Api::namespaced(client.clone(), NAMESPACE);
     let body = json!({ "spec": { "replicas": replicas } });
     api.patch(DEPLOYMENT, &PatchParams::default(), &Patch::Merge(&body)).await?;
-    let pods: Api<Pod> = Api::namespaced(client.clone(), NAMESPACE);
     eventually("the operator's Pods", ROLLOUT, async || {
         let live = api.get(DEPLOYMENT).await?;
         let ready = live.status.as_ref().and_then(|s| s.ready_replicas).unwrap_or(0);
-        let there = pods.list_metadata(&ListParams::default().labels(SELECTOR)).await?.items.len();
+        let there = operator_pods(client).await?.len();
         let observed = live.status.as_ref().and_then(|s| s.observed_generation) == live.metadata.generation;
         ensure!(
             observed && ready == replicas && usize::try_from(replicas) == Ok(there),
@@ -208,6 +206,15 @@ pub(crate) async fn scale_operator(client: &Client, replicas: i32) -> Result<()>
         Ok(())
     })
     .await
+}
+
+/// Returns the operator's Pods, including those that are terminating.
+///
+/// # Errors
+/// If they cannot be listed.
+pub(crate) async fn operator_pods(client: &Client) -> Result<Vec<Pod>> {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), NAMESPACE);
+    Ok(pods.list(&ListParams::default().labels(SELECTOR)).await?.items)
 }
 
 /// Returns the Pod that holds the lease.

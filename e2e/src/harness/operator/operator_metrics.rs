@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ListParams, Patch, PatchParams};
-use kube::{Api, ResourceExt};
+use kube::ResourceExt;
+use kube::api::{Patch, PatchParams};
 use ledger::resp::Connector;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -26,10 +25,9 @@ const ASK: std::time::Duration = std::time::Duration::from_secs(5);
 /// # Errors
 /// If a Pod does not serve it.
 pub(crate) async fn pages_by_pod(context: &TestContext, path: &str) -> Result<BTreeMap<String, String>> {
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
     let way = context.kubernetes().access(operator_install::NAMESPACE).connector;
     let mut all = BTreeMap::new();
-    for pod in pods.list(&ListParams::default().labels(operator_install::SELECTOR)).await? {
+    for pod in operator_install::operator_pods(&context.client).await? {
         let name = pod.name_any();
         let ip = pod.status.and_then(|s| s.pod_ip).with_context(|| format!("{name} has no address"))?;
         let at = SocketAddr::new(ip.parse()?, u16::try_from(HTTP_PORT)?);

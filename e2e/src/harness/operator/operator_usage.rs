@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::ListParams;
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use sandbox::Container;
 
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::parse_worker;
-use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, SELECTOR};
+use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, operator_pods};
 
 /// Why these figures need the sandbox.
 const WHY: &str = "reads the kernel's account of the operator";
@@ -18,9 +16,8 @@ const WHY: &str = "reads the kernel's account of the operator";
 /// Returns the CPU time in seconds of each Pod of the operator, by its name.
 pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String, f64>> {
     let sandbox = context.sandbox(WHY)?;
-    let api: Api<Pod> = Api::namespaced(context.client.clone(), NAMESPACE);
     let mut used = BTreeMap::new();
-    for pod in api.list(&ListParams::default().labels(SELECTOR)).await? {
+    for pod in operator_pods(&context.client).await? {
         let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
         let worker = pod.spec.and_then(|s| s.node_name).with_context(|| format!("{name} is on no worker"))?;
         used.insert(name, sandbox.pod_cpu_seconds(parse_worker(&worker)?, &uid)?);

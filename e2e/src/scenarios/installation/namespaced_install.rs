@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
-use kube::api::{DeleteParams, ListParams};
+use kube::api::DeleteParams;
 use sandbox::Sandbox;
 use sandbox::command::{self, cargo_command};
 use serde_json::json;
@@ -58,8 +58,7 @@ async fn start_operator(context: &TestContext, sandbox: &Sandbox, here: &str) ->
         .await
         .context("with permissions in one namespace")?;
     context.say(format_args!("installed for {here} in {:.1} s", began.elapsed().as_secs_f64()));
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
-    let pods = pods.list_metadata(&ListParams::default().labels(operator_install::SELECTOR)).await?;
+    let pods = operator_install::operator_pods(&context.client).await?;
     Ok(pods.into_iter().filter_map(|pod| pod.metadata.uid).collect())
 }
 

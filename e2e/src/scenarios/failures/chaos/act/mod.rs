@@ -236,7 +236,7 @@ impl<'a> FaultInjector<'a> {
         let pods: Api<Pod> = Api::namespaced(self.context.client.clone(), operator_install::NAMESPACE);
         let leader = operator_install::leader_pod(&self.context.client).await.unwrap_or_default();
         let now = DeleteParams::default().grace_period(0);
-        for pod in pods.list_metadata(&ListParams::default().labels(operator_install::SELECTOR)).await? {
+        for pod in operator_install::operator_pods(&self.context.client).await? {
             if both || pod.name_any() == leader {
                 pods.delete(&pod.name_any(), &now).await?;
             }
