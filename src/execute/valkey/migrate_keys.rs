@@ -22,9 +22,9 @@ use tokio::time::sleep;
 
 use super::outcome::{Done, StepError, refusal_error, stale_error};
 use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard};
+use crate::model::Slots;
 use crate::model::desired::NODE_TIMEOUT_MS;
 use crate::model::valkey_config::CLIENT_MEMORY;
-use crate::model::{NodeId, Slots};
 use crate::valkey::Interrupt;
 use crate::valkey::commands::{self, Key, SlotState};
 use crate::valkey::connection::Connection;
@@ -102,12 +102,9 @@ struct MigrationEndpoint<'a> {
 }
 
 /// The slots of a step that the source still owns.
-#[derive(Default)]
 struct SlotsLeft {
-    /// Those that both nodes have open towards each other.
+    /// Those that either node has open. Their keys may be on both.
     open: Vec<u16>,
-    /// Those that only one has open, or that refer to a former primary. Their keys may be on both.
-    half_open: Vec<u16>,
     closed: Vec<u16>,
 }
 
@@ -139,14 +136,7 @@ impl ValkeyExecutor {
         else {
             return Ok(None);
         };
-        let mut left = SlotsLeft::default();
-        for slot in slots.iter() {
-            match (has_open(&source, slot, &to.node), has_open(&target, slot, &on.node)) {
-                (true, true) => left.open.push(slot),
-                _ if is_open(&source, slot) || is_open(&target, slot) => left.half_open.push(slot),
-                _ => left.closed.push(slot),
-            }
-        }
+        let (open, closed) = slots.iter().partition(|&slot| is_open(&source, slot) || is_open(&target, slot));
         let memory = commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
         let path = MigrationPath {
             lanes: lanes::lanes_to_each(source.others.len() + 1),
@@ -154,18 +144,19 @@ impl ValkeyExecutor {
             on: MigrationEndpoint { at: on, node, facts: source },
             to: MigrationEndpoint { at: to, node: there, facts: target },
         };
-        Ok(Some((path, left)))
+        Ok(Some((path, SlotsLeft { open, closed })))
     }
 
     /// Finishes the open slots, and then opens one group after another.
     async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, turn: &Turn) -> Done {
         let Some((path, left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         self.copy_all_libraries(to, path.to.node.as_ref(), &path.to.facts, on, path.on.node.as_ref()).await?;
-        let SlotsLeft { mut open, half_open, mut closed } = left;
-        for group in half_open.chunks(path.lanes) {
+        let SlotsLeft { mut open, mut closed } = left;
+        // Reopens the slots even if both primaries have them open. A replica of the target may have closed
+        // them when the source failed over (Valkey 8.1.1), and cannot take over until it has them again.
+        for group in open.chunks(path.lanes) {
             self.open_slots(&path, group).await?;
         }
-        open.extend(half_open);
         let mut has_advanced = !open.is_empty();
         while !open.is_empty() && turn.is_within(WORK_LIMIT) {
             let group = path.take_group(&mut open).await?;
@@ -389,11 +380,6 @@ fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, allowed: Dur
 
 fn is_open(facts: &guard::NodeFacts, slot: u16) -> bool {
     facts.own.open_slots.iter().any(|open| open.slot == slot)
-}
-
-/// Whether this node has the slot open towards the other.
-fn has_open(facts: &guard::NodeFacts, slot: u16, other: &NodeId) -> bool {
-    facts.own.open_slots.iter().any(|o| o.slot == slot && o.other == *other)
 }
 
 #[cfg(test)]

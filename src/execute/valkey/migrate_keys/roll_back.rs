@@ -59,15 +59,14 @@ impl ValkeyExecutor {
         slots: &Slots,
         most_bytes: u64,
     ) -> Done {
-        let Some((path, mut left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
+        let Some((path, left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         if self.guards.suspend(&to.uid).await.is_some() {
             return Err(stale_error(to, "its writes are throttled for a fork"));
         }
-        left.half_open.append(&mut left.open);
         let begun = Instant::now();
         self.set_rollback_permissions(&path, '+').await?;
         let mut done = Ok(());
-        for slot in left.half_open.into_iter().take_while(|_| begun.elapsed() < WORK_LIMIT) {
+        for slot in left.open.into_iter().take_while(|_| begun.elapsed() < WORK_LIMIT) {
             done = done.and(self.roll_back_slot(&path, slot, most_bytes).await);
         }
         done.and(self.set_rollback_permissions(&path, '-').await)

@@ -139,22 +139,45 @@ async fn a_rollback_that_fails_leaves_all_keys_within_reach_on_real_servers() {
     }
 }
 
+/// Swaps the roles in a shard, and checks that the new primary has the slot open.
+async fn hand_over(w: &World, primary: usize, replica: usize) {
+    w.until("the replicas follow", |n| n[2].keys + n[3].keys == MOVED + 1).await;
+    w.done(NodeStep::HandOver { on: w.on(replica), from: w.on(primary) }).await;
+    let lists = |n: &NodeReport, i: usize, as_replica: bool| {
+        n.id == w.ids[i] || n.peers.get(&w.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
+    };
+    let knows_roles = |n: &NodeReport| lists(n, primary, true) && lists(n, replica, false);
+    w.until("all know the new roles", |n| n.iter().all(knows_roles)).await;
+    let nodes = w.until("the former primary follows", |n| n[replica].online_replicas.len() == 1).await;
+    assert!(nodes[replica].open_slots.all().contains(SLOT));
+}
+
+/// Forces the state that a failover of the source occasionally leaves behind. `CLUSTER SETSLOT` runs on the
+/// replica first, and the primary drops it if the replica is late.
+async fn close_on_the_replica_of_the_target(w: &World, target: &dyn Connection) {
+    let replica = FredConnector.connect(w.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
+    replica.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).await.unwrap();
+    target.call(&["CLUSTER", "SETSLOT", &SLOT.to_string(), "STABLE", "TIMEOUT", "1"]).await.unwrap_err();
+    replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
+    w.until("the replica has closed the slot", |n| n[3].open_slots.is_empty()).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn both_ends_of_an_open_slot_hand_over_on_real_servers() {
     for program in real_programs() {
-        let (w, _) = half_migrated(&program).await;
-        for (primary, replica) in [(0, 2), (1, 3)] {
-            w.until("the replicas follow", |n| n[2].keys + n[3].keys == MOVED + 1).await;
-            w.done(NodeStep::HandOver { on: w.on(replica), from: w.on(primary) }).await;
-            let former = &w.ids[primary];
-            let lists_it = |n: &NodeReport| {
-                n.id == *former || n.peers.get(former).is_some_and(|p| p.replica_of.is_some())
-            };
-            w.until("all know the new roles", |n| n.iter().all(lists_it)).await;
-        }
-        w.until("the source refers to the new target", |n| n[2].open_slots.outgoing.contains_key(&w.ids[3]))
-            .await;
+        let (w, client) = half_migrated(&program).await;
+        hand_over(&w, 0, 2).await;
+        close_on_the_replica_of_the_target(&w, client.0[1].as_ref()).await;
+
+        // The operator keeps resuming the migration. That repairs the replica even if no key can move.
+        client.0[1].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
+        let resume =
+            NodeStep::MigrateSlotsByKey { on: w.on(2), to: w.on(1), slots: [SLOT].into_iter().collect() };
+        let outcome = w.executor.run(&resume).await;
+        assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("NOREPLICAS")), "{outcome:?}");
+        hand_over(&w, 1, 3).await;
+
         let slots = [SLOT].into_iter().collect();
         w.done(NodeStep::RollBackSlots { on: w.on(2), to: w.on(3), slots, most_bytes: 64 << 20 }).await;
         w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([MOVED + 1, 0, MOVED + 1, 0])).await;
