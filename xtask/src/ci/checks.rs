@@ -14,7 +14,7 @@ use sandbox::crd::{self, Answer};
 use sandbox::progress::Progress;
 use sandbox::{servers, valkey_releases};
 
-use crate::ci::libtest::count_results;
+use crate::ci::libtest::{count_results, failed_programs};
 
 /// The CRD, which every supported Kubernetes has to accept. A test of the operator compares it with
 /// the Rust types.
@@ -39,7 +39,7 @@ const PROTECTIONS: &str = "full_nodes::";
 const SEARCHES: [&str; 8] = [
     "scripts::every_script_gives_its_summary",
     RANDOM_RUNS,
-    "fault_search::no_single_fault_at_any_point",
+    "fault_search::",
     "spec_changes::every_walk_ends",
     "spec_changes::every_change_of_size",
     "spec_changes::a_larger_budget_makes",
@@ -80,7 +80,7 @@ fn run_check(what: &str, mut command: Command, progress: &Progress) -> Result<Co
         step.done("");
         return Ok(Count::passed());
     }
-    show_failure(what, &output);
+    show_failure(what, &[String::from_utf8_lossy(&output.stdout).into_owned()], &output.stderr);
     Ok(Count::failed(what.to_owned()))
 }
 
@@ -171,7 +171,7 @@ fn run_test_programs(what: &str, mut command: Command, progress: &Progress) -> R
     if output.status.success() {
         step.done(&count);
     } else {
-        show_failure(what, &output);
+        show_failure(what, &failed_programs(&text), &output.stderr);
         // A test that does not compile appears in no other count.
         if count.is_good() {
             count.add(Count::failed(what.to_owned()));
@@ -180,10 +180,12 @@ fn run_test_programs(what: &str, mut command: Command, progress: &Progress) -> R
     Ok(count)
 }
 
-fn show_failure(what: &str, output: &std::process::Output) {
+/// Prints the end of each report and of the error output.
+fn show_failure(what: &str, reports: &[String], stderr: &[u8]) {
     println!("FAILED {what}");
-    for stream in [&output.stdout, &output.stderr] {
-        for line in last_lines(&String::from_utf8_lossy(stream), SHOWN) {
+    let stderr = String::from_utf8_lossy(stderr);
+    for text in reports.iter().map(String::as_str).chain([stderr.as_ref()]) {
+        for line in last_lines(text, SHOWN) {
             println!("  {line}");
         }
     }

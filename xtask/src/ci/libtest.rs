@@ -19,6 +19,24 @@ pub(crate) fn count_results(text: &str) -> Count {
     sum
 }
 
+/// Returns the output of the test programs that failed or crashed, without the tests that passed. Each
+/// program has its own entry.
+pub(crate) fn failed_programs(text: &str) -> Vec<String> {
+    let mut programs: Vec<Vec<&str>> = Vec::new();
+    for line in text.lines() {
+        let is_start = line.starts_with("running ") && (line.ends_with(" test") || line.ends_with(" tests"));
+        if is_start {
+            programs.push(Vec::new());
+        }
+        let is_noise = line.is_empty() || line.ends_with(" ... ok") || line.contains(" ... ignored");
+        if let Some(lines) = programs.last_mut().filter(|_| !is_noise) {
+            lines.push(line);
+        }
+    }
+    programs.retain(|lines| !lines.iter().any(|line| line.starts_with("test result: ok.")));
+    programs.iter().map(|lines| lines.join("\n")).collect()
+}
+
 /// Returns the names of failed tests with the beginning of their panic.
 fn panic_reports(text: &str) -> Vec<String> {
     let mut out: Vec<(String, Vec<&str>)> = Vec::new();
@@ -52,6 +70,22 @@ mod tests {
         let count = count_results(text);
         assert_eq!((count.passed, count.failed, count.skipped), (42, 3, 1));
         assert_eq!(count.to_string(), "42 passed, 3 failed, 1 skipped");
+    }
+
+    #[test]
+    fn a_failure_is_shown_without_the_tests_that_passed_after_it() {
+        let failure =
+            "test a ... FAILED\n---- a stdout ----\nit is 2\ntest result: FAILED. 1 passed; 1 failed";
+        let passed =
+            format!("running 99 tests\n{}test result: ok. 99 passed\n", "test c ... ok\n".repeat(99));
+        let text = format!("{passed}\nrunning 2 tests\ntest b ... ok\n{failure}\n\n{passed}");
+        assert_eq!(failed_programs(&text), [format!("running 2 tests\n{failure}")]);
+    }
+
+    #[test]
+    fn a_program_that_crashed_is_shown() {
+        let text = "running 1 test\ntest a ... \nrunning 0 tests\ntest result: ok. 0 passed\n";
+        assert_eq!(failed_programs(text), ["running 1 test\ntest a ... "]);
     }
 
     #[test]
