@@ -17,8 +17,12 @@ use sandbox::progress::{Progress, Step};
 const PROGRAM: &str = "EARLIER";
 /// The commit of the first release. Every later one takes over its clusters.
 pub(crate) const FIRST_RELEASE: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604";
-/// The commit of the latest release, 0.2.0.
-const LAST_RELEASE: &str = "debb8a607759f64d334f91749338818eaa16c2a2";
+/// The commit of release 0.2.0.
+const RELEASE_0_2: &str = "debb8a607759f64d334f91749338818eaa16c2a2";
+/// The commit of release 0.3.0.
+const RELEASE_0_3: &str = "dd6b1f9476a7e026f5ec5446c6c82b641b7e9012";
+/// The commit of the latest release.
+const LAST_RELEASE: &str = RELEASE_0_3;
 /// The name of the package and of the program.
 const NAME: &str = "valkey-cluster-operator";
 /// Limit for a build from nothing on two slow cores.
@@ -37,11 +41,15 @@ pub(crate) struct EarlierBuild {
 pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 
+/// The operator with which the benchmark compares crashes and `WAITAOF`. Only the latest release is
+/// built with the unchanged development profile.
+pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST_RELEASE, is_release: false };
+
 /// Returns the operators whose clusters this one takes over in a suite.
 pub(crate) fn taken_over_in(suite: Suite) -> impl Iterator<Item = EarlierBuild> {
     let mut commits = vec![LAST_RELEASE];
     if suite == Suite::Full && program_from_environment().is_none() {
-        commits.extend([FIRST_RELEASE, SLOTS_BASELINE.commit]);
+        commits.extend([RELEASE_0_2, FIRST_RELEASE, SLOTS_BASELINE.commit]);
     }
     commits.into_iter().map(|commit| EarlierBuild { commit, is_release: false })
 }
