@@ -11,6 +11,8 @@ pub enum InstalledCrd {
     WithoutLineages,
     /// It lacks the continuous backup.
     WithoutJournal,
+    /// It lacks the source of a refill and the last segment.
+    WithoutRefillSource,
     /// The CRD of this release.
     Current,
 }
@@ -19,7 +21,8 @@ impl InstalledCrd {
     /// Returns the CRD to assume once the API server has refused a field of this one.
     pub fn earlier(self) -> Option<Self> {
         match self {
-            Self::Current => Some(Self::WithoutJournal),
+            Self::Current => Some(Self::WithoutRefillSource),
+            Self::WithoutRefillSource => Some(Self::WithoutJournal),
             Self::WithoutJournal => Some(Self::WithoutLineages),
             Self::WithoutLineages => Some(Self::WithoutLosses),
             Self::WithoutLosses => None,
@@ -29,6 +32,10 @@ impl InstalledCrd {
     /// Returns the status without the fields that this CRD lacks.
     pub fn declared(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
+        if let Some(backup) = status.backup.as_mut().filter(|_| self <= Self::WithoutRefillSource) {
+            backup.refill_from = None;
+            backup.continuous.iter_mut().for_each(|continuous| continuous.last_segment = None);
+        }
         if self <= Self::WithoutJournal {
             status.backup.iter_mut().for_each(|backup| backup.continuous = None);
             status.last_restore.iter_mut().for_each(|restore| restore.point_in_time = None);

@@ -416,8 +416,8 @@ async fn a_crd_of_an_earlier_release_costs_only_the_new_fields_of_the_status() {
     server.put(&worker("w1"));
     let mut a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    // The first three attempts have the field: one for this CRD, and one for each of the two before it.
-    let mut refusals = 0..3;
+    // The first four attempts have the field: one for this CRD, and one for each of the three before it.
+    let mut refusals = 0..4;
     server.fault(move |call| {
         let is_refused = call.resource == "valkeyclusters/status" && refusals.next().is_some();
         is_refused.then_some(Fault::Refuse(500, ".status.waiting: field not declared in schema"))

@@ -20,3 +20,10 @@ pub const BACKUP: &str = "valkey.io/backup";
 /// Requests the verification of a backup each time its value changes. The value is the name of the
 /// backup or `latest`. A space and any text may follow, such as the time.
 pub const VERIFY_BACKUP: &str = "valkey.io/verify-backup";
+
+/// Keeps the data of stale copies, and gives up the writes that they lack. The value lists node ids,
+/// separated by commas.
+pub const ACCEPT_LOSS: &str = "valkey.io/accept-loss";
+
+/// Replaces the data of stale copies with the backup's. The value lists node ids, separated by commas.
+pub const REFILL: &str = "valkey.io/refill";

@@ -23,8 +23,8 @@ pub(super) const SAFE_NODE_TIMEOUT: (&str, &str) = (
 pub struct FailoverSpec {
     /// When an unreachable primary is replaced. `Fast` (default) takes about a second, but a
     /// partitioned primary accepts writes for up to 3 s more, which are lost. `Safe` prevents split
-    /// brain by waiting until it rejects writes (5 to 8 s by default), and requires a
-    /// `cluster-node-timeout` of at least 5000. A crashed primary is always replaced immediately.
+    /// brain by waiting until it has exited or rejects writes (5 to 9 s by default). It requires a
+    /// `cluster-node-timeout` of at least 5000, and writes may stall briefly when a replica fails.
     #[serde(default)]
     pub mode: FailoverMode,
 

@@ -26,6 +26,10 @@ pub struct ContinuousStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_restorable_time: Option<Time>,
 
+    /// Last segment known to be stored, as `RUN/NUMBER`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_segment: Option<String>,
+
     /// Periods that cannot be restored, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

@@ -13,6 +13,7 @@ mod disruption_budget;
 pub mod external;
 pub mod failover;
 pub mod import_status;
+pub mod in_sync_status;
 pub mod journal_status;
 pub mod lenient;
 pub mod modules;

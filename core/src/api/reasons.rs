@@ -71,6 +71,9 @@ reasons! {
              network, and run `kubectl valkey check NAME -n NAMESPACE`";
         Unproven: "A slot owner is unreachable and not proven dead, and no replica can take over safely.",
             "repair the node's worker or network; declare it dead only if it has stopped permanently";
+        StaleCopy: "A shard's primary, or its only remaining replica, is missing writes, and either way of \
+            continuing would lose data.",
+            "choose which data to keep, with the `valkey.io/refill` or `valkey.io/accept-loss` annotation";
         MemoryFull: "A node has reached `maxmemory` and cannot evict keys. Writes fail, but reads still \
             work.",
             "add memory or shards, delete keys, or set a `maxmemory-policy` that evicts keys";
@@ -163,7 +166,7 @@ reasons! {
             The object is left untouched.",
             "remove the conflicting object if nothing else uses it; if the cluster has no data yet, you can \
              recreate it under another name";
-        Refilling: "A shard lost all its copies and is loading the latest backup and journal. Clients get \
+        Refilling: "A shard lost all its copies or some confirmed writes, and is loading the latest backup and journal. Clients get \
             `NOPERM` until it finishes.",
             "wait until the shard is loaded: `kubectl valkey status NAME -n NAMESPACE -w`";
         RestoreFailed: "A restore, import or refill failed. The shards stay closed while the operator \

@@ -12,6 +12,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::balance::BalanceStatus;
+use super::in_sync_status::InSyncShard;
 use super::networking::AddressesSpec;
 use super::transfer_status::{BackupStatus, LastRestore, LastVerification, RestoreStatus};
 
@@ -98,6 +99,11 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_loss: Option<DataLoss>,
 
+    /// With `Safe` or a continuous backup: the members that may be promoted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub in_sync: Vec<InSyncShard>,
+
     /// Target slot layout, once `spec.balance` has moved slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance: Option<BalanceStatus>,
@@ -138,6 +144,13 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub topology: Vec<ShardTopology>,
+}
+
+impl ValkeyClusterStatus {
+    /// Returns the shards in `inSync` of which no replica may be promoted.
+    pub fn shards_without_promotable_replica(&self) -> impl Iterator<Item = i32> {
+        self.in_sync.iter().filter(|set| set.members.len() < 2).map(|set| set.shard)
+    }
 }
 
 fn functions_schema(_: &mut SchemaGenerator) -> Schema {

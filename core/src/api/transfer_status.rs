@@ -46,6 +46,10 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_at: Option<Time>,
 
+    /// Where a lost shard is refilled from. Follows `spec.backup.storage` once that has all the data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refill_from: Option<RefillFrom>,
+
     /// Why the last backup failed. Cleared on success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
@@ -280,4 +284,15 @@ impl LastRestore {
         let (journal, excluded) = (journal.unwrap_or_default(), excluded.unwrap_or_default());
         format!("{} keys from {}{maker}{journal}{excluded}", self.keys, self.source)
     }
+}
+
+/// Source of a refill.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[schemars(inline)]
+pub struct RefillFrom {
+    /// Storage settings, as JSON.
+    pub storage: String,
+
+    /// Name of the newest backup there.
+    pub backup: String,
 }

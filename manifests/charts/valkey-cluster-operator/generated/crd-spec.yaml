@@ -1041,9 +1041,9 @@ versions:
                   description: >-
                     When an unreachable primary is replaced. `Fast` (default) takes about a second,
                     but a partitioned primary accepts writes for up to 3 s more, which are lost.
-                    `Safe` prevents split brain by waiting until it rejects writes (5 to 8 s by
-                    default), and requires a `cluster-node-timeout` of at least 5000. A crashed primary is
-                    always replaced immediately.
+                    `Safe` prevents split brain by waiting until it has exited or rejects writes (5 to 9
+                    s by default). It requires a `cluster-node-timeout` of at least 5000, and writes
+                    may stall briefly when a replica fails.
                   enum:
                   - Fast
                   - Safe
@@ -3276,6 +3276,10 @@ versions:
                       - failures
                       - generation
                       type: object
+                    lastSegment:
+                      description: Last segment known to be stored, as `RUN/NUMBER`.
+                      nullable: true
+                      type: string
                     pod:
                       description: Name of the journal Pod.
                       nullable: true
@@ -3404,6 +3408,22 @@ versions:
                     type: object
                   type: array
                   x-kubernetes-list-type: atomic
+                refillFrom:
+                  description: >-
+                    Where a lost shard is refilled from. Follows `spec.backup.storage` once that
+                    has all the data.
+                  nullable: true
+                  properties:
+                    backup:
+                      description: Name of the newest backup there.
+                      type: string
+                    storage:
+                      description: Storage settings, as JSON.
+                      type: string
+                  required:
+                  - backup
+                  - storage
+                  type: object
                 request:
                   description: >-
                     Value of the `valkey.io/backup` annotation when the last finished backup
@@ -3584,6 +3604,89 @@ versions:
               - request
               - state
               type: object
+            inSync:
+              description: "With `Safe` or a continuous backup: the members that may be promoted."
+              items:
+                description: Members of a shard that may be promoted.
+                properties:
+                  epoch:
+                    description: Its config epoch when it was recorded.
+                    format: int64
+                    type: integer
+                  members:
+                    description: The primary and its in-sync replicas.
+                    items:
+                      description: In-sync member.
+                      properties:
+                        ip:
+                          description: Pod IP.
+                          type: string
+                        minReplicas:
+                          description: "With `Safe`: the replicas it needs to accept writes."
+                          format: int32
+                          nullable: true
+                          type: integer
+                        node:
+                          description: Node ID.
+                          type: string
+                        pod:
+                          description: Pod name.
+                          type: string
+                      required:
+                      - ip
+                      - node
+                      - pod
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  missingWrites:
+                    description: The last time the shard was missing writes.
+                    nullable: true
+                    properties:
+                      branch:
+                        description: Replication ID of the journal branch that has them.
+                        nullable: true
+                        type: string
+                      recovery:
+                        description: "`Undecided` (you must choose), `Closing` and then `Refill`, or `Accepted`."
+                        enum:
+                        - Undecided
+                        - Closing
+                        - Refill
+                        - Accepted
+                        type: string
+                      since:
+                        description: When this was noticed.
+                        format: date-time
+                        type: string
+                    required:
+                    - recovery
+                    - since
+                    type: object
+                  primary:
+                    description: Node ID of the primary.
+                    type: string
+                  shard:
+                    description: Shard index.
+                    format: int32
+                    type: integer
+                  since:
+                    description: When it was recorded.
+                    format: date-time
+                    type: string
+                  successor:
+                    description: Node ID of the replica that is taking over.
+                    nullable: true
+                    type: string
+                required:
+                - epoch
+                - members
+                - primary
+                - shard
+                - since
+                type: object
+              type: array
+              x-kubernetes-list-type: atomic
             lastLoss:
               description: Most recent data loss. Kept after the cluster recovers.
               nullable: true

@@ -1,0 +1,83 @@
+//! The part of the status that records which members may be promoted. Plain data, no decisions.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Members of a shard that may be promoted.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+pub struct InSyncShard {
+    /// Shard index.
+    pub shard: i32,
+
+    /// Node ID of the primary.
+    pub primary: String,
+
+    /// Its config epoch when it was recorded.
+    pub epoch: i64,
+
+    /// When it was recorded.
+    pub since: Time,
+
+    /// The primary and its in-sync replicas.
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub members: Vec<InSyncNode>,
+
+    /// Node ID of the replica that is taking over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
+
+    /// The last time the shard was missing writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_writes: Option<MissingWritesStatus>,
+}
+
+/// In-sync member.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+pub struct InSyncNode {
+    /// Node ID.
+    pub node: String,
+
+    /// Pod name.
+    pub pod: String,
+
+    /// Pod IP.
+    pub ip: String,
+
+    /// With `Safe`: the replicas it needs to accept writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_replicas: Option<i32>,
+}
+
+/// Writes that a shard does not have.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[schemars(inline)]
+pub struct MissingWritesStatus {
+    /// When this was noticed.
+    pub since: Time,
+
+    /// Replication ID of the journal branch that has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub branch: Option<String>,
+
+    /// `Undecided` (you must choose), `Closing` and then `Refill`, or `Accepted`.
+    pub recovery: RecoveryState,
+}
+
+/// What is done about missing writes.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[schemars(inline)]
+pub enum RecoveryState {
+    /// The user has to choose.
+    Undecided,
+    /// The shard is being closed for a refill.
+    Closing,
+    /// The shard was closed for a refill.
+    Refill,
+    /// The shard continues without them.
+    Accepted,
+}
