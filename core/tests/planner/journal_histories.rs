@@ -30,6 +30,8 @@ struct Shard {
     replicated: usize,
     epoch: u64,
     slots: Slots,
+    /// The confirmed branch that the operator has waived.
+    waived: Option<String>,
 }
 
 #[derive(Default)]
@@ -165,6 +167,9 @@ impl History {
             outgoing: outgoing.into_iter().collect(),
             is_empty: shard.slots.is_empty() && incoming.is_empty(),
             incoming,
+            maxmemory: 0,
+            confirmable: shard.replicated as u64,
+            waived: shard.waived.clone(),
         }
     }
 
@@ -219,7 +224,7 @@ impl History {
         self.segments.push((header, commands));
         for shard in &self.shards {
             let Some(offset) = confirmations.get(&shard.id) else { continue };
-            let written = &shard.stream[..index(*offset).min(shard.replicated)];
+            let written = &shard.stream[..index(*offset)];
             for (slot, value) in written.iter().filter_map(|(slot, value)| Some((*slot, (*value)?))) {
                 let known = self.confirmed.entry(slot).or_default();
                 self.confirmations += usize::from(value > *known);
@@ -334,10 +339,20 @@ impl History {
         self.store_segment();
     }
 
+    /// The journal distrusts a replica that took over without the last writes of a migration target, because
+    /// they may have been migrated keys. The operator then has to decide.
+    fn accept_stale_primaries(&mut self) {
+        for (node, branch) in self.pod.recorder.stale_primaries() {
+            let shard = &mut self.shards[node.to_string().parse::<usize>().unwrap()];
+            shard.waived = Some(branch.end.id);
+        }
+    }
+
     /// Also makes the backup that it asks for.
     fn settle(&mut self) {
         for _ in 0..4 {
             self.catch_up();
+            self.accept_stale_primaries();
             if self.pod.recorder.needs_snapshot() {
                 self.back_up();
             }
@@ -364,7 +379,11 @@ fn every_confirmed_write_survives_a_power_cut_at_any_time() {
         confirmations += history.confirmations;
         history.settle();
         let present: Counters = history.shards.iter().flat_map(|shard| state_of(&shard.stream)).collect();
-        assert!(history.pod.recorder.is_whole(), "seed {seed}: the journal does not recover");
+        assert!(
+            history.pod.recorder.is_whole(),
+            "seed {seed}: the journal does not recover: {:?}",
+            history.pod.recorder.stale_primaries()
+        );
         assert_eq!(history.refill(), Some((present, true)), "seed {seed}");
     }
     assert!(confirmations as u64 > 10 * seeds, "only {confirmations} writes were confirmed");

@@ -19,8 +19,10 @@ pub use division::Division;
 pub use import::{Findings, Follow, ImportReport, Readiness};
 pub use key_filter::{KeyFilter, matches_pattern};
 pub use origin::{LineageCause, Origin};
-pub use pod::{JournalContact, TransferPod, TransferState, Transfers};
-pub use records::{BackupRecord, JournalRecord, LastRun, RestoreReason, RestoreRecord, VerificationRecord};
+pub use pod::{JournalContact, SILENT_MS, TransferPod, TransferState, Transfers};
+pub use records::{
+    BackupRecord, JournalRecord, LastRun, RefillSource, RestoreReason, RestoreRecord, VerificationRecord,
+};
 pub use result::{BackedUp, BackupEntry, HeldBackup, HoldReason, Loaded, TransferResult, Verified};
 pub use schedule::next_scheduled;
 pub use settings::{

@@ -9,6 +9,9 @@ use super::settings::{TransferKind, Turn, Work};
 use super::task::{Task, TransferProgress};
 use crate::model::ids::{PodUid, WorkerName};
 
+/// How long the journal Pod may be unresponsive before it counts as gone, in milliseconds.
+pub const SILENT_MS: u64 = 10_000;
+
 /// The Pods of a cluster's transfers. Their names are fixed, so that each exists only once.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transfers {
@@ -29,6 +32,13 @@ pub struct JournalContact {
     pub report: Option<JournalReport>,
     /// The milliseconds for which it has been asked in vain since.
     pub silent_ms: u64,
+}
+
+impl JournalContact {
+    /// Whether the Pod has replied before, and has now missed several requests.
+    pub fn has_fallen_silent(&self) -> bool {
+        self.report.is_some() && self.silent_ms >= SILENT_MS
+    }
 }
 
 impl Transfers {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::import::Findings;
+use super::journal::SegmentId;
+use super::storage::Storage;
 use crate::model::backoff::doubled_delay;
 use crate::model::balance::Layout;
 use crate::model::ids::{Fingerprint, Moment, Shard};
@@ -62,6 +64,17 @@ pub struct JournalRecord {
     pub run: Option<LastRun>,
     /// The last time that could be restored.
     pub stored_until: Option<Moment>,
+    /// The last segment that is known to be stored.
+    pub last_segment: Option<SegmentId>,
+}
+
+/// The last storage that had all the data.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RefillSource {
+    /// Its settings, which the spec may no longer have.
+    pub storage: Storage,
+    /// The name of its newest backup.
+    pub backup: String,
 }
 
 /// The last verification of a backup that has ended.

@@ -1,16 +1,17 @@
 //! What the operator tells the Pod of a transfer, and the progress that the Pod shows, as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::import::{Findings, ImportReport};
+use super::journal::SegmentId;
 use super::origin::Origin;
 use super::records::LastRun;
 use super::settings::Work;
-use crate::model::ids::{ClusterKey, Fingerprint, Moment, NodeId};
+use crate::model::ids::{ClusterKey, Fingerprint, Moment, NodeId, WorkerName};
 use crate::model::slots::Slots;
 
 /// Everything that the Pod of a transfer has to know, except secrets.
@@ -52,13 +53,17 @@ pub struct Task {
 }
 
 /// The journal of a cluster, as the operator knows it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JournalLink {
     /// Whether it has asked for this backup, between those of a schedule.
     pub is_extra: bool,
     /// A time that it has reached. If the storage has less, its last segments are missing.
     pub stored_until: Option<Moment>,
+    /// A segment that it has stored.
+    pub last_segment: Option<SegmentId>,
+    /// Identifies the storage and the keys of this Pod; see [`Terms::storage`](super::journal::Terms::storage).
+    pub storage: Fingerprint,
 }
 
 /// What a node may use, in bytes; see [`MemoryBudget`](crate::model::memory_budget::MemoryBudget).
@@ -85,6 +90,12 @@ pub struct Order {
     pub request: Option<String>,
     /// The time of the pass.
     pub at: Moment,
+    /// The workers that were not responding, which the Pod avoids.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub avoided_workers: BTreeSet<WorkerName>,
+    /// The backup that a refill must find, if it reads another storage than the recorded one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub required_backup: Option<String>,
 }
 
 impl Order {

@@ -8,6 +8,8 @@
 //! docs/contribute/design/journal.md gives the reasons, and docs/reference/backup-format.md the format.
 
 mod bookmark;
+mod clock;
+mod confirmed;
 mod primary;
 mod recorder;
 mod report;
@@ -15,18 +17,22 @@ mod retention;
 mod routes;
 mod segment;
 mod slot_map;
+mod terms;
 mod timeline;
 mod track;
 
 use crate::model::ids::Version;
 
 pub use bookmark::{Bookmark, SegmentId, Start};
+pub use clock::LogicalClock;
+pub use confirmed::{Ancestry, ConfirmedBranch, ConfirmedWrites};
 pub use primary::{Primary, Replica, Replicas};
 pub use recorder::{Confirmations, Recorder};
 pub use report::JournalReport;
 pub use retention::NeededSegments;
 pub use routes::{Leg, Piece, Replay, Route, Routes, Snapshot};
 pub use segment::{Chunk, Claim, Header, Importer};
+pub use terms::{TERMS, Terms};
 pub use timeline::{Flush, Span, Timeline};
 pub use track::{Base, Emptiness, Track};
 

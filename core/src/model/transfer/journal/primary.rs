@@ -1,9 +1,11 @@
 //! What the journal observes of a primary, and when its reader may speak to it.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
+use super::terms::Terms;
 use crate::model::fence::WriteCondition;
-use crate::model::ids::{NodeId, Version};
+use crate::model::ids::{Fingerprint, NodeId, Version};
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
@@ -33,6 +35,12 @@ pub struct Primary {
     pub incoming: Slots,
     /// Whether it has no keys and no slots, and gets none at the moment.
     pub is_empty: bool,
+    /// Its `maxmemory` in bytes; 0 means no limit.
+    pub maxmemory: u64,
+    /// See [`Replicas::confirmable`].
+    pub confirmable: u64,
+    /// See [`Terms::waived`].
+    pub waived: Option<String>,
 }
 
 /// The real replicas of a primary.
@@ -40,9 +48,10 @@ pub struct Primary {
 pub struct Replicas {
     /// Those that receive its writes.
     pub online: Vec<Replica>,
-    /// Whether it lists any replica that has not failed. One that does not acknowledge may still be promoted:
-    /// behind a network cut, or with the keys from before a full sync.
-    pub has_any: bool,
+    /// The number of replicas in its `CLUSTER NODES`, including failed ones.
+    pub listed: usize,
+    /// The operator's terms, which name the replicas that may be promoted.
+    pub terms: Option<Terms>,
     /// What the primary demands before it accepts a write, by `spec.config` or by its fence.
     pub condition: WriteCondition,
 }
@@ -50,6 +59,8 @@ pub struct Replicas {
 /// A replica as its primary lists it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Replica {
+    /// Its Pod IP.
+    pub ip: IpAddr,
     /// The offset that it has acknowledged; 0 while it loads its first snapshot.
     pub offset: u64,
     /// The seconds since its last acknowledgement.
@@ -65,21 +76,36 @@ impl Replicas {
         lag_s > 0 && (good as u64) < needed
     }
 
-    /// Returns the offset to confirm for `WAITAOF`, given the one that is stored. It is not beyond any
-    /// replica, so that no failover takes a confirmed write back.
-    ///
-    /// Returns `None` while the reader has to be silent. Its acknowledgements are then never newer than
-    /// those of the replicas, and do not keep a fence open even if the Pod freezes.
-    pub fn confirmable(&self, stored: u64) -> Option<u64> {
-        if self.are_too_few() || self.online.iter().any(|replica| replica.lag_s > LIVELY_LAG_S) {
-            return None;
+    /// Whether the reader may send an acknowledgement. Its last one is then at most 2 s newer than those of the
+    /// replicas that a fence needs, so it does not keep the fence open even if the Pod freezes.
+    pub fn allow_acknowledgement(&self) -> bool {
+        let is_lively = |replica: &&Replica| replica.lag_s <= LIVELY_LAG_S;
+        let lively = self.online.iter().filter(is_lively).count();
+        if self.condition.lag_s > 0 && (lively as u64) < self.condition.replicas {
+            return false;
         }
-        let offsets = self.online.iter().map(|replica| replica.offset).filter(|offset| *offset > 0);
-        match offsets.min() {
-            Some(slowest) => Some(stored.min(slowest)),
-            None if self.has_any => Some(0),
-            None => Some(stored),
+        self.awaited().all(|replica| is_lively(&replica))
+    }
+
+    /// Returns the highest offset that a Pod writing to `storage` may confirm: the one that every replica has
+    /// which may be promoted. Until the operator has set its terms, that is every listed replica.
+    pub fn confirmable(&self, storage: &Fingerprint) -> u64 {
+        let are_all_online = match &self.terms {
+            Some(terms) if terms.storage != *storage => return 0,
+            Some(terms) => terms.in_sync.iter().all(|ip| self.online.iter().any(|replica| replica.ip == *ip)),
+            None => self.online.len() >= self.listed,
+        };
+        if !are_all_online {
+            return 0;
         }
+        self.awaited().map(|replica| replica.offset).min().unwrap_or(u64::MAX)
+    }
+
+    fn awaited(&self) -> impl Iterator<Item = &Replica> {
+        let terms = self.terms.as_ref();
+        self.online
+            .iter()
+            .filter(move |replica| terms.is_none_or(|terms| terms.in_sync.contains(&replica.ip)))
     }
 }
 
@@ -87,25 +113,43 @@ impl Replicas {
 mod tests {
     use super::*;
 
-    fn replicas(online: &[(u64, u64)], needed: u64) -> Replicas {
+    fn ip(number: u8) -> IpAddr {
+        [10, 0, 0, number].into()
+    }
+
+    /// Numbers the online replicas from 1.
+    fn replicas(online: &[(u64, u64)], in_sync: &[u8], needed: u64) -> Replicas {
         Replicas {
-            online: online.iter().map(|&(offset, lag_s)| Replica { offset, lag_s }).collect(),
-            has_any: false,
+            online: (1..)
+                .zip(online)
+                .map(|(n, &(offset, lag_s))| Replica { ip: ip(n), offset, lag_s })
+                .collect(),
+            listed: 2,
+            terms: Some(Terms { in_sync: in_sync.iter().copied().map(ip).collect(), ..Terms::default() }),
             condition: WriteCondition { replicas: needed, lag_s: 2 },
         }
     }
 
     #[test]
-    fn only_what_every_replica_has_is_confirmed() {
-        assert_eq!(replicas(&[], 0).confirmable(90), Some(90));
-        assert_eq!(replicas(&[(100, 0), (70, 1), (0, 0)], 0).confirmable(90), Some(70));
-        assert_eq!(Replicas { has_any: true, ..replicas(&[], 0) }.confirmable(90), Some(0));
+    fn only_what_every_promotable_replica_has_is_confirmed() {
+        let own = &Fingerprint::default();
+        assert_eq!(replicas(&[], &[], 0).confirmable(own), u64::MAX);
+        assert_eq!(replicas(&[(100, 0), (70, 1), (0, 0)], &[1, 2], 0).confirmable(own), 70);
+        assert_eq!(replicas(&[(100, 0)], &[1, 2], 0).confirmable(own), 0, "one has disconnected");
+        assert_eq!(Replicas { terms: None, ..replicas(&[(100, 0)], &[], 0) }.confirmable(own), 0);
+    }
+
+    #[test]
+    fn a_pod_with_another_storage_confirms_nothing() {
+        assert_eq!(replicas(&[], &[], 0).confirmable(&"other".into()), 0);
     }
 
     #[test]
     fn the_reader_is_silent_before_it_could_stand_in_for_a_replica() {
-        assert_eq!(replicas(&[(100, 2)], 0).confirmable(90), None);
-        assert!(!replicas(&[(100, 2)], 1).are_too_few());
-        assert!(replicas(&[(100, 3)], 1).are_too_few() && replicas(&[(100, 0)], 2).are_too_few());
+        assert!(!replicas(&[(100, 2)], &[1], 0).allow_acknowledgement());
+        assert!(!replicas(&[(100, 2)], &[], 1).allow_acknowledgement());
+        assert!(replicas(&[(100, 0), (50, 9)], &[1], 1).allow_acknowledgement());
+        assert!(!replicas(&[(100, 2)], &[1], 1).are_too_few());
+        assert!(replicas(&[(100, 3)], &[1], 1).are_too_few() && replicas(&[(100, 0)], &[1], 2).are_too_few());
     }
 }

@@ -2,10 +2,12 @@
 //! safe once it is stored. The caller reads the streams and keeps their bytes.
 
 mod claims;
+mod confirmations;
 
 use std::collections::BTreeMap;
 
-use super::bookmark::Bookmark;
+use super::bookmark::{Bookmark, Start};
+use super::confirmed::ConfirmedWrites;
 use super::primary::Primary;
 use super::segment::{Chunk, Claim, Header};
 use super::slot_map::SlotMap;
@@ -17,7 +19,7 @@ use crate::model::slots::Slots;
 /// The milliseconds for which a stream without a reader is remembered. A replica may continue it.
 const REMEMBERED_MS: i64 = 600_000;
 
-/// By replication id, the offset up to which all writes would survive the loss of every Pod.
+/// By replication id, the offset up to which all writes would survive any failover and the loss of every Pod.
 pub type Confirmations = BTreeMap<String, u64>;
 
 /// The state of the journal between two segments.
@@ -34,7 +36,10 @@ pub struct Recorder {
     /// The last claim of each slot that a replay from `base` reaches.
     secured: SlotMap<Holder>,
     timeline: Timeline,
+    confirmed: ConfirmedWrites,
     base: Option<Base>,
+    /// When a key was last used that the Pod does not have any more.
+    unreadable_until: Option<Moment>,
     /// Whether the former Pod may still store the bytes that this one has missed.
     is_taking_over: bool,
 }
@@ -51,6 +56,10 @@ struct Stream {
     read: u64,
     /// The end of the last write that was read.
     last_write: u64,
+    /// The offset up to which an earlier Pod has read it. Any of those bytes may be writes.
+    inherited: u64,
+    /// The round of the last observation that was confirmed.
+    confirmed_round: u64,
     /// The end of its bytes in closed segments; `None` before its first chunk in this run.
     closed: Option<u64>,
     /// The ends and the names of the flushes that are not in the timeline yet.
@@ -84,6 +93,7 @@ struct Holder {
     round: u64,
     at: Moment,
     has_importer: bool,
+    is_stale: bool,
 }
 
 impl Recorder {
@@ -95,6 +105,7 @@ impl Recorder {
             track: track.clone(),
             needed_at: now,
             read: track.end,
+            inherited: track.end,
             ..Stream::default()
         };
         let (mut claimed, mut tracks) = (SlotMap::default(), Vec::from_iter(&last.tracks));
@@ -102,13 +113,21 @@ impl Recorder {
         for Track { id, end, seen_at, slots, .. } in tracks {
             claimed.set(
                 slots,
-                Holder { id: id.clone(), offset: *end, round: 0, at: *seen_at, has_importer: false },
+                Holder {
+                    id: id.clone(),
+                    offset: *end,
+                    round: 0,
+                    at: *seen_at,
+                    has_importer: false,
+                    is_stale: false,
+                },
             );
         }
         Self {
             streams: last.tracks.iter().map(|track| (track.id.clone(), stream(track))).collect(),
             claimed,
             timeline: last.timeline.clone(),
+            confirmed: last.confirmed.clone(),
             is_taking_over: true,
             ..Self::default()
         }
@@ -120,6 +139,7 @@ impl Recorder {
         self.is_taking_over = false;
         let Some(last) = last else { return };
         self.timeline.merge(&last.timeline);
+        self.confirmed.merge(&last.confirmed);
         for former in &last.tracks {
             let Some(Stream { track, .. }) = self.streams.get_mut(&former.id) else { continue };
             if !track.is_settled && former.end >= track.since {
@@ -135,6 +155,22 @@ impl Recorder {
         let is_new = self.base != base;
         self.base = base;
         is_new
+    }
+
+    /// Notes that the segment of this time, or the backup that starts from it, is encrypted with this key.
+    pub fn note_key_use(&mut self, id: &str, at: Moment) {
+        self.timeline.add_key_use(id, at);
+    }
+
+    /// Checks which of the keys in use are still available, by their ids.
+    pub fn check_keys(&mut self, is_available: impl Fn(&str) -> bool) {
+        let missing = self.timeline.keys.iter().filter(|(id, _)| !is_available(id));
+        self.unreadable_until = missing.map(|(_, used)| *used).max();
+    }
+
+    /// Whether the available keys decrypt this backup and all segments after it.
+    pub fn can_decrypt(&self, start: &Start) -> bool {
+        self.unreadable_until < Some(start.bookmark.at)
     }
 
     /// Whether this primary has a stream of the journal, or continues one.
@@ -181,6 +217,7 @@ impl Recorder {
             track: former.track.continued_as(&primary.end.id, branch),
             read: former.read.min(branch.offset),
             last_write: former.last_write.min(branch.offset),
+            inherited: former.inherited.min(branch.offset),
             flushes: former.flushes.iter().copied().filter(|(end, _)| *end <= branch.offset).collect(),
             ..Stream::default()
         })
@@ -236,7 +273,8 @@ impl Recorder {
         let confirmations = self.confirm();
         let tracks = self.streams.values().map(|stream| stream.track.clone()).collect();
         self.forget_old_streams(bookmark.at);
-        (Header { bookmark, chunks, claims, tracks, timeline: self.timeline.clone() }, confirmations)
+        let (timeline, confirmed) = (self.timeline.clone(), self.confirmed.clone());
+        (Header { bookmark, chunks, claims, tracks, timeline, confirmed }, confirmations)
     }
 
     fn forget_old_streams(&mut self, now: Moment) {
@@ -247,22 +285,6 @@ impl Recorder {
                 || !claimed.slots_where(|holder| holder.id == *id).is_empty()
                 || pending.iter().any(|seen| seen.primary.end.id == *id)
         });
-    }
-
-    /// A write is safe when its slot is, whoever has that slot by now. So a primary waits for the claims of
-    /// the slots that it has given away, and of those that it is getting.
-    fn confirm(&mut self) -> Confirmations {
-        let mut confirmed = Confirmations::new();
-        let Some(base) = &self.base else { return confirmed };
-        for Stream { track, last, .. } in self.streams.values_mut() {
-            let Some(seen) = last.as_ref().filter(|seen| !seen.is_outranked) else { continue };
-            let safe = self.secured.slots_where(|holder| holder.round >= seen.round);
-            if track.is_reached_from(base) && track.written_to.is_subset(&safe) {
-                track.written_to = seen.primary.slots.or(&seen.primary.incoming);
-                confirmed.insert(track.id.clone(), seen.covered);
-            }
-        }
-        confirmed
     }
 
     fn is_reached(&self, id: &str) -> bool {
@@ -279,6 +301,15 @@ impl Recorder {
         self.linked().map(|(_, primary)| &primary.node)
     }
 
+    /// Returns the primaries whose present data a replay from the newest snapshot does not reach.
+    pub fn unrecoverable(&self) -> impl Iterator<Item = &NodeId> {
+        let is_readable = self.base.as_ref().is_some_and(|base| self.can_decrypt(&base.start));
+        let primaries = self.linked().map(|(_, primary)| primary);
+        primaries
+            .filter(move |primary| !is_readable || !self.is_reached(&primary.end.id))
+            .map(|primary| &primary.node)
+    }
+
     /// Returns the slots whose streams are being recorded.
     pub fn followed_slots(&self) -> Slots {
         self.linked().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))
@@ -293,19 +324,30 @@ impl Recorder {
     /// Whether all slots are being recorded, and a replay from the newest snapshot reaches their primaries.
     pub fn is_whole(&self) -> bool {
         self.followed_slots().is_all()
-            && !self.has_open_gap()
+            && self.flaw_of_base().is_none()
+            && self.stale_primaries().is_empty()
             && self.serving().all(|track| self.is_reached(&track.id))
     }
 
     /// Whether only a new snapshot makes the writes of some primary restorable. The closed segments then
     /// have the gap.
     pub fn needs_snapshot(&self) -> bool {
-        self.has_open_gap() || self.serving().any(|track| track.is_settled && !self.is_reached(&track.id))
+        self.flaw_of_base().is_some()
+            || self.serving().any(|track| track.is_settled && !self.is_reached(&track.id))
     }
 
-    /// A snapshot that has begun before a gap was recorded has no window after it, whatever its offsets are.
-    fn has_open_gap(&self) -> bool {
-        self.base.as_ref().is_some_and(|base| self.timeline.has_gap_after(&base.start))
+    /// Returns why a refill could not rely on the newest snapshot, whatever its offsets are.
+    pub fn flaw_of_base(&self) -> Option<&'static str> {
+        let base = self.base.as_ref()?;
+        if !self.can_decrypt(&base.start) {
+            Some("a key that the newest backup needs is no longer in the encryption Secret")
+        } else if self.timeline.has_gap_after(&base.start) {
+            Some("the journal has a gap")
+        } else if self.serving().any(|track| track.has_shrunk_since(base)) {
+            Some("maxmemory was lowered, so the journal may not fit")
+        } else {
+            None
+        }
     }
 
     /// Whether the cluster has fewer shards than its newest snapshot, which may no longer fit into them.

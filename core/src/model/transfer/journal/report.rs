@@ -1,13 +1,15 @@
 //! What the Pod of the journal tells the operator, as JSON.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::bookmark::SegmentId;
+use super::confirmed::{ConfirmedBranch, ConfirmedWrites};
 use super::timeline::{Flush, Span};
-use crate::model::ids::NodeId;
+use crate::model::ids::{Moment, NodeId};
 
-/// The state of a running journal. No data depends on its arrival.
+/// The state of a running journal. No confirmation depends on its arrival.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JournalReport {
@@ -31,4 +33,14 @@ pub struct JournalReport {
     pub windows: Vec<Span>,
     /// The flushes in them.
     pub flushes: Vec<Flush>,
+    /// The last segment that it has stored.
+    pub last_segment: Option<SegmentId>,
+    /// The confirmed writes, according to the last stored segment of any Pod.
+    pub confirmed: ConfirmedWrites,
+    /// The primaries that lack some of them, each with the branch that has those writes.
+    pub stale: BTreeMap<NodeId, ConfirmedBranch>,
+    /// The primaries whose present data no replay reaches.
+    pub unrecoverable: BTreeSet<NodeId>,
+    /// The time of the report, by the journal's clock.
+    pub at: Moment,
 }

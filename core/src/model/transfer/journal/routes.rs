@@ -62,6 +62,11 @@ impl Route {
         self.pieces.last().is_some_and(|piece| piece.id == id)
     }
 
+    /// Whether it leads through all of the other route, and on to a later primary.
+    fn continues(&self, other: &Self) -> bool {
+        self.pieces.iter().rev().skip(1).any(|piece| other.ends_in(&piece.id) && other.end() <= piece.until)
+    }
+
     /// Returns it up to an offset, if it gets there.
     fn up_to(&self, offset: u64) -> Option<Self> {
         if !(self.start()..=self.end()).contains(&offset) {
@@ -129,6 +134,8 @@ pub struct Routes {
     behind: Slots,
     /// The slots that have started over. What came afterwards does not continue the snapshot.
     abandoned: Slots,
+    /// The streams that lack confirmed writes, according to the last segment.
+    stale_streams: Vec<String>,
     /// Whether the next segment is the first, which is from before the snapshot.
     is_at_start: bool,
 }
@@ -152,6 +159,7 @@ impl Routes {
             in_snapshot,
             behind: Slots::none(),
             abandoned: Slots::none(),
+            stale_streams: Vec::new(),
             is_at_start: true,
         }
     }
@@ -172,6 +180,9 @@ impl Routes {
             self.apply(claim, &header.bookmark.segment.run);
         }
         self.is_at_start = false;
+        if self.until.is_none() {
+            self.stale_streams = header.stale_streams().cloned().collect();
+        }
     }
 
     fn extend_routes(&mut self, header: &Header) {
@@ -203,6 +214,9 @@ impl Routes {
     }
 
     fn apply(&mut self, claim: &Claim, run: &str) {
+        if claim.is_stale && self.until.is_none() {
+            return;
+        }
         let reach = self.reach(claim, run);
         if claim.starts_over && !self.is_at_start {
             self.abandoned = self.abandoned.or(&claim.slots);
@@ -213,7 +227,12 @@ impl Routes {
             if state.owner.ends_in(&claim.owner.id) {
                 return state.owner.end() > claim.owner.offset;
             }
-            state.claim.as_ref().is_some_and(|(at, of)| of != run && *at > claim.at)
+            let Some((at, _)) = state.claim.as_ref().filter(|(_, of)| of != run) else { return false };
+            match &reach {
+                Reach::Reached(new) if new.owner.continues(&state.owner) => false,
+                Reach::Reached(new) if state.owner.continues(&new.owner) => true,
+                _ => *at > claim.at,
+            }
         };
         let slots = claim.slots.minus(&self.abandoned).minus(&self.states.slots_where(is_further));
         match reach {
@@ -255,7 +274,10 @@ impl Routes {
 
     /// Returns the replay for these slots.
     pub fn replay(&self, slots: &Slots) -> Replay {
-        let mut replay = Replay { behind: self.behind.and(slots), ..Replay::default() };
+        // The snapshot itself may be of a stale primary.
+        let astray =
+            self.states.slots_where(|state| self.stale_streams.iter().any(|id| state.owner.ends_in(id)));
+        let mut replay = Replay { behind: self.behind.or(&astray).and(slots), ..Replay::default() };
         for (group, state) in self.states.within(slots) {
             add_leg(&mut replay.owners, Leg { route: state.owner.clone(), slots: group.clone(), since: 0 });
             if let Some((route, since)) = state.importer.clone() {

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bookmark::Bookmark;
+use super::confirmed::{Ancestry, ConfirmedWrites};
 use super::timeline::Timeline;
 use super::track::Track;
 use crate::model::ids::Moment;
@@ -25,6 +26,19 @@ pub struct Header {
     pub tracks: Vec<Track>,
     /// The history of the whole journal.
     pub timeline: Timeline,
+    /// The writes that clients may be told are durable once this segment is stored.
+    #[serde(default, skip_serializing_if = "ConfirmedWrites::is_empty")]
+    pub confirmed: ConfirmedWrites,
+}
+
+impl Header {
+    /// Returns the replication ids of the streams that lack confirmed writes.
+    pub fn stale_streams(&self) -> impl Iterator<Item = &String> {
+        let is_stale = |track: &&Track| {
+            self.confirmed.missing_from(&Ancestry::of_primary(&track.ancestors, &track.id)).is_some()
+        };
+        self.tracks.iter().filter(is_stale).map(|track| &track.id)
+    }
 }
 
 /// A range of one stream. It may begin and end within a command, and repeat earlier bytes.
@@ -61,6 +75,9 @@ pub struct Claim {
     /// Whether the owner has not got the keys of the former owner, as after the loss of a shard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starts_over: bool,
+    /// Whether the owner lacks confirmed writes. Only a restore to a point in time follows such a claim.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stale: bool,
 }
 
 /// The target of slots that are partly migrated.

@@ -1,5 +1,6 @@
 //! The times that a journal can restore. Each segment repeats this history, so the last one has all of it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use jiff::Timestamp;
@@ -60,7 +61,7 @@ pub struct Timeline {
     pub complete_until: Option<Moment>,
     /// The periods whose writes are missing. Only a later snapshot leads past one.
     pub gaps: Vec<Span>,
-    /// The periods whose writes were read afterwards from a backlog. They are all there, without times.
+    /// The periods in which a primary had writes but was not observed. The writes are all there, without times.
     pub untimed: Vec<Span>,
     /// The last flushes.
     pub flushes: Vec<Flush>,
@@ -68,6 +69,9 @@ pub struct Timeline {
     /// leads to their later writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_over: Option<(Moment, Slots)>,
+    /// By id, when each encryption key was last used for a segment or a backup.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub keys: BTreeMap<String, Moment>,
 }
 
 impl Timeline {
@@ -86,10 +90,26 @@ impl Timeline {
         self.flushes.drain(..self.flushes.len().saturating_sub(KEPT));
     }
 
+    pub(super) fn add_key_use(&mut self, id: &str, at: Moment) {
+        let last = self.keys.entry(id.to_owned()).or_insert(at);
+        *last = at.max(*last);
+        if self.keys.len() > KEPT {
+            let oldest = self.keys.values().min().copied();
+            self.keys.retain(|_, used| Some(*used) > oldest);
+        }
+    }
+
+    /// Returns the period around this time in which not every primary was observed. A restore into it would
+    /// combine the states of different times.
+    pub fn untimed_around(&self, time: Moment) -> Option<Span> {
+        self.untimed.iter().copied().find(|period| period.from < time && time < period.until)
+    }
+
     /// Adds what another Pod has recorded.
     pub(super) fn merge(&mut self, other: &Self) {
         self.complete_until = self.complete_until.max(other.complete_until);
         self.started_over = self.started_over.take().max(other.started_over.clone());
+        other.keys.iter().for_each(|(id, at)| self.add_key_use(id, *at));
         other.gaps.iter().for_each(|gap| self.add_gap(*gap));
         other.untimed.iter().for_each(|period| self.add_untimed(*period));
         other.flushes.iter().for_each(|flush| self.add_flush(flush.clone()));

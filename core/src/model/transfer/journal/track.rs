@@ -42,6 +42,12 @@ pub struct Track {
     pub importing: Vec<(Slots, u64)>,
     /// Whether the timeline has the gap before `since`, if there is one.
     pub is_settled: bool,
+    /// The `maxmemory` of its primary in bytes, where 0 means no limit; `None` if it is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maxmemory: Option<u64>,
+    /// The time of the segment in which that was last lowered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shrunk_at: Option<Moment>,
 }
 
 /// A moment at which a node had neither keys nor slots.
@@ -97,6 +103,20 @@ impl Track {
     pub(super) fn is_reached_from(&self, base: &Base) -> bool {
         let begins_empty = self.empty.is_some_and(|empty| empty.at >= base.start.bookmark.at);
         self.is_settled && (begins_empty || base.shards.iter().any(|position| self.includes(position)))
+    }
+
+    /// Whether its primary has less memory than at some time after this snapshot, so that the replay may not fit.
+    pub(super) fn has_shrunk_since(&self, base: &Base) -> bool {
+        self.shrunk_at.is_some_and(|at| at > base.start.bookmark.at)
+    }
+
+    pub(super) fn note_maxmemory(&mut self, bytes: u64, at: Moment) {
+        if let Some(before) = self.maxmemory.replace(bytes)
+            && bytes > 0
+            && (before == 0 || bytes < before)
+        {
+            self.shrunk_at = Some(at);
+        }
     }
 
     fn includes(&self, position: &StreamPosition) -> bool {

@@ -45,8 +45,14 @@ impl Recorder {
     fn observation_of(&self, primary: &Primary, importers: &[Primary], at: Moment) -> Observation {
         let higher = self.linked().map(|(_, other)| other).filter(|other| other.epoch > primary.epoch);
         let owned = higher.fold(primary.slots.clone(), |left, other| left.minus(&other.slots));
-        let claim =
-            |slots, importer| Claim { at, slots, owner: primary.end.clone(), importer, starts_over: false };
+        let claim = |slots, importer| Claim {
+            at,
+            slots,
+            owner: primary.end.clone(),
+            importer,
+            starts_over: false,
+            is_stale: false,
+        };
         let whole = primary.outgoing.values().fold(owned.clone(), |left, open| left.minus(open));
         let mut claims = vec![claim(whole, None)];
         for target in importers {
@@ -78,9 +84,12 @@ impl Recorder {
         for seen in std::mem::take(&mut self.pending) {
             let mut importers = seen.claims.iter().filter_map(|claim| claim.importer.as_ref());
             if self.is_closed(&seen.primary.end) && importers.all(|importer| self.is_closed(&importer.end)) {
-                self.advance_track(&seen);
+                self.advance_track(&seen, closed_at);
                 self.settle(&seen);
+                self.apply_waiver(&seen.primary);
+                let is_stale = self.is_stale(&seen.primary);
                 for claim in &seen.claims {
+                    let claim = &Claim { is_stale, ..claim.clone() };
                     let lost = self.start_over(claim, seen.round, closed_at);
                     let rest = Claim { slots: claim.slots.minus(&lost.slots), ..claim.clone() };
                     released
@@ -110,14 +119,19 @@ impl Recorder {
     }
 
     /// Moves the end of a track to an observation.
-    fn advance_track(&mut self, seen: &Observation) {
+    fn advance_track(&mut self, seen: &Observation, closed_at: Moment) {
         let Some(stream) = self.streams.get_mut(&seen.primary.end.id) else { return };
         if stream.last.as_ref().is_some_and(|last| last.round > seen.round) {
             return;
         }
         let (track, offset) = (&mut stream.track, seen.primary.end.offset);
         let has_writes = stream.last_write > track.end;
-        if has_writes && seen.at.since(track.seen_at) > UNOBSERVED_MS {
+        let has_missed_round = match &stream.last {
+            Some(last) => seen.round > last.round + 1,
+            None => track.is_settled,
+        };
+        let unobserved_ms = seen.at.since(track.seen_at);
+        if has_writes && (has_missed_round || unobserved_ms > UNOBSERVED_MS) {
             self.timeline.add_untimed(Span { from: track.seen_at, until: seen.at });
         }
         for (_, command) in stream.flushes.extract_if(.., |(end, _)| *end <= offset) {
@@ -125,6 +139,9 @@ impl Recorder {
         }
         if seen.primary.is_empty {
             (track.empty, track.is_settled) = (Some(Emptiness { offset, at: seen.at }), true);
+        }
+        if !seen.primary.slots.is_empty() {
+            track.note_maxmemory(seen.primary.maxmemory, closed_at);
         }
         // With a new epoch, it may have got any slot and given it away again between two observations.
         let known = if track.epoch == seen.primary.epoch { &track.written_to } else { &Slots::all() };
@@ -144,12 +161,20 @@ impl Recorder {
         let (id, has_importer) = (claim.owner.id.clone(), claim.importer.is_some());
         let last_write = self.last_write(&id);
         let unchanged = self.claimed.slots_where(|holder| {
-            holder.round > 0 && holder.id == id && holder.offset >= last_write && !holder.has_importer
+            let is_same_kind = !holder.has_importer && holder.is_stale == claim.is_stale;
+            holder.round > 0 && holder.id == id && holder.offset >= last_write && is_same_kind
         });
         let is_news = has_importer || !claim.slots.is_subset(&unchanged);
         let is_reached = self.is_reached(&id)
             && claim.importer.as_ref().is_none_or(|importer| self.is_reached(&importer.end.id));
-        let holder = Holder { id, offset: claim.owner.offset, round, at: claim.at, has_importer };
+        let holder = Holder {
+            id,
+            offset: claim.owner.offset,
+            round,
+            at: claim.at,
+            has_importer,
+            is_stale: claim.is_stale,
+        };
         if is_reached {
             self.secured.set(&claim.slots.minus(&self.started_over()), holder.clone());
         }

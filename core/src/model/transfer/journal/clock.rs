@@ -1,0 +1,47 @@
+//! The journal's logical clock. Its readings order claims, gaps and backups, so they must increase across
+//! Pods, whatever the workers' clocks do.
+
+use crate::model::ids::Moment;
+
+/// Follows the wall clock, but never goes back behind a time that the journal already contains.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogicalClock {
+    latest: Moment,
+    /// The process's monotonic time at that reading, in milliseconds.
+    uptime_ms: i64,
+}
+
+impl LogicalClock {
+    /// Takes a time that another Pod has stored. All further readings are later.
+    pub fn advance_past(&mut self, stored: Moment) {
+        self.latest = self.latest.max(stored.plus_ms(1));
+    }
+
+    /// Returns the time. While the wall clock is behind, this one runs at half speed so that they meet again.
+    pub fn read(&mut self, wall: Moment, uptime_ms: i64) -> Moment {
+        let now = wall.max(self.latest.plus_ms((uptime_ms - self.uptime_ms) / 2));
+        if now > self.latest {
+            *self = Self { latest: now, uptime_ms };
+        }
+        now
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backward_step_keeps_the_order_until_the_wall_clock_catches_up() {
+        let mut clock = LogicalClock::default();
+        let readings = [(9_000, 0), (5_100, 100), (9_000, 4_000), (14_000, 9_000)];
+        assert_eq!(readings.map(|(wall, up)| clock.read(Moment(wall), up).0), [9_000, 9_050, 11_000, 14_000]);
+    }
+
+    #[test]
+    fn a_pod_on_a_worker_with_a_slow_clock_continues_after_its_predecessor() {
+        let mut clock = LogicalClock::default();
+        clock.advance_past(Moment(9_000));
+        assert!(clock.read(Moment(1_000), 0) > Moment(9_000));
+    }
+}

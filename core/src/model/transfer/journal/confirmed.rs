@@ -1,0 +1,150 @@
+//! How far each shard's writes are confirmed. A segment records this before any client is told, so every
+//! later Pod can tell whether a promoted replica lacks a confirmed write.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::Moment;
+use crate::model::lost_writes::{StreamPosition, WriteHistory};
+use crate::model::slots::Slots;
+
+/// The number of earlier streams that a branch remembers: the failovers that a stale replica may have missed.
+const ANCESTORS: usize = 4;
+/// How long a branch without slots is kept after its primary was last seen, in milliseconds.
+const WITHOUT_SLOTS_MS: i64 = 600_000;
+
+/// The confirmed writes of one shard.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ConfirmedBranch {
+    /// The end of the last confirmed write. Offsets continue across failovers.
+    #[serde(flatten)]
+    pub end: StreamPosition,
+    /// The streams that it continues, each with the last offset that both share, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<StreamPosition>,
+    /// The slots of its primary.
+    pub slots: Slots,
+    /// When that primary was last seen.
+    pub seen_at: Moment,
+}
+
+/// The streams whose writes a node has, each with the offset up to which it has them, the oldest first.
+#[derive(Clone, Debug)]
+pub struct Ancestry(Vec<StreamPosition>);
+
+impl Ancestry {
+    /// A primary has all of its own stream, including what it has written since it was observed.
+    pub fn of_primary(ancestors: &[StreamPosition], id: &str) -> Self {
+        let own = StreamPosition { id: id.to_owned(), offset: u64::MAX };
+        Self(ancestors.iter().cloned().chain([own]).collect())
+    }
+
+    /// A replica has its primary's stream only as far as it has read it.
+    pub fn of_replica(history: &WriteHistory) -> Self {
+        Self(history.branch.iter().chain([&history.end]).cloned().collect())
+    }
+}
+
+impl ConfirmedBranch {
+    /// Returns the offset up to which a node has this branch; `None` if they share no stream.
+    fn shared_with(&self, node: &Ancestry) -> Option<u64> {
+        for own in self.ancestors.iter().chain([&self.end]).rev() {
+            if let Some(theirs) = node.0.iter().find(|theirs| theirs.id == own.id) {
+                return Some(own.offset.min(theirs.offset));
+            }
+        }
+        None
+    }
+
+    /// Whether the node is a copy of this shard that lacks some of these writes.
+    pub fn is_missing_from(&self, node: &Ancestry) -> bool {
+        self.shared_with(node).is_some_and(|offset| offset < self.end.offset)
+    }
+
+    fn ancestry(&self) -> Ancestry {
+        Ancestry::of_primary(&self.ancestors, &self.end.id)
+    }
+}
+
+/// The confirmed branch of every shard.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ConfirmedWrites(Vec<ConfirmedBranch>);
+
+impl ConfirmedWrites {
+    /// Whether nothing has been confirmed.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the branch of the shard that this node is a copy of.
+    pub fn branch_of(&self, node: &Ancestry) -> Option<&ConfirmedBranch> {
+        self.0.iter().find(|branch| branch.shared_with(node).is_some())
+    }
+
+    /// Returns the branch of which this node lacks writes.
+    pub fn missing_from(&self, node: &Ancestry) -> Option<&ConfirmedBranch> {
+        self.branch_of(node).filter(|branch| branch.is_missing_from(node))
+    }
+
+    /// Extends a shard's branch. A stream that lacks some of its writes never replaces it.
+    pub fn extend(&mut self, mut new: ConfirmedBranch) {
+        let node = new.ancestry();
+        if self.missing_from(&node).is_some() {
+            return;
+        }
+        for earlier in self.0.extract_if(.., |branch| branch.shared_with(&node).is_some()) {
+            new.end.offset = new.end.offset.max(earlier.end.offset);
+        }
+        for other in self.0.iter_mut().filter(|other| other.slots.overlaps(&new.slots)) {
+            other.slots = other.slots.minus(&new.slots);
+        }
+        self.0.retain(|other| !other.slots.is_empty() || new.seen_at.since(other.seen_at) < WITHOUT_SLOTS_MS);
+        new.ancestors.drain(..new.ancestors.len().saturating_sub(ANCESTORS));
+        self.0.push(new);
+    }
+
+    /// Adds what the previous Pod has confirmed.
+    pub(super) fn merge(&mut self, earlier: &Self) {
+        for branch in std::mem::replace(self, earlier.clone()).0 {
+            self.extend(branch);
+        }
+    }
+
+    /// Drops the branch that ends in this stream.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.0.retain(|branch| branch.end.id != id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(id: &str, offset: u64) -> StreamPosition {
+        StreamPosition { id: id.to_owned(), offset }
+    }
+
+    fn branch(ancestors: &[StreamPosition], end: StreamPosition) -> ConfirmedBranch {
+        ConfirmedBranch { end, ancestors: ancestors.to_vec(), slots: Slots::all(), seen_at: Moment(0) }
+    }
+
+    #[test]
+    fn a_primary_must_descend_from_the_last_confirmed_write() {
+        let confirmed = ConfirmedWrites(vec![branch(&[at("first", 50)], at("second", 80))]);
+        let lacks =
+            |ancestors: &[_], id| confirmed.missing_from(&Ancestry::of_primary(ancestors, id)).is_some();
+        assert!(!lacks(&[at("first", 50)], "second") && !lacks(&[at("second", 80)], "third"));
+        assert!(lacks(&[at("second", 79)], "third"), "a stale replica");
+        assert!(lacks(&[at("first", 90)], "third"), "a replica that missed the failover");
+        assert!(lacks(&[], "first"), "the deposed primary");
+        assert!(!lacks(&[], "other"), "another shard");
+    }
+
+    #[test]
+    fn a_stale_branch_does_not_replace_what_the_previous_pod_confirmed() {
+        let earlier = ConfirmedWrites(vec![branch(&[], at("first", 80))]);
+        let mut own = ConfirmedWrites(vec![branch(&[at("first", 50)], at("stale", 99))]);
+        own.merge(&earlier);
+        assert_eq!(own, earlier);
+    }
+}

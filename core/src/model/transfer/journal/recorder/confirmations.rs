@@ -1,0 +1,109 @@
+//! Decides which writes a segment confirms: only those that every recovery can include.
+
+use std::collections::BTreeMap;
+
+use super::{Confirmations, Recorder};
+use crate::model::ids::NodeId;
+use crate::model::lost_writes::StreamPosition;
+use crate::model::transfer::journal::confirmed::{Ancestry, ConfirmedBranch};
+use crate::model::transfer::journal::primary::Primary;
+
+impl Recorder {
+    /// Returns what may be confirmed once the segment that is being closed is stored.
+    pub(super) fn confirm(&mut self) -> Confirmations {
+        let is_first = self.confirmed.is_empty();
+        let mut confirmations = Confirmations::new();
+        let ids: Vec<String> = self.streams.keys().cloned().collect();
+        for id in ids {
+            if self.is_recoverable(&id)
+                && let Some(offset) = self.confirm_stream(&id, is_first)
+            {
+                confirmations.insert(id, offset);
+            }
+        }
+        confirmations
+    }
+
+    /// Whether a refill would have the writes of a stream up to its last observation in a closed segment.
+    fn is_recoverable(&self, id: &str) -> bool {
+        let (Some(base), Some(stream)) = (&self.base, self.streams.get(id)) else { return false };
+        let Some(seen) = &stream.last else { return false };
+        if seen.is_outranked || self.is_stale(&seen.primary) {
+            return false;
+        }
+        if !self.can_decrypt(&base.start)
+            || !stream.track.is_reached_from(base)
+            || stream.track.has_shrunk_since(base)
+        {
+            return false;
+        }
+        // A write is safe when its slot is, whoever has that slot by now. So a primary waits for the claims of
+        // the slots that it has given away, and of those that it is getting.
+        let safe = self.secured.slots_where(|holder| holder.round >= seen.round && !holder.is_stale);
+        stream.track.written_to.is_subset(&safe)
+    }
+
+    /// Extends the confirmed branch of a stream, and returns the offset for its clients.
+    fn confirm_stream(&mut self, id: &str, is_first: bool) -> Option<u64> {
+        let seen = self.streams.get(id)?.last.clone()?;
+        let (primary, ancestors) = (&seen.primary, self.ancestors_of(&seen.primary).to_vec());
+        let has_new_slots = match self.confirmed.branch_of(&Ancestry::of_primary(&ancestors, id)) {
+            Some(branch) => !primary.slots.is_subset(&branch.slots),
+            None => !is_first,
+        };
+        let offset = seen.covered.min(primary.confirmable);
+        // Migrated keys were confirmed on their source, whether or not the target's replicas have them yet.
+        let needed = if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
+        let stream = self.streams.get_mut(id)?;
+        stream.track.written_to = primary.slots.or(&primary.incoming);
+        if stream.confirmed_round < seen.round && !stream.track.written_to.is_empty() {
+            stream.confirmed_round = seen.round;
+            // A replica that only lacks heartbeats has every write.
+            let end = StreamPosition {
+                id: id.to_owned(),
+                offset: needed.min(stream.last_write.max(stream.inherited)),
+            };
+            self.confirmed.extend(ConfirmedBranch {
+                end,
+                ancestors,
+                slots: primary.slots.clone(),
+                seen_at: seen.at,
+            });
+        }
+        Some(offset)
+    }
+
+    /// A track that began after a gap has no ancestors, but its primary still knows the last one.
+    fn ancestors_of<'a>(&'a self, primary: &'a Primary) -> &'a [StreamPosition] {
+        match self.streams.get(&primary.end.id) {
+            Some(stream) if !stream.track.ancestors.is_empty() => &stream.track.ancestors,
+            Some(_) | None => primary.branch.as_slice(),
+        }
+    }
+
+    fn missing_from(&self, primary: &Primary) -> Option<&ConfirmedBranch> {
+        self.confirmed.missing_from(&Ancestry::of_primary(self.ancestors_of(primary), &primary.end.id))
+    }
+
+    /// Whether this primary lacks confirmed writes.
+    pub(super) fn is_stale(&self, primary: &Primary) -> bool {
+        self.missing_from(primary).is_some()
+    }
+
+    /// Returns the slot owners that lack confirmed writes, each with the branch that has them.
+    pub fn stale_primaries(&self) -> BTreeMap<NodeId, ConfirmedBranch> {
+        let owners = self.linked().map(|(_, primary)| primary).filter(|primary| !primary.slots.is_empty());
+        owners
+            .filter_map(|primary| Some((primary.node.clone(), self.missing_from(primary)?.clone())))
+            .collect()
+    }
+
+    /// Drops the confirmed branch that the operator has waived for this primary.
+    pub(super) fn apply_waiver(&mut self, primary: &Primary) {
+        let Some(id) = primary.waived.as_ref().filter(|_| self.is_stale(primary)) else { return };
+        self.confirmed.forget(id);
+        if let Some(stream) = self.streams.get_mut(id) {
+            stream.last = None;
+        }
+    }
+}

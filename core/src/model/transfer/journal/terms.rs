@@ -1,0 +1,41 @@
+//! The terms on which the journal may confirm a node's writes.
+//!
+//! The journal Pod has no API access, so the operator leaves them in a setting of each in-sync member. The Pod
+//! reads them in the same packet as the offsets, and they stay in force while no operator runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::Fingerprint;
+
+/// The setting that holds the terms, as JSON. Valkey 8.0 to 9.1 accept any text and only print it in crash
+/// reports.
+pub const TERMS: &str = "debug-context";
+
+/// What must hold before a write to this node is confirmed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Terms {
+    /// The Pod IPs of the other in-sync members, all of which must have the write.
+    pub in_sync: BTreeSet<IpAddr>,
+    /// Identifies the storage and keys that a refill would use. Only a Pod that writes with those may confirm.
+    pub storage: Fingerprint,
+    /// The replication id of a confirmed branch that the node need not descend from, because it was refilled or
+    /// the user has accepted the loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waived: Option<String>,
+}
+
+impl Terms {
+    /// Returns the terms in a node's settings, unless the operator has not set any yet.
+    pub fn in_settings(config: &BTreeMap<String, String>) -> Option<Self> {
+        serde_json::from_str(config.get(TERMS)?).ok()
+    }
+
+    /// Returns the value of [`TERMS`].
+    pub fn to_setting(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
