@@ -102,7 +102,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// Returns the last segment of the journal. It has to be asked for before the first fork.
     fn journal_start(&self) -> Result<Option<Start>> {
-        let Some(link) = self.task.journal else { return Ok(None) };
+        let Some(link) = &self.task.journal else { return Ok(None) };
         let journal = self.archive.journal_of(&self.task.cluster);
         let last = match journal.last_header(&journal.runs()?) {
             // A journal that cannot be read must not prevent snapshots as well.

@@ -43,15 +43,25 @@ struct Follower {
     seen_at: Instant,
     /// The last write before a request for an acknowledgement that is not judged yet.
     asked_for: Option<u64>,
-    /// The last write for which a client may be waiting.
-    awaited: u64,
-    /// The offset up to which closed segments have the writes.
+    /// The writes for which clients may be waiting, and which no closed segment covers.
+    awaited: Option<Awaited>,
+    /// The offset that the in-sync replicas had in the last round.
+    confirmable: u64,
+    /// The offset up to which closed segments have the writes, and the in-sync replicas had them by then.
     closed: u64,
     /// The offset up to which they are safe.
     stored: u64,
     /// The offset that the primary was told, and when.
     confirmed: (u64, Option<Instant>),
     demand: Demand,
+}
+
+/// The end offsets of the oldest and the newest write that clients are waiting for.
+#[derive(Clone, Copy)]
+struct Awaited {
+    first: u64,
+    last: u64,
+    since: Instant,
 }
 
 /// Tells the requests of `WAITAOF` from those of `WAIT`, which the fence sends all the time. The stream
@@ -149,8 +159,12 @@ impl Followers {
         }
     }
 
-    /// Ends the readers of the primaries that have not replied for long, and then forgets those.
-    pub(super) fn tidy(&mut self) {
+    /// Ends the readers of the primaries that have not replied for long, and then forgets those. No segment is
+    /// hurried for a primary that has missed the round that began at this time.
+    pub(super) fn tidy(&mut self, round: Instant) {
+        for silent in self.all.values_mut().filter(|follower| follower.seen_at < round) {
+            silent.confirmable = 0;
+        }
         let is_gone = |follower: &Follower| follower.seen_at.elapsed() > REMEMBERED;
         self.all
             .values()
@@ -167,14 +181,18 @@ impl Followers {
             .any(|follower| follower.is_up && follower.asked_for.is_some_and(|write| write > follower.closed))
     }
 
-    /// Whether a client waits for writes that no closed segment has.
+    /// Whether a client waits for a write that the next segment would confirm.
     pub(super) fn is_awaited(&self) -> bool {
-        self.all.values().any(|follower| follower.is_up && follower.awaited > follower.closed)
+        self.all.values().any(|f| f.is_up && f.awaited.is_some_and(|awaited| awaited.first <= f.confirmable))
     }
 
-    /// Whether a client waits for stored writes that a replica has not acknowledged yet.
-    pub(super) fn awaits_replicas(&self) -> bool {
-        self.all.values().any(|f| f.is_up && f.confirmed.0 < f.awaited && f.awaited <= f.stored)
+    /// Returns the shortest time for which clients have waited for an in-sync replica, if any are waiting.
+    pub(super) fn wait_for_replicas(&self) -> Option<Duration> {
+        let waiting = self
+            .all
+            .values()
+            .filter_map(|f| f.awaited.filter(|awaited| f.is_up && awaited.first > f.confirmable));
+        waiting.map(|awaited| awaited.since.elapsed()).min()
     }
 
     /// Whether a reader is connecting.
@@ -185,14 +203,14 @@ impl Followers {
     pub(super) fn note_closed(&mut self, header: &Header) {
         for track in &header.tracks {
             if let Some(follower) = self.all.get_mut(&track.id) {
-                follower.closed = track.end;
+                follower.note_closed(track.end);
             }
         }
     }
 
     pub(super) fn note_stored(&mut self, confirmations: &Confirmations) {
         for (id, follower) in &mut self.all {
-            follower.stored = confirmations.get(id).copied().unwrap_or(follower.stored);
+            follower.stored = confirmations.get(id).copied().unwrap_or(0).max(follower.stored);
         }
     }
 }
@@ -210,7 +228,8 @@ impl Follower {
             retry_at,
             seen_at: retry_at,
             asked_for: None,
-            awaited: 0,
+            awaited: None,
+            confirmable: 0,
             closed: 0,
             stored: 0,
             confirmed: (0, None),
@@ -231,15 +250,26 @@ impl Follower {
         }
     }
 
+    fn note_closed(&mut self, end: u64) {
+        self.closed = self.closed.max(end.min(self.confirmable));
+        self.awaited.take_if(|awaited| awaited.last <= self.closed);
+        if let Some(awaited) = self.awaited.as_mut().filter(|awaited| awaited.first <= self.closed) {
+            (awaited.first, awaited.since) = (self.closed + 1, Instant::now());
+        }
+    }
+
     fn serve(&mut self, sighting: &Sighting, now: Instant) {
-        if let Some(write) = self.asked_for.take().filter(|write| *write > self.confirmed.0)
+        self.confirmable = sighting.primary.confirmable;
+        if let Some(write) = self.asked_for.take().filter(|write| *write > self.closed)
             && self.demand.is_of_waitaof(now)
         {
-            self.awaited = write;
+            self.awaited.get_or_insert(Awaited { first: write, last: write, since: now }).last = write;
         }
-        let Some((link, offset)) = self.link.as_ref().zip(sighting.replicas.confirmable(self.stored)) else {
+        let Some(link) = self.link.as_ref().filter(|_| sighting.replicas.allow_acknowledgement()) else {
             return;
         };
+        // The terms may have changed while the segment was being stored.
+        let offset = self.stored.min(self.confirmable);
         let (before, sent_at) = self.confirmed;
         if offset > before || sent_at.is_none_or(|at| at + KEEP_ALIVE <= now) {
             link.confirm(offset);

@@ -3,6 +3,7 @@
 //! One loop owns the [`Recorder`]. In each *round* it asks all primaries for their offsets and slots, and
 //! then confirms what is stored. Everything that can block for long has a thread of its own.
 
+mod clock;
 mod followers;
 mod keeper;
 mod link;
@@ -17,12 +18,12 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::Task;
 use valkey_cluster_core::model::transfer::journal::{Bookmark, Primary, Recorder, SegmentId};
 
+use self::clock::Clock;
 use self::followers::{Followers, importers_of};
 use self::keeper::{Expectations, Keeper};
 use self::link::{Intake, Piece};
@@ -44,7 +45,7 @@ const IDLE_ROUND: Duration = Duration::from_millis(500);
 const SEARCH_ROUND: Duration = Duration::from_millis(40);
 /// For how long the rounds are that frequent.
 const SEARCH: Duration = Duration::from_secs(30);
-/// Time between two rounds while a client waits only for the acknowledgement of a replica.
+/// The longest time between two rounds while a client has just begun to wait for the acknowledgement of a replica.
 const HURRIED_ROUND: Duration = Duration::from_millis(2);
 /// How long a segment waits for the bytes up to the offsets of its round.
 const IN_FLIGHT: Duration = Duration::from_millis(20);
@@ -83,14 +84,10 @@ pub fn record_journal(
             return end;
         }
         if reported_at.is_none_or(|at: Instant| at.elapsed() >= ROUND) {
-            progress.show_journal(pod.standing.report(&pod.recorder, &pod.outbox, now()));
+            progress.show_journal(pod.standing.report(&pod.recorder, &pod.outbox, pod.clock.now()));
             reported_at = Some(Instant::now());
         }
     }
-}
-
-fn now() -> Moment {
-    Moment(Timestamp::now().as_millisecond())
 }
 
 struct Pod {
@@ -99,6 +96,7 @@ struct Pod {
     events: Receiver<Event>,
     pieces: Receiver<Piece>,
     expectations: Arc<Expectations>,
+    clock: Clock,
     recorder: Recorder,
     nodes: Nodes,
     followers: Followers,
@@ -117,7 +115,6 @@ struct Times {
     start: Instant,
     round: Instant,
     segment: Instant,
-    stored: Instant,
     /// The last write, or else the start of the Pod.
     write: Instant,
     /// The start of the Pod, or the end of a reader.
@@ -157,6 +154,8 @@ impl Pod {
         };
         std::thread::spawn(move || keeper.run());
         let totals = last.as_ref().map(|last| last.bookmark.clone()).unwrap_or_default();
+        let mut clock = Clock::after(totals.at);
+        let started_at = clock.now();
         let (first, start) = (Bookmark { segment: SegmentId { run, sequence: 0 }, ..totals }, Instant::now());
         Ok(Self {
             surroundings: Arc::clone(surroundings),
@@ -164,23 +163,21 @@ impl Pod {
             events,
             pieces,
             expectations,
-            recorder: Recorder::after(last.as_ref(), now()),
-            nodes: Nodes::new(
-                task.seeds.iter().map(ToString::to_string),
-                Arc::clone(surroundings),
-                event_sender,
-            ),
+            clock,
+            recorder: Recorder::after(last.as_ref(), started_at),
+            nodes: Nodes::new(task, Arc::clone(surroundings), event_sender),
             followers: Followers::new(Arc::clone(&intake)),
             outbox: Outbox::new(cluster.clone(), first, intake),
             standing: Standing {
                 cluster,
-                started_at: now(),
+                started_at,
+                confirmed: last.map(|last| last.confirmed).unwrap_or_default(),
                 stored: None,
                 findings: None,
                 refusal: None,
                 obstacle: None,
             },
-            times: Times { start, round: start, segment: start, stored: start, write: start, search: start },
+            times: Times { start, round: start, segment: start, write: start, search: start },
             wants_round: true,
             wants_segment: false,
             ending: None,
@@ -225,7 +222,7 @@ impl Pod {
             }
             Event::Unlinked(id) => {
                 self.followers.note_unlinked(&id);
-                self.recorder.note_unlinked(&id, now());
+                self.recorder.note_unlinked(&id, self.clock.now());
                 // The shard may be lost, and its refill should find the last writes.
                 self.wants_segment |= self.outbox.first_queued_write().is_some();
                 (self.times.search, self.wants_round) = (Instant::now(), true);
@@ -233,18 +230,27 @@ impl Pod {
             Event::Stored => {
                 let Some(upload) = self.outbox.take_stored() else { return };
                 self.followers.note_stored(&upload.confirmations);
+                self.standing.confirmed = upload.header.confirmed.clone();
                 (self.standing.stored, self.standing.refusal) = (Some(upload), None);
                 self.expectations.has_begun.store(true, SeqCst);
-                (self.times.stored, self.wants_round) = (Instant::now(), true);
+                self.wants_round = true;
             }
             Event::NotStored(why) => self.standing.refusal = Some(why),
             Event::Found(findings) => {
                 self.wants_segment |= self.recorder.set_base(findings.base.clone());
+                for backup in findings.catalog.made_by(&self.standing.cluster) {
+                    if let (Some(key), Some(start)) = (&backup.key_id, &backup.journal) {
+                        self.recorder.note_key_use(key, start.bookmark.at);
+                    }
+                }
                 self.standing.findings = Some(*findings);
             }
             Event::TookOver(last) => {
                 self.recorder.end_takeover(last.as_deref());
-                self.wants_segment |= last.is_some();
+                if let Some(last) = last {
+                    self.clock.advance_past(last.bookmark.at);
+                    self.wants_segment = true;
+                }
             }
             Event::Superseded => self.end_with(Ok(())),
         }
@@ -308,11 +314,12 @@ impl Pod {
     }
 
     fn round_interval(&self) -> Duration {
-        if self.followers.awaits_replicas() && self.times.stored.elapsed() < ROUND {
-            HURRIED_ROUND
+        let for_replicas = self.followers.wait_for_replicas();
+        if let Some(waited) = for_replicas.filter(|waited| *waited < ROUND) {
+            waited.min(HURRIED_ROUND)
         } else if self.is_searching() && self.times.search.elapsed() < SEARCH {
             SEARCH_ROUND
-        } else if self.recorder.has_unobserved_writes() || self.followers.awaits_replicas() {
+        } else if self.recorder.has_unobserved_writes() || for_replicas.is_some() {
             ROUND
         } else {
             IDLE_ROUND
@@ -329,7 +336,7 @@ impl Pod {
         has_news
             || (self.ending.is_some() && waited >= SEARCH_ROUND)
             || self.outbox.is_full()
-            || (has_writes && self.followers.is_awaited())
+            || self.followers.is_awaited()
             || ((has_writes || self.outbox.first_queued_write().is_some()) && waited >= self.interval)
             || waited
                 >= self
@@ -345,7 +352,7 @@ impl Pod {
         (self.times.round, self.wants_round) = (Instant::now(), false);
         let sightings = self.nodes.survey(self.is_searching());
         let importers = self.nodes.ask_again(&importers_of(&sightings));
-        let (at, followers) = (now(), &self.followers);
+        let (at, followers) = (self.clock.now(), &self.followers);
         let followed = |all: &[Sighting]| -> Vec<Primary> {
             all.iter()
                 .filter(|sighting| followers.is_up(sighting))
@@ -372,8 +379,17 @@ impl Pod {
         for sighting in &sightings {
             self.followers.attend(sighting, &mut self.recorder, at);
         }
-        self.followers.tidy();
+        self.followers.tidy(self.times.round);
         primaries
+    }
+
+    /// Tells the recorder which keys the Secret has now. If it is unusable, storing the segment reports that.
+    fn check_keys(&mut self, at: Moment) {
+        let Ok(archive) = self.surroundings.archive() else { return };
+        if let Some(current) = archive.keys.as_ref().and_then(|keys| keys.encryption().ok()) {
+            self.recorder.note_key_use(&current.key_id, at);
+        }
+        self.recorder.check_keys(|id| archive.keys.as_ref().is_some_and(|keys| keys.has(id)));
     }
 
     fn close_segment(&mut self, primaries: &[Primary]) {
@@ -384,7 +400,9 @@ impl Pod {
             self.take_piece(piece);
         }
         let is_complete = primaries.len() >= self.recorder.followed().count();
-        let header = self.outbox.close_segment(&mut self.recorder, now());
+        let at = self.clock.now();
+        self.check_keys(at);
+        let header = self.outbox.close_segment(&mut self.recorder, at);
         self.followers.note_closed(header);
         (self.times.segment, self.wants_segment) = (Instant::now(), false);
         if let Some(ending) = &mut self.ending {

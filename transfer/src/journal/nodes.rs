@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-use valkey_cluster_core::model::NodeId;
+use valkey_cluster_core::model::transfer::Task;
+use valkey_cluster_core::model::{Fingerprint, NodeId};
 
 use super::sighting::{Sighting, ask, read_reply};
 use super::surroundings::{Event, Surroundings};
@@ -27,6 +28,8 @@ pub(super) struct Nodes {
     surroundings: Arc<dyn Surroundings>,
     events: Sender<Event>,
     all: BTreeMap<String, Node>,
+    /// Identifies where this Pod writes.
+    storage: Fingerprint,
     /// When any node has last replied.
     pub(super) heard_at: Instant,
     /// Why the last attempt to reach one has failed.
@@ -47,14 +50,11 @@ enum State {
 }
 
 impl Nodes {
-    pub(super) fn new(
-        seeds: impl Iterator<Item = String>,
-        surroundings: Arc<dyn Surroundings>,
-        events: Sender<Event>,
-    ) -> Self {
+    pub(super) fn new(task: &Task, surroundings: Arc<dyn Surroundings>, events: Sender<Event>) -> Self {
         let now = Instant::now();
-        let all = seeds.map(|address| (address, Node::listed(now))).collect();
-        Self { surroundings, events, all, heard_at: now, last_error: None }
+        let all = task.seeds.iter().map(|address| (address.to_string(), Node::listed(now))).collect();
+        let storage = task.journal.as_ref().map(|link| link.storage.clone()).unwrap_or_default();
+        Self { surroundings, events, all, storage, heard_at: now, last_error: None }
     }
 
     /// Takes the end of an attempt to connect.
@@ -97,8 +97,9 @@ impl Nodes {
         for (node, sent) in asked {
             let State::Open { connection, ask_at } = &mut node.state else { continue };
             let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-            let reply =
-                sent.and_then(|()| connection.set_read_limit(left)).and_then(|()| read_reply(connection));
+            let reply = sent
+                .and_then(|()| connection.set_read_limit(left))
+                .and_then(|()| read_reply(connection, &self.storage));
             let now = Instant::now();
             match reply {
                 // With stable addresses, two of them lead to each node.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::model::fence::WriteCondition;
-use valkey_cluster_core::model::transfer::journal::{Primary, Replica, Replicas};
+use valkey_cluster_core::model::transfer::journal::{Primary, Replica, Replicas, TERMS, Terms};
 use valkey_cluster_core::model::writes::{MAX_LAG, MIN_REPLICAS};
-use valkey_cluster_core::model::{NodeId, Slots};
+use valkey_cluster_core::model::{Fingerprint, NodeId, Slots};
 use valkey_cluster_core::protocol::{Direction, Flag, Info, NodeLine, Replication, parse_cluster_nodes};
 
 use crate::error::{Error, Result};
@@ -48,12 +48,13 @@ pub(super) fn ask(node: &mut Connection) -> Result<()> {
     let commands: [&[&str]; 3] = [
         &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
         &["CLUSTER", "NODES"],
-        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG],
+        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, TERMS],
     ];
     node.send_all(commands)
 }
 
-pub(super) fn read_reply(node: &mut Connection) -> Result<Reply> {
+/// `storage` identifies where this Pod writes.
+pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result<Reply> {
     let info = Info::parse(&node.expect_reply()?.text())?;
     let lines = parse_cluster_nodes(&node.expect_reply()?.text())?;
     let words: Vec<String> = node.expect_reply()?.items().iter().map(Value::text).collect();
@@ -65,19 +66,21 @@ pub(super) fn read_reply(node: &mut Connection) -> Result<Reply> {
     let Replication::Primary { replicas, .. } = info.replication()? else {
         return Ok(Reply { id: own.id.clone(), listed, sighting: None });
     };
-    let is_replica = |line: &NodeLine| line.primary.as_ref() == Some(&own.id) && !line.has_flag(Flag::Failed);
+    let readers = info.count("connected_slaves").saturating_sub(replicas.len() as u64);
     let online = replicas.iter().filter(|replica| replica.online);
+    let replicas = Replicas {
+        online: online
+            .map(|line| Replica { ip: line.ip, offset: line.offset, lag_s: line.lag.max(0).unsigned_abs() })
+            .collect(),
+        listed: lines.iter().filter(|line| line.primary.as_ref() == Some(&own.id)).count(),
+        terms: Terms::in_settings(&settings),
+        condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
+    };
     let sighting = Sighting {
         address: node.address().to_owned(),
-        primary: primary_of(own, &info)?,
-        replicas: Replicas {
-            online: online
-                .map(|line| Replica { offset: line.offset, lag_s: line.lag.max(0).unsigned_abs() })
-                .collect(),
-            has_any: lines.iter().any(is_replica),
-            condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
-        },
-        readers: info.count("connected_slaves").saturating_sub(replicas.len() as u64),
+        primary: primary_of(own, &info, &replicas, storage)?,
+        replicas,
+        readers,
         is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
         clients: Clients {
             blocked: info.count("blocked_clients"),
@@ -88,7 +91,7 @@ pub(super) fn read_reply(node: &mut Connection) -> Result<Reply> {
     Ok(Reply { id: own.id.clone(), listed, sighting: Some(sighting) })
 }
 
-fn primary_of(own: &NodeLine, info: &Info) -> Result<Primary> {
+fn primary_of(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fingerprint) -> Result<Primary> {
     let (mut outgoing, mut incoming) = (BTreeMap::<NodeId, Vec<u16>>::new(), Vec::new());
     for open in &own.open_slots {
         match open.direction {
@@ -109,6 +112,9 @@ fn primary_of(own: &NodeLine, info: &Info) -> Result<Primary> {
             .then(|| info.count("repl_backlog_first_byte_offset").saturating_sub(1)),
         epoch: own.epoch,
         is_empty: !has_keys && own.slots.is_empty() && own.open_slots.is_empty(),
+        maxmemory: info.count("maxmemory"),
+        confirmable: replicas.confirmable(storage),
+        waived: replicas.terms.as_ref().and_then(|terms| terms.waived.clone()),
         slots: own.slots.clone(),
         outgoing: outgoing.into_iter().map(|(target, slots)| (target, Slots::from_iter(slots))).collect(),
         incoming: incoming.into_iter().collect(),

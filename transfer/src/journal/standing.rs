@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use valkey_cluster_core::model::transfer::journal::{JournalReport, Recorder, Span};
+use valkey_cluster_core::model::transfer::journal::{ConfirmedWrites, JournalReport, Recorder, Span};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
 use super::outbox::{Outbox, Upload};
@@ -23,6 +23,8 @@ pub(super) struct Standing {
     pub(super) started_at: Moment,
     /// The last segment of this Pod that is stored.
     pub(super) stored: Option<Upload>,
+    /// What the last stored segment of any Pod confirms.
+    pub(super) confirmed: ConfirmedWrites,
     /// `None` until the backups were read.
     pub(super) findings: Option<Findings>,
     /// Why the storage refuses the present segment.
@@ -37,7 +39,7 @@ impl Standing {
         let (stored, findings) = self.stored.as_ref().zip(self.findings.as_ref())?;
         if stored.needs_snapshot && recorder.needs_snapshot() {
             let why = if findings.base.is_some() {
-                "the journal has a gap"
+                recorder.flaw_of_base().unwrap_or("the journal has a gap")
             } else {
                 "the journal has no base backup"
             };
@@ -56,7 +58,13 @@ impl Standing {
     pub(super) fn report(&self, recorder: &Recorder, outbox: &Outbox, now: Moment) -> JournalReport {
         let timeline = self.stored.as_ref().map(|stored| &stored.header.timeline);
         let windows = match (timeline, &self.findings) {
-            (Some(timeline), Some(found)) => found.catalog.windows(&self.cluster, timeline, &found.needed),
+            (Some(timeline), Some(found)) => {
+                let backups = found.catalog.made_by(&self.cluster);
+                let readable = backups.filter(|backup| {
+                    backup.journal.as_ref().is_some_and(|start| recorder.can_decrypt(start))
+                });
+                Span::union(readable.filter_map(|backup| backup.window(timeline, &found.needed)))
+            }
             _ => Vec::new(),
         };
         let has_base =
@@ -85,6 +93,11 @@ impl Standing {
             backup_took_ms: newest.map_or(0, |backup| backup.finished_at.since(backup.started_at)),
             flushes: flushes.cloned().collect(),
             windows,
+            last_segment: self.stored.as_ref().map(|stored| stored.header.bookmark.segment.clone()),
+            confirmed: self.confirmed.clone(),
+            stale: recorder.stale_primaries(),
+            unrecoverable: recorder.unrecoverable().cloned().collect(),
+            at: now,
         }
     }
 

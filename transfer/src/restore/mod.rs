@@ -43,6 +43,11 @@ pub fn restore(
     match loaded {
         Ok(Some(loaded)) => Ok(loaded),
         Ok(None) if may_be_missing => shards.start_empty(),
+        Ok(None) if *choice == BackupChoice::LatestOwn => Err(Error::Refused(format!(
+            "{} no longer has a backup of this cluster; put it back, or set spec.backup.onShardLoss to StartEmpty \
+             to open the shard without its keys",
+            archive.folder
+        ))),
         Ok(None) => Err(Error::Refused(format!(
             "{} has no backup; correct storage.path, or set ifMissing to StartEmpty to start without data",
             archive.folder
@@ -99,16 +104,26 @@ fn load_time(
     time: Moment,
     among: &BackupChoice,
 ) -> Result<Loaded> {
-    let (backup, timeline) = sources.backup_at(time, among)?;
-    let source = sources.best_from(backup, Extent::Until(time))?;
-    if let Some(why) = source.damage(None).or_else(|| source.gap()) {
-        return Err(refusal_of(&source, &why));
-    }
-    let untimed = timeline.untimed.iter().find(|period| period.from < time && time < period.until);
-    let warning = untimed.map(|period| {
-        format!("the journal has no timestamps for some writes from {period}, so those writes were skipped")
-    });
-    Ok(lacking(shards.load(&source)?, warning))
+    let open = |time| {
+        let source = sources.best_from(sources.backup_at(time, among)?, Extent::Until(time))?;
+        match source.damage(None).or_else(|| source.gap()) {
+            Some(why) => Err(refusal_of(&source, &why)),
+            None => Ok(source),
+        }
+    };
+    let source = open(time)?;
+    let Some(period) = source.untimed_around(time) else { return shards.load(&source) };
+    let why = format!("the journal has no timestamps for some writes from {period}");
+    let earlier = open(period.from).map_err(|error| match error {
+        Error::Refused(_) => Error::Refused(format!(
+            "{why}, and the time before that cannot be restored; set spec.restore.backup.pointInTime to {} or later",
+            period.until.rfc_3339()
+        )),
+        other => other,
+    })?;
+    let warning =
+        format!("restored {} instead of {}, because {why}", period.from.rfc_3339(), time.rfc_3339());
+    Ok(lacking(shards.load(&earlier)?, Some(warning)))
 }
 
 /// A new cluster can wait for a person, so it never opens with less than it was asked for.
@@ -142,8 +157,9 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
         None => Extent::Snapshot,
     };
     let source = sources.best_from(backup, extent)?;
-    let stored_until = task.journal.and_then(|link| link.stored_until);
-    let damage = source.damage(stored_until).map(|why| format!("the last writes were not replayed ({why})"));
+    let known = task.journal.clone().unwrap_or_default();
+    let damage = source.damage(known.stored_until).or_else(|| source.missing(known.last_segment.as_ref()?));
+    let damage = damage.map(|why| format!("the last writes were not replayed ({why})"));
     let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
         format!("the writes after backup {} are lost because the journal had no base backup", backup.name)
     });
@@ -156,6 +172,14 @@ fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loade
     let catalog = sources.catalog;
     let (cluster, candidates) =
         (&shards.task.cluster, catalog.refill_candidates(&shards.task.cluster, &shards.task.origin));
+    if let Some(name) = shards.task.order.required_backup.as_ref().filter(|name| catalog.find(name).is_none())
+    {
+        return Err(Error::Refused(format!(
+            "the previous storage could not be loaded, and {} does not have its backup {name}; repair the \
+             previous storage, or copy its files to the new one",
+            shards.archive.folder
+        )));
+    }
     let is_newer_own = |name: &str| {
         BackupName::parse(name).is_some_and(|name| name.is_of(&cluster.uid))
             && candidates.first().is_none_or(|best| name > best.name.as_str())

@@ -1,7 +1,7 @@
 //! Chooses what a restore loads: a backup, and how much of the journal after it.
 
 use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog};
-use valkey_cluster_core::model::transfer::journal::{Span, Timeline};
+use valkey_cluster_core::model::transfer::journal::{SegmentId, Span};
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
@@ -76,11 +76,11 @@ impl<'a> Sources<'a> {
         Ok(Source { backup, scan: scan.transpose()?, manifest, extent })
     }
 
-    /// Returns the newest backup whose window has this time, and the timeline of its journal.
+    /// Returns the newest backup whose window has this time.
     ///
     /// # Errors
     /// If there is none, or if several clusters have one.
-    pub(super) fn backup_at(self, time: Moment, among: &BackupChoice) -> Result<(&'a Backup, Timeline)> {
+    pub(super) fn backup_at(self, time: Moment, among: &BackupChoice) -> Result<&'a Backup> {
         let is_allowed = |backup: &&Backup| match among {
             BackupChoice::Named(name) => backup.name == *name,
             BackupChoice::LatestOfAny => true,
@@ -104,12 +104,10 @@ impl<'a> Sources<'a> {
             let own: Vec<(&Backup, Span)> =
                 own.filter_map(|backup| Some((*backup, backup.window(&timeline, &needed)?))).collect();
             windows.extend(own.iter().map(|(_, window)| *window));
-            found.extend(
-                own.iter().find(|(_, window)| window.contains(time)).map(|(backup, _)| (*backup, timeline)),
-            );
+            found.extend(own.iter().find(|(_, window)| window.contains(time)).map(|(backup, _)| *backup));
         }
         if found.len() > 1 {
-            let names: Vec<&str> = found.iter().map(|(backup, _)| backup.name.as_str()).collect();
+            let names: Vec<&str> = found.iter().map(|backup| backup.name.as_str()).collect();
             return Err(Error::Refused(format!(
                 "several clusters in {} have data for {}; set spec.restore.backup.name to one of {}",
                 self.archive.folder,
@@ -153,6 +151,21 @@ impl Source<'_> {
         scan.damage
             .clone()
             .or(is_short.map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
+    }
+
+    /// Returns a sentence if the replay needs this segment, which is known to have been stored, and it is gone.
+    pub(super) fn missing(&self, stored: &SegmentId) -> Option<String> {
+        let (scan, start) = (self.scan.as_ref()?, self.manifest.journal.as_ref()?);
+        let is_needed = self.extent == Extent::LastWrite && *stored > start.bookmark.segment;
+        let is_there =
+            scan.stretches.iter().any(|(run, range)| *run == stored.run && range.contains(&stored.sequence));
+        (is_needed && !is_there).then(|| format!("{stored} is missing"))
+    }
+
+    /// Returns the period around this time in which not every primary was observed. The segment just after it is
+    /// asked, because later ones merge old periods.
+    pub(super) fn untimed_around(&self, time: Moment) -> Option<Span> {
+        self.scan.as_ref()?.last.as_ref()?.timeline.untimed_around(time)
     }
 
     /// Returns a sentence if the journal has a gap after the backup.

@@ -26,7 +26,7 @@ pub(super) fn durable_increment(node: &mut Connection, key: &str, limit_ms: &str
     (confirmed.items()[1] == Value::Number(1)).then_some(value)
 }
 
-fn is_confirmed(primary: &Server, limit_ms: &str) -> bool {
+pub(super) fn is_confirmed(primary: &Server, limit_ms: &str) -> bool {
     durable_increment(&mut connect(primary.addr()), "{b}count", limit_ms).is_some()
 }
 

@@ -47,10 +47,12 @@ fn a_missing_or_changed_segment_stops_a_restore_and_is_named_by_a_refill() {
     write_segments(&source, 6);
     pod.wait_until_stored();
     let stored_until = pod.report().windows.last().map(|window| window.until);
+    let last_segment = pod.report().last_segment;
     drop(pod);
     let verified = || verify(&folder.plain(), LATEST, &Progress::default()).unwrap();
     let refill = || {
-        let task = Task { journal: Some(JournalLink { is_extra: false, stored_until }), ..target.task() };
+        let task =
+            Task { journal: Some(JournalLink { stored_until, ..JournalLink::default() }), ..target.task() };
         restore_choosing(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap()
     };
     assert!(verified().damage.is_none() && verified().journal.is_some() && refill().is_complete);
@@ -80,6 +82,10 @@ fn a_missing_or_changed_segment_stops_a_restore_and_is_named_by_a_refill() {
     fs::write(victim, intact).unwrap();
     all[all.len() - 3..].iter().try_for_each(fs::remove_file).unwrap();
     assert!(refill().warning.unwrap().contains("the last segments before"));
+    let task =
+        Task { journal: Some(JournalLink { last_segment, ..JournalLink::default() }), ..target.task() };
+    let loaded = restore_choosing(&task, &folder.plain(), (&BackupChoice::LatestOwn, false)).unwrap();
+    assert!(loaded.warning.unwrap().contains("is missing"));
 }
 
 #[test]

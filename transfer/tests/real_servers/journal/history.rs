@@ -115,6 +115,8 @@ impl History {
         let (from, data) = (now(), contents(&self.model));
         sleep(Duration::from_millis(20));
         self.states.push((from, now(), data));
+        // Otherwise, a failover right afterwards would leave the end of the period unobserved.
+        self.pod.wait_until_stored();
     }
 
     fn id_of(&self, shard: usize) -> String {

@@ -4,3 +4,4 @@ mod benchmark;
 mod confirmations;
 mod damage;
 mod history;
+mod recoveries;

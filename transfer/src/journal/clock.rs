@@ -1,0 +1,30 @@
+//! Drives the journal's [`LogicalClock`] with the clocks of this process.
+
+use std::time::Instant;
+
+use jiff::Timestamp;
+use valkey_cluster_core::model::Moment;
+use valkey_cluster_core::model::transfer::journal::LogicalClock;
+
+pub(super) struct Clock {
+    logical: LogicalClock,
+    started: Instant,
+}
+
+impl Clock {
+    /// Starts after the time of the last stored segment.
+    pub(super) fn after(stored: Moment) -> Self {
+        let mut clock = Self { logical: LogicalClock::default(), started: Instant::now() };
+        clock.advance_past(stored);
+        clock
+    }
+
+    pub(super) fn advance_past(&mut self, stored: Moment) {
+        self.logical.advance_past(stored);
+    }
+
+    pub(super) fn now(&mut self) -> Moment {
+        let uptime_ms = self.started.elapsed().as_millis().try_into().unwrap_or(i64::MAX);
+        self.logical.read(Moment(Timestamp::now().as_millisecond()), uptime_ms)
+    }
+}

@@ -1,0 +1,146 @@
+//! Nothing is confirmed unless every recovery can include it, and a restore gives a state that existed.
+
+use std::time::Duration;
+
+use testkit::valkey::Server;
+use valkey_cluster_core::model::transfer::journal::{TERMS, Terms};
+use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, Retention};
+
+use super::confirmations::is_confirmed;
+use crate::support::journal::{JournalPod, now, restore_at, with_journal};
+use crate::support::{
+    Cluster, Folder, assert_refused, back_up_keeping, call, clusters, connect, count, restore_choosing,
+    valkey, wait_until,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn set_terms(node: &Server, terms: &Terms) {
+    connect(node.addr()).call(&["CONFIG", "SET", TERMS, &terms.to_setting()]).unwrap();
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_stale_primary_confirms_nothing_and_both_branches_can_be_restored() {
+    let [mut source, target] =
+        clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, folder.plain());
+    set_terms(
+        &source.primaries[0],
+        &Terms { in_sync: [source.replicas[0].addr().ip()].into(), ..Terms::default() },
+    );
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    call(&source.replicas[0], "CONFIG SET primaryuser nobody primaryauth wrong");
+    call(&source.replicas[0], "CLIENT KILL TYPE primary");
+    assert!(!is_confirmed(&source.primaries[0], "300"), "the replica may still be promoted");
+    set_terms(&source.primaries[0], &Terms::default());
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+
+    // The next Pod knows only what the storage has.
+    drop(pod);
+    source.primaries[0].kill();
+    call(&source.replicas[0], "CLUSTER FAILOVER TAKEOVER");
+    std::mem::swap(&mut source.primaries[0], &mut source.replicas[0]);
+    let pod = JournalPod::start(&source, folder.plain(), SECOND);
+    wait_until("the stale primary is noticed", || !pod.report().stale.is_empty());
+    wait_until("it serves", || connect(source.primaries[0].addr()).call(&["SET", "newer", "write"]).is_ok());
+    assert!(!is_confirmed(&source.primaries[0], "300"));
+    pod.wait_until_stored();
+    let after_election = now();
+    pod.wait_until_stored();
+
+    let refill = || {
+        restore_choosing(&with_journal(target.task()), &folder.plain(), (&BackupChoice::LatestOwn, false))
+            .unwrap()
+    };
+    let state = || ["GET {b}count", "GET newer"].map(|command| target.client().run(command).text());
+    assert!(refill().is_complete);
+    assert_eq!(state(), ["3", ""]);
+    restore_at(&target, &folder.plain(), after_election).unwrap();
+    assert_eq!(state(), ["2", "write"]);
+    source.wait_for_forks();
+    back_up_keeping(
+        &with_journal(source.task()),
+        &folder.plain(),
+        (&Retention::new(9, 0), Consistency::Shard),
+    )
+    .unwrap();
+    pod.wait_until_stored();
+    refill();
+    assert_eq!(state(), ["3", ""], "a backup of the stale primary does not hide the confirmed branch");
+
+    let waived = pod.report().stale.values().next().map(|branch| branch.end.id.clone());
+    set_terms(&source.primaries[0], &Terms { waived, ..Terms::default() });
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    refill();
+    assert_eq!(state(), ["3", "write"]);
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn another_storage_a_lower_limit_and_a_replaced_key_stop_confirmations() {
+    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "maxmemory 200mb")]);
+    let (folder, primary) = (Folder::new(), &source.primaries[0]);
+    let [first, second] = [b"1", b"2"].map(|digit| digit.repeat(32));
+    let pod = JournalPod::recording(&source, folder.encrypted(&first, &[]));
+    set_terms(primary, &Terms { storage: "other".into(), ..Terms::default() });
+    assert!(!is_confirmed(primary, "300"));
+    set_terms(primary, &Terms::default());
+    assert!(is_confirmed(primary, "30000"));
+
+    call(primary, "CONFIG SET maxmemory 100mb");
+    assert!(!is_confirmed(primary, "300"));
+    source.wait_for_forks();
+    pod.back_up_on_request();
+    assert!(is_confirmed(primary, "30000"));
+
+    drop(pod);
+    let pod = JournalPod::start(&source, folder.encrypted(&second, &[first]), SECOND);
+    pod.wait_until_whole();
+    assert!(is_confirmed(primary, "30000"), "the previous key is still there");
+
+    drop(pod);
+    let pod = JournalPod::start(&source, folder.encrypted(&second, &[]), SECOND);
+    wait_until("the key is missed", || pod.report().wants_backup.is_some_and(|why| why.contains("key")));
+    assert!(!is_confirmed(primary, "300") && pod.report().windows.is_empty());
+    source.wait_for_forks();
+    pod.back_up_on_request();
+    assert!(is_confirmed(primary, "30000"));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_refill_does_not_start_empty_if_a_backup_is_known() {
+    let [target] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let refill = restore_choosing(&target.task(), &Folder::new().plain(), (&BackupChoice::LatestOwn, false));
+    assert_refused(refill, "no longer has a backup of this cluster");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn a_restore_into_a_stall_goes_back_to_the_last_complete_round() {
+    let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = Folder::new();
+    let pod = JournalPod::recording(&source, folder.plain());
+    pod.wait_until_stored();
+    let (stalling, other) = (&source.primaries[0], &source.primaries[1]);
+    // Without INFO, the journal misses the first shard's rounds as it would in a slow command.
+    call(stalling, "ACL SETUSER _journal -info");
+    wait_until("a round is missed", || count(stalling, "acl_access_denied_cmd") > 0);
+    call(stalling, "INCR b");
+    call(other, "INCR a");
+    let missed = count(stalling, "acl_access_denied_cmd");
+    wait_until("the second write is observed", || count(stalling, "acl_access_denied_cmd") > missed + 1);
+    let during = now();
+    wait_until("that time has passed", || now() > during);
+    call(stalling, "ACL SETUSER _journal +info");
+    pod.wait_until_stored();
+
+    let loaded = restore_at(&target, &folder.plain(), during).unwrap();
+    assert_eq!(["GET b", "GET a"].map(|command| target.client().run(command).text()), ["", ""]);
+    let reached = loaded.replayed_until.unwrap();
+    assert!(
+        reached < during && loaded.warning.unwrap().starts_with(&format!("restored {}", reached.rfc_3339()))
+    );
+}
