@@ -289,6 +289,21 @@ impl Desired {
         (0..self.shards).map(Shard)
     }
 
+    /// Whether the status records which members may be promoted.
+    pub fn records_in_sync_sets(&self) -> bool {
+        self.failover.is_safe || self.has_journal()
+    }
+
+    /// Whether `spec.backup.continuous` is on.
+    pub fn has_journal(&self) -> bool {
+        self.backup.as_ref().is_some_and(|backup| backup.journal_interval_ms.is_some())
+    }
+
+    /// Whether a lost shard is loaded from a backup.
+    pub fn refills_lost_shards(&self) -> bool {
+        self.backup.as_ref().is_some_and(|backup| backup.refills)
+    }
+
     /// Whether the spec wants this shard.
     pub fn wants(&self, shard: Shard) -> bool {
         shard.0 < self.shards

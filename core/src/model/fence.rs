@@ -1,6 +1,8 @@
 //! The fence: a primary that hears from neither the operator nor its replicas refuses writes.
 //!
-//! The leading operator keeps commands waiting on the node that set `min-replicas-to-write`, and
+//! With `Safe`, a fence is a standing `min-replicas-to-write` that the [in-sync set](super::in_sync) records.
+//!
+//! With `Fast`, the leading operator keeps commands waiting on the node that set `min-replicas-to-write`, and
 //! replaces them before they run. That *arms* the fence. When they run, it is *closed*, which stops
 //! the writes only if replicas are missing, too. See `docs/contribute/design/fencing.md`.
 
@@ -28,6 +30,18 @@ pub const LAG_S: u64 = 2;
 /// Milliseconds after the loss of a primary by which its fence refuses writes. Valkey counts the lag
 /// in whole seconds, and once a second (`refreshGoodReplicasCount` of Valkey 8.0 to 9.1).
 pub const FENCED_AFTER_MS: i64 = (LAG_S.cast_signed() + 2) * 1000;
+
+/// Milliseconds by which a journal Pod can delay that. It counts as a replica, and stops acknowledging this long
+/// after the real ones.
+pub const JOURNAL_DELAY_MS: i64 = 2_000;
+
+/// Milliseconds after the node timeout by which a primary has found itself in a minority: its next ping, and the
+/// next run of `clusterCron`.
+pub const MINORITY_MARGIN_MS: i64 = 1_000;
+
+/// The longest write pause on a replica whose primary is about to find itself in a minority, in milliseconds. It
+/// also delays replication if that primary returns, so it begins late.
+pub const LONGEST_HOLD_MS: i64 = 4_500;
 
 /// For how many milliseconds after a renewal of its Lease the leader renews fences. That allows one
 /// failed renewal. The fences then close long before another process can get the Lease.

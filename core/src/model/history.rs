@@ -64,6 +64,15 @@ pub struct ObservationHistory {
     pub last_contacts: BTreeMap<PodUid, LastContact>,
     /// The primaries on lost workers.
     pub lost_primaries: LostPrimaries,
+    /// With `Safe`: primary → since when a majority of the slot owners may have lost it, counting those that do
+    /// not respond.
+    pub contested_since: BTreeMap<NodeId, Moment>,
+    /// With `Safe`: primary → since when at least half of the slot owners are known to have lost it.
+    pub outnumbered_since: BTreeMap<NodeId, Moment>,
+    /// Shard → when its recorded primary was last missing, and no other node had its slots yet.
+    pub unserved_at: BTreeMap<Shard, Moment>,
+    /// Worker → when a Pod on it was last unresponsive, if that was recently.
+    pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
     /// The highest config epoch when a primary was last lost, until all former primaries reply or are
     /// gone.
     pub epoch_before_loss: Option<u64>,

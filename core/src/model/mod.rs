@@ -23,6 +23,7 @@ pub mod functions;
 pub mod hand_over_request;
 pub mod history;
 pub mod ids;
+pub mod in_sync;
 pub mod known_faults;
 pub mod leadership;
 pub mod lost_writes;

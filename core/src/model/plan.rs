@@ -167,6 +167,8 @@ pub enum BlockReason {
     /// A slot owner is unreachable, its replicas cannot be elected, and there is no proof that it
     /// is dead.
     Unproven,
+    /// Only a user can choose between the data of a stale copy and the writes that it lacks.
+    StaleCopy,
     /// The data of closed shards could not be loaded.
     RestoreFailed,
 }

@@ -14,9 +14,12 @@ use super::functions::Functions;
 use super::hand_over_request::HandOverRequest;
 use super::history::ObservationHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
+use super::in_sync::InSyncSets;
 use super::leadership::LeadershipState;
 use super::step::Object;
-use super::transfer::{BackupRecord, JournalRecord, Origin, RestoreRecord, Transfers, VerificationRecord};
+use super::transfer::{
+    BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, Transfers, VerificationRecord,
+};
 use super::valkey_config::PING_INTERVAL;
 use crate::model::node::{NodeReport, Observed};
 use crate::model::pod::{Phase, Pod};
@@ -129,6 +132,8 @@ pub struct SecretState {
     pub password_warnings: BTreeSet<String>,
     /// The Secrets of `spec.backup.storage` that do not exist.
     pub missing_for_backup: BTreeSet<String>,
+    /// The resource version of the Secret with its encryption keys, if there is one.
+    pub backup_keys_version: Option<String>,
 }
 
 /// What the Valkey nodes report.
@@ -178,6 +183,10 @@ pub struct RecordedState {
     pub backup: Option<BackupRecord>,
     /// The journal (`status.backup.continuous`).
     pub journal: JournalRecord,
+    /// Where a lost shard is refilled from (`status.backup.refillFrom`).
+    pub refill_from: Option<RefillSource>,
+    /// The members that may be promoted (`status.inSync`).
+    pub in_sync: InSyncSets,
     /// The closed shards (`status.restore`).
     pub restore: Option<RestoreRecord>,
     /// Whether shards were once loaded and opened again (`status.lastRestore`).
@@ -195,6 +204,10 @@ pub struct UserRequests {
     pub hand_over: Option<HandOverRequest>,
     /// Nodes that a user has declared dead.
     pub declared_dead: BTreeSet<NodeId>,
+    /// Stale copies whose data a user wants to keep.
+    pub accept_loss: BTreeSet<NodeId>,
+    /// Stale copies whose data a user wants replaced with the backup's.
+    pub refill: BTreeSet<NodeId>,
     /// Value of the annotation that requests a backup. A different value is a new request.
     pub backup: Option<String>,
     /// Value of the annotation that requests the verification of a backup.

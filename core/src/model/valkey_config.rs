@@ -13,6 +13,7 @@ use super::modules::ON_WRITE_ERROR;
 use super::node::{DIRECTORY, NODENAME, NodeReport, PRIMARY_USER};
 use super::pod::Pod;
 use super::setting_values;
+use super::transfer::journal::TERMS;
 use super::writes::{MAX_LAG, MIN_REPLICAS, STOP_AFTER_FAILED_SNAPSHOT};
 
 /// Node timeout during formation, in milliseconds. `cluster_state` becomes ok once a majority has
@@ -224,6 +225,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         PRIMARY_USER,
         MIN_REPLICAS,
         MAX_LAG,
+        TERMS,
         STOP_AFTER_FAILED_SNAPSHOT,
         IMPORT_MODE,
         ON_WRITE_ERROR,

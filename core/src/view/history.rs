@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::{ClusterView, client_history, copy_history, loss_history};
+use super::{ClusterView, client_history, copy_history, isolation_history, loss_history};
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -41,7 +41,7 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
     record_loading(past, s);
     record_full_memory(past, s);
     record_missing_primary(past, s, &reports);
-    record_lost_primaries(past, s, &reports);
+    isolation_history::record_isolation(past, s, &reports);
     record_epoch_before_loss(past, s, &reports);
     record_unowned_slots(past, s, &reports);
     record_refused_workers(past, s);
@@ -127,30 +127,6 @@ fn record_departed_nodes(past: &mut ObservationHistory, s: &Snapshot, reports: &
 /// How long after the return of a worker its former nodes are looked for, in milliseconds. The
 /// routes to its Pods may come back later than its kubelet.
 const RETURN_MS: i64 = 60_000;
-
-/// Records since when the worker of a slot owner is lost: it acknowledges nothing to the operator
-/// or is unreachable for Kubernetes, and no node that replies gets answers from that owner.
-fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    if past.primary_missing_since.is_none() {
-        past.lost_primaries.clear();
-        return;
-    }
-    let lines = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
-    let mut lost = BTreeMap::new();
-    for (id, peer) in lines().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
-        let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
-        let worker = pod.map_or_else(|| past.worker_of_node.get(id), |pod| pod.worker.as_ref());
-        let is_host_lost = pod.is_some_and(|pod| s.is_unacknowledged(pod))
-            || worker.and_then(|name| s.kubernetes.workers.get(name)).is_some_and(Worker::is_given_up);
-        if is_host_lost {
-            lost.insert(id.clone(), past.lost_primaries.get(id).copied().unwrap_or(s.now));
-        }
-    }
-    for (id, _) in lines().filter(|(_, peer)| peer.is_reached()) {
-        lost.remove(id);
-    }
-    past.lost_primaries = lost;
-}
 
 /// Milliseconds within which a pass follows a cut, even if the one before has waited for lost nodes.
 const LOSS_NOTICED_MS: i64 = 10_000;

@@ -5,6 +5,7 @@
 mod client_history;
 mod copy_history;
 pub mod history;
+mod isolation_history;
 mod loss_history;
 pub mod member;
 pub mod peer_lists;

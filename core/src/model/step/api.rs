@@ -10,6 +10,7 @@ use crate::model::certificates::PublishedCertificates;
 use crate::model::data_layout::DataLayout;
 use crate::model::external::{KnownAddress, ServiceKind, ServiceTarget};
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
+use crate::model::in_sync::SetChanges;
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
 use crate::model::transfer::{Follow, Task, TransferKind, Work};
@@ -19,6 +20,8 @@ use crate::model::transfer::{Follow, Task, TransferKind, Work};
 pub enum ApiStep {
     /// Writes `status.formed` (with a copy on the Secret) before the first slot is assigned.
     MarkFormed,
+    /// Changes in-sync sets in the status, together with the settings that enforce them on the nodes.
+    RecordInSync(SetChanges),
     /// Creates or updates one object as the spec requires.
     Apply(Object),
     /// Creates or updates the Service of a node, of the primary, or for the first contact from
@@ -164,6 +167,7 @@ impl ApiStep {
             | Self::SetMetadata { pod, .. }
             | Self::SetAntiAffinityLabel { pod, .. } => Some((&pod.name, pod.shard)),
             Self::MarkFormed
+            | Self::RecordInSync(_)
             | Self::Apply(_)
             | Self::ApplyService { .. }
             | Self::RouteService { .. }
@@ -181,6 +185,7 @@ impl ApiStep {
     /// Returns the words of [`super::Step::activity`] that come before the name of the Pod.
     pub(super) fn activity(&self) -> &'static str {
         match self {
+            Self::RecordInSync(_) => "Recording the in-sync replicas",
             Self::MarkFormed => "Recording the start of cluster formation",
             Self::Apply(Object::Secret) | Self::RotatePasswords | Self::DropPreviousPassword => {
                 "Writing the system users Secret"
@@ -215,6 +220,7 @@ impl ApiStep {
             Self::CreatePod { shard, .. } => format!("create in shard {shard}"),
             Self::SaveOriginalSetting { pod, .. } => format!("note {}", pod.uid),
             Self::NotifyKubelet { pod, .. } => format!("notify {}", pod.uid),
+            Self::RecordInSync(_) => "record in-sync sets".to_owned(),
             Self::PublishCertificates(_) => "publish certificates".to_owned(),
             Self::PurgeKeys { shape, .. } => format!("purge for {shape}"),
             Self::MarkFormed
@@ -241,6 +247,11 @@ impl fmt::Display for ApiStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MarkFormed => write!(f, "mark formed"),
+            Self::RecordInSync(changes) => {
+                let sets: Vec<String> =
+                    changes.iter().map(|(shard, change)| format!("shard {shard}: {change}")).collect();
+                write!(f, "record in sync in {}", sets.join("; "))
+            }
             Self::Apply(object) => write!(f, "apply {object:?}"),
             Self::ApplyService { name, kind, known, route, .. } => {
                 write!(f, "apply Service {name} {kind}")?;

@@ -45,6 +45,7 @@ macro_rules! step_kinds {
 step_kinds! {
     Api(ApiStep) {
         MarkFormed = "Latch", "Records that cluster formation has started";
+        RecordInSync = "RecordInSync", "Records which replicas may be promoted";
         Apply = "Apply", "Creates or updates an object other than a Pod";
         ApplyService = "ApplyService", "Creates or updates a per-node or external Service";
         RouteService = "RouteService", "Points a stable address or the primary Service at another Pod";
@@ -81,6 +82,7 @@ step_kinds! {
         AssignSlots = "AssignSlots", "Assigns slots to a new primary";
         SetEpoch = "SetEpoch", "Sets a node's initial config epoch";
         KeepServing = "KeepServing", "Resets a node's fence, or lets it serve without a quorum";
+        HoldWrites = "HoldWrites", "Pauses writes on a replica until its isolated primary has stopped";
         BumpEpoch = "BumpEpoch", "Raises a primary's config epoch above its replica's";
         RaiseEpochs = "RaiseEpochs", "Raises the config epochs of all primaries after a majority was replaced";
         Meet = "Meet", "Introduces nodes to each other";

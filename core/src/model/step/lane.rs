@@ -13,6 +13,8 @@ pub enum ExecutionLane {
     Urgent,
     /// Runs before the remaining lanes. If a step fails, the pass ends.
     First,
+    /// The change of the in-sync sets, for which writers may be waiting.
+    InSync,
     /// Steps about one dead node.
     DeadNode(NodeId),
     /// Steps of one shard.
@@ -35,6 +37,7 @@ impl Step {
             Step::Api(ApiStep::MarkFormed | ApiStep::Apply(_) | ApiStep::PublishCertificates(_)) => {
                 ExecutionLane::First
             }
+            Step::Api(ApiStep::RecordInSync(_)) => ExecutionLane::InSync,
             Step::Node(NodeStep::ForceFailover { .. }) => ExecutionLane::Urgent,
             Step::Node(
                 NodeStep::Forget { id, .. }
@@ -69,6 +72,7 @@ impl Step {
             ) | Step::Node(
                 NodeStep::Configure { .. }
                     | NodeStep::KeepServing { .. }
+                    | NodeStep::HoldWrites { .. }
                     | NodeStep::RaiseEpochs { .. }
                     | NodeStep::SetUser { .. }
                     | NodeStep::RemoveUser { .. }

@@ -93,9 +93,9 @@ impl Step {
         matches!(self, Self::Api(ApiStep::CreatePod { constraints, .. }) if constraints.prestarted)
     }
 
-    /// Whether the step only keeps a node serving, which changes nothing about the cluster.
+    /// Whether the step only adjusts when a node accepts writes, which changes nothing about the cluster.
     pub fn keeps_serving(&self) -> bool {
-        matches!(self, Self::Node(NodeStep::KeepServing { .. }))
+        matches!(self, Self::Node(NodeStep::KeepServing { .. } | NodeStep::HoldWrites { .. }))
     }
 
     /// Whether the step is safe without the Lease: the votes of the other primaries decide it, or

@@ -151,6 +151,13 @@ pub enum NodeStep {
         /// The settings that do it.
         settings: BTreeMap<String, String>,
     },
+    /// Pauses writes on a replica, in case Valkey elects it before its primary has stopped accepting them.
+    HoldWrites {
+        /// The replica.
+        on: Target,
+        /// The milliseconds after which the node lifts the pause.
+        ms: u64,
+    },
     /// Gives a primary a config epoch above all others.
     BumpEpoch {
         /// The primary.
@@ -313,6 +320,7 @@ impl NodeStep {
             | Self::RestoreSlots { on, .. }
             | Self::SetEpoch { on, .. }
             | Self::KeepServing { on, .. }
+            | Self::HoldWrites { on, .. }
             | Self::BumpEpoch { on }
             | Self::Meet { on, .. }
             | Self::Replicate { on, .. }
@@ -352,6 +360,7 @@ impl NodeStep {
                 "Assigning slots to"
             }
             Self::SetEpoch { .. } | Self::BumpEpoch { .. } => "Setting the config epoch of",
+            Self::HoldWrites { .. } => "Pausing writes on",
             Self::RaiseEpochs { .. } => "Raising the config epochs of the primaries",
             Self::Meet { .. } => "Introducing other nodes to",
             Self::GuardFork { .. } => "Preparing a fork on",
@@ -396,6 +405,7 @@ impl NodeStep {
             | Self::EnableReplication { .. }
             | Self::AssignSlots { .. }
             | Self::SetEpoch { .. }
+            | Self::HoldWrites { .. }
             | Self::BumpEpoch { .. }
             | Self::Replicate { .. }
             | Self::GuardFork { .. }
@@ -449,6 +459,7 @@ impl fmt::Display for NodeStep {
             Self::MarkStale { on, .. } => write!(f, "mark {} as stale", on.pod),
             Self::AcceptStale { on } => write!(f, "accept the stale copy {}", on.pod),
             Self::Shutdown { id, .. } => write!(f, "shut down {id}"),
+            Self::HoldWrites { on, .. } => write!(f, "hold writes on {}", on.pod),
             Self::Retire { on } => write!(f, "retire {}", on.pod),
             Self::CancelRetirement { on } => write!(f, "keep {}", on.pod),
             Self::HandOver { on, from } => write!(f, "hand over {} to {}", from.pod, on.pod),

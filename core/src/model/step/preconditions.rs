@@ -33,7 +33,7 @@ impl FailoverBasis {
 /// Why a primary that may still run does not go on accepting writes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StopEvidence {
-    /// Its fence was armed, and it has lost a replica that the fence needs.
+    /// Its fence was armed or recorded, and it has lost a replica that the fence needs.
     Fence,
     /// It has reached no majority of the slot owners for longer than the node timeout.
     Minority,

@@ -1,0 +1,117 @@
+//! Remembers since when primaries and workers have been out of reach.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::history::ObservationHistory;
+use crate::model::node::one_per_peer_list;
+use crate::model::transfer::JournalContact;
+use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, Worker};
+
+/// How long a worker is avoided after a Pod on it did not respond, in milliseconds. Kubernetes marks a dead one as
+/// `NotReady` within that time.
+const AVOIDED_MS: i64 = 60_000;
+
+/// Updates the history. `past.primary_missing_since` must be up to date.
+pub(super) fn record_isolation(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    record_lost_primaries(past, s, reports);
+    record_outnumbered_primaries(past, s, reports);
+    record_unserved_shards(past, s, reports);
+    record_unresponsive_workers(past, s);
+}
+
+/// Records since when the worker of a slot owner is lost: it acknowledges nothing to the operator
+/// or is unreachable for Kubernetes, and no node that replies gets answers from that owner. With `Safe`, it
+/// may also refuse connections, and the time counts from the last data that a replica has received.
+fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    if past.primary_missing_since.is_none() {
+        past.lost_primaries.clear();
+        return;
+    }
+    let lines = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
+    let mut lost = BTreeMap::new();
+    for (id, peer) in lines().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
+        let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
+        let worker = pod.map_or_else(|| past.worker_of_node.get(id), |pod| pod.worker.as_ref());
+        let is_host_lost = pod.is_some_and(|pod| s.is_unacknowledged(pod))
+            || worker.and_then(|name| s.kubernetes.workers.get(name)).is_some_and(Worker::is_given_up);
+        let seen = pod.map_or_else(|| s.valkey.podless_nodes.get(id), |pod| s.valkey.nodes.get(&pod.uid));
+        let refuses = matches!(seen, Some(Observed::Unreachable(ProbeFailure::Refused)));
+        if is_host_lost || (refuses && s.desired.failover.is_safe) {
+            lost.insert(id.clone(), past.lost_primaries.get(id).copied().unwrap_or(s.now));
+        }
+    }
+    for (id, _) in lines().filter(|(_, peer)| peer.is_reached()) {
+        lost.remove(id);
+    }
+    for node in reports.iter().filter(|_| s.desired.failover.is_safe) {
+        if let Role::Replica { of, link } = &node.role
+            && link.up
+            && let Some(since) = lost.get_mut(of)
+        {
+            *since = s.now.plus_ms(-1000 * link.idle_seconds).max(*since);
+        }
+    }
+    past.lost_primaries = lost;
+}
+
+fn record_outnumbered_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let contested = std::mem::take(&mut past.contested_since);
+    let outnumbered = std::mem::take(&mut past.outnumbered_since);
+    if !s.desired.failover.is_safe {
+        return;
+    }
+    let lines = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
+    let owners = || lines().filter(|(_, peer)| !peer.slots.is_empty());
+    let unreached: BTreeSet<&NodeId> =
+        owners().filter(|(_, peer)| !peer.is_reached()).map(|(id, _)| id).collect();
+    for id in unreached {
+        let has_lost_it = |node: &&&NodeReport| {
+            !node.slots().is_empty() && node.peers.get(id).is_some_and(|peer| !peer.is_reached())
+        };
+        let witnesses: Vec<_> = reports.iter().filter(has_lost_it).collect();
+        let Some(first) = witnesses.first() else { continue };
+        let voters = 1 + first.peers.values().filter(|peer| !peer.slots.is_empty()).count();
+        let responding = reports.iter().filter(|node| !node.slots().is_empty() && node.id != *id).count();
+        let unknown = (voters - 1).saturating_sub(responding);
+        if 2 * (witnesses.len() + unknown) > voters {
+            past.contested_since.insert(id.clone(), contested.get(id).copied().unwrap_or(s.now));
+        }
+        if 2 * witnesses.len() >= voters {
+            past.outnumbered_since.insert(id.clone(), outnumbered.get(id).copied().unwrap_or(s.now));
+        }
+    }
+}
+
+fn record_unserved_shards(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    if past.primary_missing_since.is_none() {
+        return;
+    }
+    for (shard, set) in &s.recorded.in_sync {
+        let mut lines = one_per_peer_list(reports.iter().copied())
+            .filter_map(|node| node.peers.get(&set.primary))
+            .peekable();
+        let is_still_listed = lines.peek().is_some() && lines.all(|peer| !peer.slots.is_empty());
+        if is_still_listed && !set.is_in_doubt() && !reports.iter().any(|node| node.id == set.primary) {
+            past.unserved_at.insert(*shard, s.now);
+        }
+    }
+}
+
+fn record_unresponsive_workers(past: &mut ObservationHistory, s: &Snapshot) {
+    past.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOIDED_MS);
+    let transfers = &s.kubernetes.transfers;
+    let is_journal_silent = transfers.contact.as_ref().is_some_and(JournalContact::has_fallen_silent);
+    let journal =
+        transfers.active_journal().filter(|_| is_journal_silent).and_then(|(_, pod)| pod.worker.clone());
+    let members = s.kubernetes.pods.values().filter(|pod| {
+        let was_serving = pod.gate.is_some() && !pod.terminating;
+        was_serving
+            && matches!(
+                s.valkey.nodes.get(&pod.uid),
+                Some(Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Refused))
+            )
+    });
+    for worker in members.filter_map(|pod| pod.worker.clone()).chain(journal) {
+        past.unresponsive_workers.insert(worker, s.now);
+    }
+}
