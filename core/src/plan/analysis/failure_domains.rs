@@ -33,6 +33,8 @@ pub(crate) struct FailureDomains<'v, 'a> {
     view: &'v ClusterView<'a>,
     has_zones: bool,
     missing: Vec<MissingPrimary<'v, 'a>>,
+    /// The number of primaries in each domain.
+    primaries: BTreeMap<Option<Domain<'a>>, usize>,
 }
 
 impl<'v, 'a> FailureDomains<'v, 'a> {
@@ -42,7 +44,8 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         let has_zones = zones.next().is_some_and(|first| zones.any(|zone| zone != first));
         let mut missing = missing_primaries(view);
         missing.retain(|primary| primary.proof_of_death(view).is_none());
-        Self { view, has_zones, missing }
+        let domains = Self { view, has_zones, missing, primaries: BTreeMap::new() };
+        Self { primaries: domains.count_primaries(), ..domains }
     }
 
     /// Returns the domain of a worker.
@@ -64,14 +67,23 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         node.worker(self.view).map(|worker| self.of_worker(worker))
     }
 
-    /// Returns how the primaries are spread.
-    pub(crate) fn spread(&self) -> Spread {
+    fn count_primaries(&self) -> BTreeMap<Option<Domain<'a>>, usize> {
         let replying = self.replying_owners().map(|(member, _)| self.of(member));
         let mut primaries: BTreeMap<Option<Domain<'a>>, usize> = BTreeMap::new();
         for domain in replying.chain(self.missing.iter().map(|primary| self.of_missing(primary))) {
             *primaries.entry(domain).or_default() += 1;
         }
-        let most = primaries.values().copied().max().unwrap_or(0);
+        primaries
+    }
+
+    /// Whether this domain has a majority of the primaries.
+    pub(crate) fn has_most_primaries(&self, domain: Option<Domain<'a>>) -> bool {
+        self.primaries.get(&domain).is_some_and(|count| *count >= election_quorum(self.view))
+    }
+
+    /// Returns how the primaries are spread.
+    pub(crate) fn spread(&self) -> Spread {
+        let most = self.primaries.values().copied().max().unwrap_or(0);
         match (2 * most).cmp(&self.view.peer_lists().voters()) {
             std::cmp::Ordering::Less => Spread::Wide,
             std::cmp::Ordering::Equal => Spread::Halved,

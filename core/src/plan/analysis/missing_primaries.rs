@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::{declared_dead, given_up};
+use crate::model::fence::MINORITY_MARGIN_MS;
 use crate::model::step::DeathEvidence;
 use crate::model::{
     NodeId, NodeReport, Observed, Peer, Phase, PodUid, ProbeFailure, Role, Shard, Slots, WorkerName,
@@ -104,6 +105,7 @@ fn reachability_of(
     };
     match failure {
         ProbeFailure::Refused if pod.is_none() && has_unidentified_member(v) => Reachability::TimedOut,
+        ProbeFailure::Refused if may_be_behind_firewall(v, id, pod) => Reachability::TimedOut,
         ProbeFailure::Refused => Reachability::Refused,
         // At the address of a deleted Pod there may be another server, which refuses the passwords
         // of this cluster.
@@ -112,6 +114,18 @@ fn reachability_of(
             Reachability::Unknown
         }
     }
+}
+
+/// With `Safe`, a refused connection counts as silence, because firewalls refuse connections too. Once the Pod is
+/// deleted, no exit will be reported, and a primary only gets the time to stop accepting writes.
+fn may_be_behind_firewall(v: &ClusterView<'_>, id: &NodeId, pod: Option<&Member<'_>>) -> bool {
+    let s = v.snapshot;
+    if !s.desired.failover.is_safe {
+        return false;
+    }
+    let lost_ms = s.history.lost_primaries.get(id).map_or(0, |since| s.now.since(*since));
+    let may_serve = lost_ms < i64::from(s.desired.node_timeout_ms()) + MINORITY_MARGIN_MS;
+    pod.is_some() || (may_serve && !v.listed_slots(id).is_empty())
 }
 
 /// Whether an unresponsive member may be a node that others list only by its stable address. That
@@ -171,6 +185,16 @@ impl<'a> MissingPrimary<'_, 'a> {
             && !self.has_connected_replica()
             && self.is_lost_by_a_peer(v, None);
         if lost { Some(DeathEvidence::Refused) } else { None }
+    }
+
+    /// Returns the proof on which its data may be given up. With a journal, refused connections are not enough
+    /// while it has a Pod: without an in-sync replica, its writes are still confirmed behind a firewall.
+    pub(crate) fn proof_of_loss(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
+        if v.snapshot.desired.has_journal() && self.pod.is_some() {
+            self.external_proof(v)
+        } else {
+            self.proof_of_death(v)
+        }
     }
 
     /// Returns the proof that comes from Kubernetes or from a user, not from a node.
@@ -289,12 +313,20 @@ pub(crate) fn possibly_alive_replicas<'v, 'a>(
     v.silent_copies(primary.id).filter(|id| evidence_about(v, id, Slots::none()).proof_of_death(v).is_none())
 }
 
-/// Returns another member of its shard that [may hold a copy](may_hold_copy).
+/// Returns another member of its shard that [may hold a copy](may_hold_copy). With a journal, that includes one that
+/// refuses connections, as in [`MissingPrimary::proof_of_loss`].
 pub(crate) fn silent_member_with_copy<'v, 'a>(
     v: &'v ClusterView<'a>,
     primary: &MissingPrimary<'_, '_>,
 ) -> Option<&'v Member<'a>> {
-    v.members(primary.shard()?).iter().find(|m| m.pod.ip != primary.address && may_hold_copy(v, m))
+    let may_be_rejected = |m: &Member<'_>| {
+        v.snapshot.desired.has_journal()
+            && m.is_in_service()
+            && matches!(m.observed, Observed::Unreachable(ProbeFailure::Refused))
+            && proof_for_member(v, m).is_none()
+    };
+    let mut others = v.members(primary.shard()?).iter().filter(|m| m.pod.ip != primary.address);
+    others.find(|m| may_hold_copy(v, m) || may_be_rejected(m))
 }
 
 /// Whether the member has served its shard, and neither replies nor is proven dead. It may hold a copy
@@ -306,6 +338,7 @@ pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether the member neither replies nor is proven dead.
 pub(crate) fn may_run_unseen(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    matches!(m.observed, Observed::Unreachable(failure) if *failure != ProbeFailure::Refused)
+    let Observed::Unreachable(failure) = m.observed else { return false };
+    (*failure != ProbeFailure::Refused || v.snapshot.desired.failover.is_safe)
         && proof_for_member(v, m).is_none()
 }

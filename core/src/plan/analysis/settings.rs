@@ -11,6 +11,7 @@ use super::journal::journal_settings;
 use crate::model::fence::is_setting_of_fence;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
+use crate::model::transfer::journal::TERMS;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
     CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
@@ -213,6 +214,7 @@ fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64>
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,
+        TERMS => v.snapshot.desired.has_journal(),
         MAXMEMORY => maxmemory_for_replay(v, member).is_some(),
         SERVE_STALE_DATA => lacks_data(member),
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),

@@ -5,7 +5,7 @@
 use super::failure_domains::FailureDomains;
 use super::fences::{is_lost_majority_fenced, will_be_fenced};
 use super::missing_primaries::{MissingPrimary, possibly_alive_replicas};
-use crate::model::fence::FENCED_AFTER_MS;
+use super::safe_fences;
 use crate::model::step::StopEvidence;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{MigrationState, NodeId, NodeReport, Worker};
@@ -14,9 +14,6 @@ use crate::view::ClusterView;
 /// Milliseconds to wait when a replica is lost together with its primary. That replica may acknowledge
 /// writes, which a brief partition must not lose.
 const WITH_REPLICA_MS: i64 = 3_000;
-
-/// Milliseconds after the node timeout by which a primary has found itself in a minority.
-const MINORITY_MARGIN_MS: i64 = 1_000;
 
 /// Milliseconds after a slot migration for which the replicas of its target may still lack keys.
 const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
@@ -42,7 +39,12 @@ pub(crate) fn decide_takeover<'a>(
     if domains.lost_domain().is_none() {
         return Takeover::Never;
     }
-    let Some((evidence, stops_after_ms)) = how_it_stops(v, domains, primary, successor) else {
+    let stop = if s.desired.failover.is_safe {
+        safe_fences::how_it_stops(v, domains, primary)
+    } else {
+        how_it_stops(v, domains, primary, successor)
+    };
+    let Some((evidence, stops_after_ms)) = stop else {
         if s.desired.failover.is_safe {
             return Takeover::Never;
         }
@@ -50,6 +52,9 @@ pub(crate) fn decide_takeover<'a>(
             "a lost node had no fence; waiting until Kubernetes reports its worker as NotReady",
         );
     };
+    // With `Safe`, the limit must have passed for all lost primaries, as one takeover lets Valkey replace the rest.
+    let latest = domains.missing().iter().filter_map(|other| s.history.lost_primaries.get(other.id)).max();
+    let since = latest.copied().filter(|_| s.desired.failover.is_safe).unwrap_or(since);
     if s.now.since(since) < stops_after_ms {
         return Takeover::Later("waiting until it has stopped accepting writes");
     }
@@ -62,8 +67,8 @@ pub(crate) fn decide_takeover<'a>(
     Takeover::Now(evidence)
 }
 
-/// Returns why the primary stops accepting writes, and how many milliseconds after its loss a
-/// replica may rely on that.
+/// With `Fast`, returns why the primary stops accepting writes, and how many milliseconds after its
+/// loss a replica may rely on that.
 fn how_it_stops<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -71,22 +76,16 @@ fn how_it_stops<'a>(
     successor: &NodeId,
 ) -> Option<(StopEvidence, i64)> {
     let s = v.snapshot;
-    let is_safe = s.desired.failover.is_safe;
     let is_fenced = will_be_fenced(v, domains, primary, successor)
         && (!domains.is_majority_missing() || is_lost_majority_fenced(v, domains));
-    if is_fenced && !is_safe {
+    if is_fenced {
         return Some((StopEvidence::Fence, 0));
     }
-    // This comes first in the safe mode, because a standby may have opened the fence of a primary that
-    // was part of a majority a moment before the partition.
     if !domains.is_majority_missing() {
-        return Some((StopEvidence::Minority, i64::from(s.desired.node_timeout_ms()) + MINORITY_MARGIN_MS));
-    }
-    if is_fenced {
-        return Some((StopEvidence::Fence, FENCED_AFTER_MS));
+        return Some((StopEvidence::Minority, safe_fences::minority_stops_after_ms(s)));
     }
     let worker = primary.worker(v).and_then(|name| s.kubernetes.workers.get(name));
-    if !is_safe && worker.is_some_and(Worker::is_given_up) {
+    if worker.is_some_and(Worker::is_given_up) {
         return Some((StopEvidence::WorkerNotReady, 0));
     }
     None

@@ -1,5 +1,5 @@
-//! Fences: arms one on every primary that a replica could replace during a network partition, and
-//! reopens a closed fence once its node may accept writes again.
+//! The fences of `Fast`: arms one on every primary that a replica could replace during a network partition,
+//! and reopens a closed fence once its node may accept writes again.
 //!
 //! A node may accept writes if no copy of its shard can be promoted unnoticed, if it belongs to a
 //! majority that cannot be replaced, or if this process has just renewed the Lease. Only the last case
@@ -9,6 +9,8 @@ use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::fences::{Rivals, is_closed, is_linked, may_hold_fences};
+use crate::plan::analysis::in_sync::unseen_successor;
+use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::plan::analysis::shards::has_disputed_slots;
 use crate::resources::system_users::{NEEDED_FOR_FENCE, OPERATOR_USER};
 use crate::view::{ClusterView, Member};
@@ -25,9 +27,13 @@ enum Decision {
 
 pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
+    if v.snapshot.desired.failover.is_safe && v.snapshot.recorded.formation_complete {
+        return plan;
+    }
     let domains = FailureDomains::new(v);
     let spread = domains.spread();
-    for member in v.all_members() {
+    // After a switch from `Safe`, a fence leaves the record before it is lowered.
+    for member in v.all_members().filter(|member| recorded_fence(v.snapshot, member) == 0) {
         let Some((node, on)) = member.node().zip(member.target()) else {
             plan.fences.insert(member.pod.uid.clone(), FenceOrder::LetClose);
             continue;
@@ -77,6 +83,9 @@ fn decide<'a>(
         // A replica whose primary is missing may be elected, and is judged when it has been.
         return if member.link().is_some() { Decision::LetClose } else { Decision::Remove };
     };
+    if unseen_successor(v, member.pod.shard).is_some() {
+        return Decision::LetClose;
+    }
     let leads = primary.id == node.id;
     if !leads && !node.slots().is_empty() {
         // It was replaced and has not heard of that yet, or is a second owner with slots of its own.

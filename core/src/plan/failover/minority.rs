@@ -6,11 +6,13 @@
 //! only on the side of the API server, and only where a fence does that job or none is needed.
 
 use crate::model::fence::SUSPENDED_TIMEOUT_MS;
+use crate::model::pod::RoleLabel;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::{Rivals, has_suspended_timeout, is_closed, may_hold_fences};
 use crate::plan::analysis::missing_primaries::election_quorum;
+use crate::plan::analysis::safe_fences::is_safe_without_timeout;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
@@ -44,6 +46,12 @@ fn may_keep_serving<'a>(
     node: &NodeReport,
 ) -> bool {
     let s = v.snapshot;
+    if member.pod.role_label == Some(RoleLabel::Deposed) && !node.slots().is_empty() {
+        return false;
+    }
+    if s.desired.failover.is_safe && !node.slots().is_empty() && !is_safe_without_timeout(s, member) {
+        return false;
+    }
     let has_silent_rival = Rivals::of(v, domains, member).silent > 0;
     if v.primary(member.pod.shard).is_some() && !has_silent_rival {
         return true;

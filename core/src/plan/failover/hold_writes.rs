@@ -1,0 +1,46 @@
+//! With `Safe`, keeps the winner of one of Valkey's own elections from accepting writes too early.
+//!
+//! An isolated primary and the majority each wait for the node timeout, counted from their own last ping. The
+//! election can therefore end a fraction of a second before the primary stops. Its replicas get a write pause for
+//! that moment, which they lift by themselves.
+
+use crate::model::fence::LONGEST_HOLD_MS;
+use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason, Slots};
+use crate::plan::analysis::missing_primaries::evidence_about;
+use crate::plan::analysis::safe_fences::{lacks_replicas, minority_stops_after_ms, remaining_in_minority_ms};
+use crate::view::ClusterView;
+
+/// A pause is extended once it would end this many milliseconds too early.
+const RENEWAL_MS: u64 = 500;
+
+pub(crate) fn hold_writes_of_candidates(v: &ClusterView<'_>) -> Plan {
+    let mut plan = Plan::default();
+    for (primary, since) in &v.snapshot.history.contested_since {
+        let Some(ms) = pause_ms(v, primary, *since) else { continue };
+        for replica in v.replicas_of(primary) {
+            let Some((node, on)) = replica.node().zip(replica.target()) else { continue };
+            if node.writes.paused_ms == 0 || node.writes.paused_ms + RENEWAL_MS < ms {
+                let why = "its isolated primary may still accept writes";
+                plan.steps.push(Proposal::new(NodeStep::HoldWrites { on, ms }, Reason::Repair, why));
+            }
+        }
+    }
+    plan
+}
+
+/// Returns the pause that the replicas of this primary need now.
+fn pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
+    let s = v.snapshot;
+    if s.now.since(contested_since) < minority_stops_after_ms(s) - LONGEST_HOLD_MS {
+        return None;
+    }
+    let missing = v.by_id(primary).is_none().then(|| evidence_about(v, primary, Slots::none()));
+    if missing.is_some_and(|missing| missing.proof_of_death(v).is_some() || lacks_replicas(v, &missing)) {
+        return None;
+    }
+    match remaining_in_minority_ms(s, primary) {
+        Some(..=0) => None,
+        Some(ms) => Some(ms.min(LONGEST_HOLD_MS).unsigned_abs()),
+        None => Some(LONGEST_HOLD_MS.unsigned_abs()),
+    }
+}
