@@ -5,12 +5,16 @@
 //! restore user is disabled before any other user regains key access, and a shard with a node in that state
 //! is open. So is a shard that serves keys that did not come from a restore. Replacement Pods never had the
 //! restore user, but their readiness gate shows that a new cluster has been opened.
+//!
+//! The exception is a shard that lacks confirmed writes. Its in-sync set, which is only written conditionally,
+//! closes it until its nodes show that they are closed.
 
 use std::collections::BTreeSet;
 
 use super::purge::wanted_layout;
 use super::shards::has_slots;
 use crate::model::acl::is_on;
+use crate::model::in_sync::Recovery;
 use crate::model::transfer::{
     BackupChoice, Follow, PodSettings, RestoreReason, Work, fingerprint_of, fingerprint_of_owners,
 };
@@ -28,6 +32,7 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let Some(record) = &v.snapshot.recorded.restore else { return BTreeSet::new() };
     // Before the formation, no user can have written.
     let opened = v.responding().filter(|(_, node)| admits_restore(node) == Some(false));
+    let opened = opened.filter(|(member, node)| !is_excluded_copy(v, member, node));
     let opened = opened.filter(|_| v.snapshot.recorded.formation_started);
     let opened: BTreeSet<Shard> = opened.map(|(member, _)| member.pod.shard).collect();
     match record.reason {
@@ -36,9 +41,22 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
         }
         RestoreReason::Create => v.shards().map(|(shard, _)| shard).collect(),
         RestoreReason::ShardLost => {
-            record.shards.difference(&opened).copied().filter(|shard| !has_user_keys(v, *shard)).collect()
+            let is_open = |shard: &Shard| opened.contains(shard) || has_user_keys(v, *shard);
+            record.shards.iter().copied().filter(|shard| is_closing(v, *shard) || !is_open(shard)).collect()
         }
     }
+}
+
+/// Whether the shard is to be closed although it has keys.
+pub(crate) fn is_closing(v: &ClusterView<'_>, shard: Shard) -> bool {
+    v.snapshot.recorded.in_sync.get(&shard).is_some_and(|set| set.recovery() == Some(Recovery::Closing))
+}
+
+/// Whether the node may have been away while its shard was closed, so that its users prove nothing.
+fn is_excluded_copy(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    let Some(set) = v.snapshot.recorded.in_sync.get(&member.pod.shard) else { return false };
+    let leads = v.primary(member.pod.shard).is_some_and(|(_, primary)| primary.id == node.id);
+    set.recovery() == Some(Recovery::Refill) && !leads && !set.members.contains_key(&node.id)
 }
 
 /// Whether the cluster only seems to be new, because someone has erased its status.
@@ -100,9 +118,13 @@ pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<WantedLoad<'a>> {
         }
         RestoreReason::ShardLost => {
             let backup = desired.backup.as_ref().filter(|backup| backup.refills)?;
-            let (storage, choice) = (backup.storage.clone(), BackupChoice::LatestOwn);
+            let known = v.snapshot.recorded.refill_from.as_ref();
+            // Every other attempt reads the storage in the spec, in case the files were moved there.
+            let failures = record.run.as_ref().map_or(0, |run| run.failures);
+            let storage =
+                known.filter(|_| failures % 2 == 0).map_or(&backup.storage, |known| &known.storage).clone();
             (
-                Work::Restore { storage, choice, may_be_missing: true },
+                Work::Restore { storage, choice: BackupChoice::LatestOwn, may_be_missing: known.is_none() },
                 &backup.pod,
                 format!("{:?}", record.shards),
             )

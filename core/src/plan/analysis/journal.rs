@@ -2,13 +2,11 @@
 
 use crate::model::acl::is_on;
 use crate::model::transfer::journal::{JournalReport, REPLAY_SINCE};
-use crate::model::transfer::{BackupSettings, TransferState, fingerprint_of};
+use crate::model::transfer::{BackupSettings, SILENT_MS, TransferState, fingerprint_of};
 use crate::model::{Fingerprint, NodeReport, Snapshot, Version};
 use crate::resources::system_users::JOURNAL_USER;
 use crate::view::{ClusterView, Member};
 
-/// How long the journal Pod may be unresponsive before it counts as gone, in milliseconds.
-pub(crate) const SILENT_MS: u64 = 10_000;
 /// How long other work waits for a new journal Pod, in milliseconds.
 const PATIENCE_MS: i64 = 60_000;
 
@@ -27,7 +25,28 @@ pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
 pub(crate) fn journal_essentials(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
     let process = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
-    fingerprint_of(&(&settings.storage, &settings.pod, settings.journal_interval_ms, process))
+    fingerprint_of(&(storage_with_keys(s, settings), &settings.pod, settings.journal_interval_ms, process))
+}
+
+/// Identifies the storage in the spec and the present version of its keys. The kubelet takes a minute or more to
+/// update a mounted Secret, during which a running Pod would encrypt with a key that may be gone.
+pub(crate) fn storage_with_keys(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
+    fingerprint_of(&(&settings.storage, &s.secrets.backup_keys_version))
+}
+
+/// Identifies the storage whose journal may confirm writes. While a refill would still read the previous one, the
+/// result matches no Pod.
+pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
+    match journal_settings(s) {
+        Some(settings) if !is_changing_storage(s) => storage_with_keys(s, settings),
+        Some(_) | None => Fingerprint::new("none"),
+    }
+}
+
+/// Whether a refill would read another storage than the one in the spec.
+pub(crate) fn is_changing_storage(s: &Snapshot) -> bool {
+    let (Some(known), Some(settings)) = (&s.recorded.refill_from, &s.desired.backup) else { return false };
+    known.storage != settings.storage
 }
 
 /// Whether a Pod of the journal was started with other [essentials](journal_essentials).

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::in_sync::may_promote;
 use super::missing_primaries::MissingPrimary;
 use crate::model::NodeReport;
 use crate::view::{ClusterView, Member};
@@ -40,7 +41,7 @@ pub(crate) fn surviving_replicas<'v, 'a>(
     let mut found = Vec::new();
     for member in primary.replicas.iter().copied() {
         let (Some(node), Some((_, link))) = (member.node(), member.link()) else { continue };
-        if link.syncing || node.loading {
+        if link.syncing || node.loading || !may_promote(v, primary, node) {
             continue;
         }
         let last_synced_offset = match v.snapshot.history.synced_with(&node.id, primary.id) {

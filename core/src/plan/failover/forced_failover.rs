@@ -13,7 +13,7 @@
 //! [can no longer accept writes](crate::plan::analysis::takeover).
 //!
 //! A stale replica is the last resort: it takes over only when the primary and all other copies are
-//! proven dead.
+//! proven dead. If the shard has an [in-sync set](crate::model::in_sync), only its members are candidates.
 //!
 //! Only one election is forced at a time, because simultaneous candidates split the vote and the operator
 //! cannot see an election in progress. Shards take turns, so an unwinnable election does not block the
@@ -26,10 +26,12 @@ use crate::model::{
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, set_of};
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
     missing_primaries, possibly_alive_replicas, silent_member_with_copy,
 };
+use crate::plan::analysis::safe_fences::remaining_in_minority_ms;
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_migrated_keys_alone};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
@@ -147,6 +149,19 @@ fn decide_failover<'a>(
         // If it is dead and no copy is left, the rule for lost shards is responsible.
         return if timed_out { decide_unproven(v, primary) } else { Decision::Nothing };
     }
+    if has_only_excluded_replicas(v, primary) {
+        // Once the primary is proven dead, the rule for in-sync sets is responsible.
+        return if primary.proof_of_loss(v).is_some() {
+            Decision::Nothing
+        } else {
+            decide_unproven(v, primary)
+        };
+    }
+    if set_of(v, primary)
+        .is_some_and(|set| set.successor.as_ref() != Some(primary.id) && has_unseen_successor(v, set))
+    {
+        return Decision::Wait("another replica may have taken over, and is not responding");
+    }
     if timed_out && proof.is_none() && v.responding_owners().count() < election_quorum(v) {
         return decide_without_majority(v, domains, primary);
     }
@@ -206,6 +221,10 @@ fn lost_by_majority(
     primary: &MissingPrimary<'_, '_>,
 ) -> Option<FailoverBasis> {
     let s = v.snapshot;
+    let has_stopped = remaining_in_minority_ms(s, primary.id).is_some_and(|ms| ms <= 0);
+    if s.desired.failover.is_safe && !has_stopped && primary.proof_of_death(v).is_none() {
+        return None;
+    }
     if primary.is_suspected(v) {
         return Some(FailoverBasis::MajoritySuspects);
     }
@@ -259,6 +278,9 @@ fn decide_without_synced_replica(
     if replicas.iter().all(|m| has_no_data(m)) && possibly_alive_replicas(v, primary).next().is_none() {
         if let Some(waiting) = decide_silent_copy(v, primary) {
             return waiting;
+        }
+        if primary.proof_of_loss(v).is_none() {
+            return Decision::Wait("waiting until Kubernetes reports that its container has exited");
         }
         let first = replicas.iter().filter(|m| m.is_staying()).min_by_key(|m| m.pod.index);
         return match first.or(replicas.first()).and_then(|m| m.target()) {
@@ -386,7 +408,7 @@ fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
     }
     let why = if primary.replicas.is_empty() {
         "none of their copies is responding"
-    } else if has_only_stale_copies(primary) {
+    } else if has_only_stale_copies(primary) || has_only_excluded_replicas(v, primary) {
         ONLY_STALE
     } else if v.responding_owners().count() < election_quorum(v) {
         "too few primaries are responding to elect a replica"

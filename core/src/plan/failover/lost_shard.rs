@@ -43,7 +43,7 @@ fn forget_lost_primary(
     primary: &MissingPrimary<'_, '_>,
     receiving: &[(&Member<'_>, &NodeReport)],
 ) -> Vec<Proposal> {
-    if primary.proof_of_death(v).is_none()
+    if primary.proof_of_loss(v).is_none()
         || primary.reachability == Reachability::Responding
         || !primary.replicas.is_empty()
         || possibly_alive_replicas(v, primary).next().is_some()

@@ -2,6 +2,8 @@
 
 pub(crate) mod fences;
 pub(crate) mod forced_failover;
+pub(crate) mod hold_writes;
+pub(crate) mod in_sync;
 pub(crate) mod lost_shard;
 pub(crate) mod minority;
 pub(crate) mod podless_primary;

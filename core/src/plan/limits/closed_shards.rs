@@ -7,20 +7,19 @@
 use std::collections::BTreeSet;
 
 use super::review::Review;
+use crate::model::in_sync::InSyncSet;
 use crate::model::step::FailoverBasis;
 use crate::model::transfer::RestoreReason;
-use crate::model::{ApiStep, NodeReport, NodeStep, Shard, Stage, Step, Target};
+use crate::model::{ApiStep, NodeId, NodeReport, NodeStep, Shard, Stage, Step, Target};
 use crate::plan::analysis::closed_layout::shards_joining_refill;
-use crate::plan::analysis::closed_shards::{
-    admits_restore, closed_shards, has_lost_its_status, is_unused_shard,
-};
-use crate::plan::analysis::journal::admits_journal;
+use crate::plan::analysis::closed_shards::{closed_shards, has_lost_its_status, is_closing, is_unused_shard};
+use crate::plan::analysis::missing_writes::{has_closed_acl, lost_migration_partner};
 use crate::plan::analysis::users::UserRules;
 use crate::view::{ClusterView, Member};
 
 pub(super) fn protect_closed_shards(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let is_loading = v.snapshot.recorded.restore.is_some();
-    if !is_loading && v.snapshot.desired.restore.is_none() && !refills_lost_shards(v) {
+    if !is_loading && v.snapshot.desired.restore.is_none() && !v.snapshot.desired.refills_lost_shards() {
         return;
     }
     let plan = &mut review.plan;
@@ -30,6 +29,8 @@ pub(super) fn protect_closed_shards(v: &ClusterView<'_>, review: &mut Review<'_>
     }
     let closed = ClosedShards { view: v, recorded: closed_shards(v), users: UserRules::new(v) };
     plan.shards_to_close = shards_joining_refill(v);
+    let closing = v.shards().map(|(shard, _)| shard).filter(|shard| is_closing(v, *shard));
+    plan.shards_to_close.extend(closing.filter(|shard| !closed.recorded.contains(shard)));
     // These steps are dropped without a verdict, so that later limits do not make other steps wait for them.
     for proposal in std::mem::take(&mut plan.steps) {
         if let Some(shard) = closed.shard_to_close_before(&proposal.step) {
@@ -58,8 +59,9 @@ impl ClosedShards<'_, '_> {
         if self.recorded.contains(&shard) {
             return None;
         }
-        let needs_refill =
-            refills_lost_shards(v) && v.snapshot.recorded.formation_complete && is_unused_shard(v, shard);
+        let needs_refill = v.snapshot.desired.refills_lost_shards()
+            && v.snapshot.recorded.formation_complete
+            && is_unused_shard(v, shard);
         if needs_refill { Some(shard) } else { None }
     }
 
@@ -69,8 +71,15 @@ impl ClosedShards<'_, '_> {
             Step::Node(
                 NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. },
             ) => self.allows_migration(on, to),
+            // Each of these ends the migration, and the journal would then record the slots without the lost keys.
+            Step::Node(
+                NodeStep::Forget { id: dead, .. }
+                | NodeStep::ForgetLostPrimary { id: dead, .. }
+                | NodeStep::ClaimImportedSlots { from: dead, .. }
+                | NodeStep::ForceFailover { dead, by: FailoverBasis::WithoutData(_), .. },
+            ) if self.has_open_partner(dead) => false,
             _ => match receiver_without_data(self.view, step) {
-                Some((shard, node)) if self.recorded.contains(&shard) => self.has_closed_acl(node),
+                Some((shard, node)) if self.recorded.contains(&shard) => has_closed_acl(&self.users, node),
                 _ => true,
             },
         }
@@ -86,10 +95,14 @@ impl ClosedShards<'_, '_> {
         if v.snapshot.desired.restore.is_none() {
             return true;
         }
-        !self.recorded.is_empty() && v.responding().all(|(_, node)| self.has_closed_acl(node))
+        !self.recorded.is_empty() && v.responding().all(|(_, node)| has_closed_acl(&self.users, node))
     }
 
     fn allows_migration(&self, source: &Target, target: &Target) -> bool {
+        let sets = &self.view.snapshot.recorded.in_sync;
+        if [source, target].iter().filter_map(|end| sets.get(&end.shard)).any(InSyncSet::is_in_doubt) {
+            return false;
+        }
         let is_source_closed = self.recorded.contains(&source.shard);
         let is_target_closed = self.recorded.contains(&target.shard);
         if is_source_closed != is_target_closed {
@@ -104,18 +117,18 @@ impl ClosedShards<'_, '_> {
             return false;
         }
         let target_node = self.view.by_id(&target.node).and_then(Member::node);
-        target_node.is_some_and(|node| self.has_closed_acl(node))
+        target_node.is_some_and(|node| has_closed_acl(&self.users, node))
     }
 
-    /// Whether the node has the ACL rules of a closed shard. They also lock out the journal, which must
-    /// not record a lost shard while it is empty.
-    fn has_closed_acl(&self, node: &NodeReport) -> bool {
-        admits_restore(node) == Some(true) && !admits_journal(node) && self.users.has_all_users(node)
+    /// Whether a shard that must be refilled together with this dead node is still open.
+    fn has_open_partner(&self, dead: &NodeId) -> bool {
+        let v = self.view;
+        v.shards().any(|(shard, _)| {
+            let Some((_, primary)) = v.primary(shard) else { return false };
+            lost_migration_partner(v, shard, primary) == Some(dead)
+                || (is_closing(v, shard) && primary.is_moving_slots())
+        })
     }
-}
-
-fn refills_lost_shards(v: &ClusterView<'_>) -> bool {
-    v.snapshot.desired.backup.as_ref().is_some_and(|backup| backup.refills)
 }
 
 fn is_refilling(v: &ClusterView<'_>) -> bool {

@@ -9,9 +9,11 @@ mod balance;
 mod certificates;
 mod closed_shards;
 mod deletion;
+mod deposed_primaries;
 mod disruption_budget;
 mod duplicates;
 mod hand_overs;
+mod in_sync;
 mod leadership;
 mod migrations;
 mod ownership;
@@ -42,9 +44,11 @@ const LIMITS: &[Limit] = &[
     ownership::respect_other_owner,
     deletion::stop_changes,
     pause::stop_changes,
+    deposed_primaries::wait_for_successor,
     certificates::require_certificate,
     backoff::delay_failed_steps,
     prerequisites::wait_for_failed_prerequisites,
+    in_sync::record_first,
     // Steps that compete with each other. These come late, so that a rejected step takes nobody's turn.
     disruption_budget::limit_disrupted_shards,
     balance::postpone_round,

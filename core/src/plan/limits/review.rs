@@ -1,7 +1,7 @@
 //! A plan on its way through the limits, and the ways in which a limit rejects a step.
 
 use crate::model::plan::FailureBackoff;
-use crate::model::{ApiStep, BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, Waiting};
+use crate::model::{ApiStep, BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, StepKind, Waiting};
 
 /// A limit's decision about one step.
 pub(super) enum Verdict {
@@ -33,12 +33,13 @@ impl<'a> Review<'a> {
 
     /// Asks for a verdict on each remaining step, in the order of the rules, and applies it.
     ///
-    /// A step that only keeps a node serving is exempt unless it has just failed: clients are
-    /// waiting for it, even during a pause.
+    /// A step that only keeps a node serving or records in-sync sets is exempt unless it has just failed:
+    /// clients are waiting for it, even during a pause.
     pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
         let mut allowed = Vec::with_capacity(self.plan.steps.len());
         for proposal in std::mem::take(&mut self.plan.steps) {
-            let is_exempt = proposal.step.keeps_serving() && !self.is_backing_off(&proposal.step);
+            let is_awaited = proposal.step.keeps_serving() || proposal.step.kind() == StepKind::RecordInSync;
+            let is_exempt = is_awaited && !self.is_backing_off(&proposal.step);
             let verdict = if is_exempt { Verdict::Allow } else { verdict_on(&proposal) };
             match verdict {
                 Verdict::Allow => {

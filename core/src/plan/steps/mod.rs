@@ -2,4 +2,5 @@
 
 pub(super) mod fork_guard;
 pub(super) mod hand_over;
+pub(crate) mod in_sync;
 pub(super) mod transfers;

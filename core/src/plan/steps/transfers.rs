@@ -9,7 +9,7 @@ use crate::model::transfer::{
 use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Shard, Slots, Snapshot, Worker};
 use crate::plan::analysis::backups::FOR_JOURNAL;
 use crate::plan::analysis::closed_layout::ClosedLayout;
-use crate::plan::analysis::journal::journal_settings;
+use crate::plan::analysis::journal::{journal_settings, storage_with_keys};
 use crate::plan::analysis::transfers::is_recorded;
 use crate::plan::analysis::{forks, tls};
 use crate::resources::valkey_conf::CLIENT_PORT;
@@ -39,6 +39,8 @@ pub(crate) fn start_step(
     let journal = journal_settings(s).map(|backup| JournalLink {
         is_extra: note == FOR_JOURNAL && backup.schedule.is_some(),
         stored_until: s.recorded.journal.stored_until,
+        last_segment: s.recorded.journal.last_segment.clone(),
+        storage: storage_with_keys(s, backup),
     });
     let task = Task {
         cluster: s.desired.key.clone(),
@@ -57,10 +59,23 @@ pub(crate) fn start_step(
             .collect(),
         journal,
         following: findings_to_continue(s, &work),
+        order: Order {
+            settings,
+            generation: s.desired.generation,
+            request: request.clone(),
+            at: s.now,
+            avoided_workers: s.history.unresponsive_workers.keys().cloned().collect(),
+            required_backup: required_backup(s, &work),
+        },
         work,
-        order: Order { settings, generation: s.desired.generation, request: request.clone(), at: s.now },
     };
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
+}
+
+/// A storage other than the recorded one may hold outdated backups of this cluster.
+fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
+    let (Work::Restore { storage, .. }, Some(known)) = (work, &s.recorded.refill_from) else { return None };
+    (known.storage != *storage).then(|| known.backup.clone())
 }
 
 fn owns_any(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
@@ -68,7 +83,8 @@ fn owns_any(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
 }
 
 fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAddr> {
-    let members = v.responding().filter(|(member, _)| owns_any(v, member.pod.shard, slots));
+    let has_no_owner = v.responding_owners().next().is_none();
+    let members = v.responding().filter(|(member, _)| has_no_owner || owns_any(v, member.pod.shard, slots));
     members.filter_map(|(member, _)| member.pod.ip).map(|ip| SocketAddr::new(ip, port)).take(SEEDS).collect()
 }
 

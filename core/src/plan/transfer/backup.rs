@@ -8,6 +8,7 @@
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Slots};
 use crate::plan::analysis::backups::{next_backup, verified_storage};
+use crate::plan::analysis::in_sync::is_missing_writes;
 use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
@@ -89,6 +90,10 @@ fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal>
 fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if v.snapshot.recorded.restore.is_some() {
         return Some("shards are being loaded");
+    }
+    // Its retention could delete the confirmed writes, and a refill would begin with it.
+    if v.snapshot.recorded.in_sync.iter().any(|(shard, set)| is_missing_writes(v, *shard, set)) {
+        return Some("a shard is missing confirmed writes");
     }
     if members::has_just_found_no_room(v) {
         return Some(NO_ROOM);

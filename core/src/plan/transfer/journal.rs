@@ -5,10 +5,12 @@
 //! in storage.
 
 use crate::model::backoff::doubled_delay;
-use crate::model::transfer::{LastRun, TransferKind, TransferPod, TransferResult, Turn, Work};
+use crate::model::transfer::{
+    JournalContact, LastRun, TransferKind, TransferPod, TransferResult, Turn, Work,
+};
 use crate::model::{Moment, NodeReport, Plan, Proposal, Slots};
 use crate::plan::analysis::journal::{
-    SILENT_MS, admits_journal, journal_essentials, journal_report, journal_settings, too_old_version,
+    admits_journal, journal_essentials, journal_report, journal_settings, too_old_version,
 };
 use crate::plan::analysis::members;
 use crate::plan::analysis::transfers::{has_other_settings, is_recorded};
@@ -53,7 +55,7 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
 /// A Pod that has never replied may only be out of the operator's reach.
 fn has_fallen_silent(v: &ClusterView<'_>) -> bool {
     let contact = v.snapshot.kubernetes.transfers.contact.as_ref();
-    contact.is_some_and(|contact| contact.report.is_some() && contact.silent_ms >= SILENT_MS)
+    contact.is_some_and(JournalContact::has_fallen_silent)
 }
 
 fn has_lost_its_way(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
@@ -83,7 +85,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     }
     if !s.recorded.formation_complete
         || too_old_version(v).is_some()
-        || !v.responding_owners().any(admits_journal)
+        || !v.responding().any(|(_, node)| admits_journal(node) && has_data_to_record(node))
     {
         return None;
     }
@@ -91,6 +93,11 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     let work =
         Work::Journal { storage: settings.storage.clone(), interval_ms: settings.journal_interval_ms?, turn };
     start_step(v, work, Slots::all(), journal_essentials(s, settings), "spec.backup.continuous is on")
+}
+
+/// A replica is enough: the Pod then tells whether it has every confirmed write of its dead primary.
+fn has_data_to_record(node: &NodeReport) -> bool {
+    !node.slots().is_empty() || node.keys > 0
 }
 
 /// The first failure is retried immediately, while the replication backlogs still hold the writes.

@@ -15,7 +15,7 @@ use crate::model::{ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Sha
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
-    WantedLoad, admits_restore, closed_owners, closed_shards, wanted_load,
+    WantedLoad, admits_restore, closed_owners, closed_shards, is_closing, wanted_load,
 };
 use crate::plan::analysis::transfers::has_other_settings;
 use crate::plan::analysis::users::UserRules;
@@ -164,6 +164,7 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
     let s = v.snapshot;
     if !s.recorded.formation_complete
         || s.kubernetes.transfers.is_backing_up()
+        || record.shards.iter().any(|shard| is_closing(v, *shard))
         || is_backing_off(v, record, layout)
     {
         return false;

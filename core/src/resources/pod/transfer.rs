@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
     Affinity, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, KeyToPath,
-    ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodAffinity, PodAffinityTerm,
-    PodSecurityContext, PodSpec, ResourceFieldSelector, ResourceRequirements, SecretVolumeSource, Volume,
-    VolumeMount, WeightedPodAffinityTerm,
+    NodeSelectorRequirement, NodeSelectorTerm, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod,
+    PodAffinity, PodAffinityTerm, PodSecurityContext, PodSpec, PreferredSchedulingTerm,
+    ResourceFieldSelector, ResourceRequirements, SecretVolumeSource, Volume, VolumeMount,
+    WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -17,8 +18,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use super::ids::PodIds;
 use super::scheduling::{LINUX, OS};
 use super::{container_security, pod_security, unless_empty};
-use crate::model::Desired;
 use crate::model::transfer::{Follow, Place, PodSettings, SecretUse, Task, Work};
+use crate::model::{Desired, WorkerName};
 use crate::resources::labels::{self, FOLLOW, TASK, TRANSFER_OF};
 use crate::resources::metadata::add_metadata;
 use crate::resources::system_users::{EXPORTER_USER, REPLICATION_USER};
@@ -118,7 +119,12 @@ pub fn build_transfer_pod(
     let security = pod_security(&template.pod_security_context, ids);
     // Otherwise the kubelet changes the group of every file on the volume at each start.
     let policy = security.fs_group_change_policy.clone().or(Some("OnRootMismatch".to_owned()));
-    let node_affinity = scheduling.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
+    let mut node_affinity = scheduling.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
+    if let Some(term) = away_from_unresponsive_workers(task) {
+        let preferred =
+            &mut node_affinity.get_or_insert_default().preferred_during_scheduling_ignored_during_execution;
+        preferred.get_or_insert_default().push(term);
+    }
     let affinity =
         Affinity { node_affinity, pod_affinity: beside_other_transfers(task), pod_anti_affinity: None };
     let is_journal = matches!(task.work, Work::Journal { .. });
@@ -145,9 +151,31 @@ pub fn build_transfer_pod(
     Pod { metadata, spec: Some(spec), status: None }
 }
 
+/// The scheduler keeps using a dead worker until it is `NotReady`, and favours it for being empty. This is only a
+/// preference, because the worker may be healthy and the only one that fits.
+fn away_from_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm> {
+    // A field selector takes only one value.
+    let is_not = |worker: &WorkerName| NodeSelectorRequirement {
+        key: "metadata.name".to_owned(),
+        operator: "NotIn".to_owned(),
+        values: Some(vec![worker.to_string()]),
+    };
+    let fields: Vec<_> = task.order.avoided_workers.iter().map(is_not).collect();
+    if fields.is_empty() {
+        return None;
+    }
+    Some(PreferredSchedulingTerm {
+        weight: 100,
+        preference: NodeSelectorTerm { match_fields: Some(fields), match_expressions: None },
+    })
+}
+
 /// The journal keeps its volume mounted, and only the Pods of one worker can share most volumes.
 fn beside_other_transfers(task: &Task) -> Option<PodAffinity> {
-    task.journal.and(task.work.storage()).filter(|storage| matches!(storage.place, Place::Volume(_)))?;
+    task.journal
+        .as_ref()
+        .and(task.work.storage())
+        .filter(|storage| matches!(storage.place, Place::Volume(_)))?;
     let labels = BTreeMap::from([(TRANSFER_OF.to_owned(), task.cluster.uid.clone())]);
     let pod_affinity_term = PodAffinityTerm {
         label_selector: Some(LabelSelector { match_labels: Some(labels), match_expressions: None }),

@@ -20,8 +20,8 @@ use super::memory::{change_lines_about, past, refused};
 use super::modules::spec_modules;
 use super::nodes::{node, silence};
 use super::places::{request, spread};
-use super::transfers;
 use super::words::{Done, pair, parse, place};
+use super::{in_sync, transfers};
 
 pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -33,6 +33,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         }
         // request <pod or shard> from=<s>-<i> done
         ["request", wanted, rest @ ..] => request(s, wanted, rest),
+        ["in-sync", rest @ ..] => in_sync::line(s, rest),
         ["past", rest @ ..] => past(s, rest),
         // refused <setting>=<value> <error of every node>
         ["refused", setting, says @ ..] => {

@@ -89,6 +89,7 @@ mod certificates;
 mod external;
 mod functions;
 mod host_names;
+mod in_sync;
 mod load;
 mod memory;
 mod modules;

@@ -1,0 +1,104 @@
+//! What the recorded in-sync sets say about promotions.
+
+use super::closed_shards::admits_restore;
+use super::journal::journal_report;
+use super::missing_primaries::{MissingPrimary, evidence_about, may_run_unseen};
+use crate::model::in_sync::{InSyncSet, SetChange, SetChanges};
+use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
+use crate::model::{NodeId, NodeReport, NodeStep, Role, Shard, Slots, Snapshot, Step};
+use crate::view::ClusterView;
+
+/// Returns the recorded set of a shard, unless the spec no longer asks for one.
+pub(crate) fn recorded_set(s: &Snapshot, shard: Shard) -> Option<&InSyncSet> {
+    s.recorded.in_sync.get(&shard).filter(|_| s.desired.records_in_sync_sets())
+}
+
+/// Returns the recorded set of a missing primary's shard.
+pub(crate) fn set_of<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'_, '_>) -> Option<&'a InSyncSet> {
+    recorded_set(v.snapshot, primary.shard()?)
+}
+
+/// Whether the operator may promote this replica of a missing primary. Without a record, as right after an upgrade
+/// of the operator, it is judged like any replica of a cluster that keeps none.
+pub(crate) fn may_promote(
+    v: &ClusterView<'_>,
+    primary: &MissingPrimary<'_, '_>,
+    replica: &NodeReport,
+) -> bool {
+    let Some(set) = set_of(v, primary) else { return true };
+    // While the shard is in doubt, all its copies lack the same writes as their primary.
+    set.members.contains_key(&replica.id) && (set.is_in_doubt() || missing_branch(v, set, replica).is_none())
+}
+
+/// Whether none of this primary's replicas may be promoted, although some have been in use. Unused ones are left to
+/// the rules for lost shards.
+pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+    let replicas = || primary.replicas.iter().filter_map(|member| member.node());
+    let is_closing = set_of(v, primary).is_some_and(InSyncSet::is_in_doubt);
+    let was_used = |node: &NodeReport| is_closing || node.keys > 0 || admits_restore(node) == Some(false);
+    replicas().any(was_used) && !replicas().any(|node| may_promote(v, primary, node))
+}
+
+/// Returns the unresponsive node that has, or may have, replaced the shard's responding primary. That one returns
+/// from a partition believing that it is still the primary, and only the record says otherwise.
+pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeId> {
+    let (set, (_, responding)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
+    if has_unseen_successor(v, set) {
+        return set.successor.as_ref();
+    }
+    let is_older = responding.id != set.primary && responding.epoch <= set.epoch;
+    if is_older && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
+}
+
+/// Returns the confirmed branch of which the node lacks writes, according to the journal.
+pub(crate) fn missing_branch<'a>(
+    v: &ClusterView<'a>,
+    set: &InSyncSet,
+    node: &NodeReport,
+) -> Option<&'a ConfirmedBranch> {
+    let (report, history) = (journal_report(v.snapshot)?, &node.write_history);
+    let branch = match node.role {
+        Role::Replica { .. } => report.confirmed.missing_from(&Ancestry::of_replica(history)),
+        // The journal knows more ancestors than the node, but its report can be a second old.
+        Role::Primary { .. } if report.stale.contains_key(&node.id) => report.stale.get(&node.id),
+        Role::Primary { .. } => {
+            report.confirmed.missing_from(&Ancestry::of_primary(history.branch.as_slice(), &history.end.id))
+        }
+    };
+    branch.filter(|branch| set.waived() != Some(&branch.end.id))
+}
+
+/// Whether the shard lacks confirmed writes, even if that has not been recorded yet.
+pub(crate) fn is_missing_writes(v: &ClusterView<'_>, shard: Shard, set: &InSyncSet) -> bool {
+    set.is_in_doubt() || v.primary(shard).is_some_and(|(_, node)| missing_branch(v, set, node).is_some())
+}
+
+/// Whether a member of the set neither responds nor is proven dead.
+pub(crate) fn is_unaccounted_for<'a>(v: &ClusterView<'a>, set: &InSyncSet, id: &'a NodeId) -> bool {
+    let Some(recorded) = set.members.get(id).filter(|_| v.by_id(id).is_none()) else { return false };
+    match v.members_at(recorded.ip).iter().find(|member| member.pod.name == recorded.pod) {
+        Some(member) => may_run_unseen(v, member),
+        None => {
+            v.listed_ids_without_reply().contains(id)
+                && evidence_about(v, id, Slots::none()).proof_of_death(v).is_none()
+        }
+    }
+}
+
+/// Whether a replica was told to take over, and may have done so unseen.
+pub(crate) fn has_unseen_successor<'a>(v: &ClusterView<'a>, set: &'a InSyncSet) -> bool {
+    set.successor.as_ref().is_some_and(|successor| is_unaccounted_for(v, set, successor))
+}
+
+/// Returns the conditional write that must succeed immediately before this step. With `Safe`, a takeover without
+/// votes first names its replica in the record. That fails if the plan was made from an outdated record, and keeps
+/// any other operator process from lowering the fence afterwards.
+pub fn claim_before(s: &Snapshot, step: &Step) -> Option<SetChanges> {
+    let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step else { return None };
+    if !s.desired.failover.is_safe || by.needs_votes() {
+        return None;
+    }
+    let from = s.recorded.in_sync.get(&on.shard).cloned();
+    let to = from.clone().map(|set| InSyncSet { successor: Some(on.node.clone()), ..set });
+    Some([(on.shard, SetChange { from, to, ..SetChange::default() })].into())
+}

@@ -1,0 +1,208 @@
+//! Decides what happens to a shard whose best copy lacks writes: a refill from the journal, or the user's choice.
+
+use super::closed_shards::{admits_restore, closed_shards};
+use super::in_sync::{is_unaccounted_for, missing_branch};
+use super::journal::{admits_journal, journal_report};
+use super::missing_primaries::{evidence_about, possibly_alive_replicas};
+use super::users::UserRules;
+use crate::model::in_sync::{InSyncSet, MissingWrites, Recovery};
+use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
+use crate::model::{Moment, NodeId, NodeReport, Shard, Slots, Snapshot};
+use crate::view::{ClusterView, Member};
+
+/// The milliseconds of service after which a stale primary's own writes are only discarded at the user's request.
+const LONG_SERVICE_MS: i64 = 30_000;
+
+/// Returns the time of the pass as the status stores it.
+pub(crate) fn whole_seconds(now: Moment) -> Moment {
+    Moment(now.0 - now.0.rem_euclid(1000))
+}
+
+/// Returns the record of missing writes for a shard with this primary.
+pub(crate) fn judge_primary<'a>(
+    v: &ClusterView<'a>,
+    shard: Shard,
+    set: &'a InSyncSet,
+    primary: &'a NodeReport,
+) -> Option<MissingWrites> {
+    let s = v.snapshot;
+    let branch = missing_branch(v, set, primary);
+    let recovery = if set.recovery() == Some(Recovery::Closing) && is_closed_on_nodes(v, shard) {
+        Recovery::Refill
+    } else if lost_migration_partner(v, shard, primary).is_some() && is_journal_current(s, primary) {
+        Recovery::Closing
+    } else if branch.is_some() || set.is_in_doubt() {
+        match requested_recovery(s, primary) {
+            Some(requested) => requested,
+            None if can_refill(s)
+                && branch.is_some_and(|branch| served_ms(s, shard, branch) < LONG_SERVICE_MS) =>
+            {
+                Recovery::Closing
+            }
+            None if !s.desired.has_journal() => Recovery::Accepted,
+            None => Recovery::Undecided,
+        }
+    } else if was_elected_out_of_sync(v, set, primary) {
+        Recovery::Accepted
+    } else {
+        return set.loss.clone();
+    };
+    Some(updated_record(s, set, branch, recovery))
+}
+
+/// Returns the record of missing writes for a shard whose primary is dead, and whose best replica is not in sync.
+/// `None` while the journal or the user has to be waited for.
+pub(crate) fn judge_last_replica<'a>(
+    v: &ClusterView<'a>,
+    shard: Shard,
+    set: &'a InSyncSet,
+    replica: &NodeReport,
+) -> Option<MissingWrites> {
+    let s = v.snapshot;
+    let branch = missing_branch(v, set, replica);
+    let recovery = if set.recovery() == Some(Recovery::Closing) && is_closed_on_nodes(v, shard) {
+        Recovery::Refill
+    } else if let Some(requested) = requested_recovery(s, replica) {
+        requested
+    } else if !is_given_up(s) && set.members.keys().any(|id| is_unaccounted_for(v, set, id)) {
+        return None;
+    } else if can_refill(s) && (branch.is_some() || closed_shards(v).contains(&shard)) {
+        Recovery::Closing
+    } else if has_all_confirmed_writes(s, set, replica) || is_given_up(s) {
+        // It may have much more than a journal that was interrupted.
+        Recovery::Accepted
+    } else {
+        return None;
+    };
+    Some(updated_record(s, set, branch, recovery))
+}
+
+/// Continues the record of a loss that is still in doubt, or begins a new one.
+fn updated_record(
+    s: &Snapshot,
+    set: &InSyncSet,
+    branch: Option<&ConfirmedBranch>,
+    recovery: Recovery,
+) -> MissingWrites {
+    let branch = branch.map(|branch| branch.end.id.clone()).or_else(|| set.loss.as_ref()?.branch.clone());
+    let since =
+        set.loss.as_ref().filter(|_| set.is_in_doubt()).map_or(whole_seconds(s.now), |loss| loss.since);
+    MissingWrites { since, branch, recovery }
+}
+
+fn requested_recovery(s: &Snapshot, node: &NodeReport) -> Option<Recovery> {
+    if s.requests.accept_loss.contains(&node.id) {
+        Some(Recovery::Accepted)
+    } else if s.requests.refill.contains(&node.id) && can_refill(s) {
+        Some(Recovery::Closing)
+    } else {
+        None
+    }
+}
+
+fn can_refill(s: &Snapshot) -> bool {
+    s.desired.refills_lost_shards() && !s.desired.paused
+}
+
+/// `giveUpShardAfterSeconds` is the user's consent to losing all keys, and so also to losing some.
+fn is_given_up(s: &Snapshot) -> bool {
+    match (s.desired.failover.give_up_after_ms, s.history.primary_missing_since) {
+        (Some(limit), Some(since)) => s.now.since(since) >= limit,
+        _ => false,
+    }
+}
+
+/// Returns an upper bound for how long a stale primary has been serving, in milliseconds.
+fn served_ms(s: &Snapshot, shard: Shard, branch: &ConfirmedBranch) -> i64 {
+    let by_journal = journal_report(s).map_or(i64::MAX, |report| report.at.since(branch.seen_at));
+    let by_operator = s.history.unserved_at.get(&shard).map_or(i64::MAX, |at| s.now.since(*at));
+    by_journal.min(by_operator)
+}
+
+fn has_all_confirmed_writes(s: &Snapshot, set: &InSyncSet, replica: &NodeReport) -> bool {
+    let Some(report) = journal_report(s).filter(|report| !report.followed.contains(&set.primary)) else {
+        return false;
+    };
+    let ancestry = Ancestry::of_replica(&replica.write_history);
+    report.confirmed.branch_of(&ancestry).is_some_and(|branch| !branch.is_missing_from(&ancestry))
+}
+
+/// Whether Valkey has elected a replica from outside the set. If the previous primary responds, its writes are
+/// compared exactly instead.
+fn was_elected_out_of_sync(v: &ClusterView<'_>, set: &InSyncSet, primary: &NodeReport) -> bool {
+    let podless = v.snapshot.valkey.podless_nodes.get(&set.primary);
+    let can_be_compared =
+        v.by_id(&set.primary).is_some() || podless.is_some_and(|seen| seen.reported().is_some());
+    let is_replica_with_data = primary.write_history.branch.is_some() && primary.keys > 0;
+    !set.members.contains_key(&primary.id)
+        && is_replica_with_data
+        && !can_be_compared
+        && admits_restore(primary) != Some(true)
+}
+
+/// Whether every node of the shard has locked out the clients and the journal.
+fn is_closed_on_nodes(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let users = UserRules::new(v);
+    let mut nodes = v.members(shard).iter().filter_map(Member::node).filter(|node| !node.loading);
+    users.closed.contains(&shard) && nodes.all(|node| has_closed_acl(&users, node))
+}
+
+/// Whether the node has the ACL rules of a closed shard. They also lock out the journal, which must not record a
+/// shard that is not loaded yet.
+pub(crate) fn has_closed_acl(users: &UserRules<'_, '_>, node: &NodeReport) -> bool {
+    admits_restore(node) == Some(true) && !admits_journal(node) && users.has_all_users(node)
+}
+
+/// Returns the other end of a key-by-key migration, if it has died without a copy. Only the journal has all keys
+/// of the open slots then, so this shard needs a refill before they are closed.
+pub(crate) fn lost_migration_partner<'a>(
+    v: &ClusterView<'a>,
+    shard: Shard,
+    primary: &'a NodeReport,
+) -> Option<&'a NodeId> {
+    let s = v.snapshot;
+    if !s.desired.has_journal() || !can_refill(s) || is_exempt_from_refill(v, shard, primary) {
+        return None;
+    }
+    let mut partners = primary.open_slots.outgoing.keys().chain(primary.open_slots.incoming.keys());
+    partners.find(|id| {
+        if !v.listed_ids_without_reply().contains(id) {
+            return false;
+        }
+        let partner = evidence_about(v, id, Slots::none());
+        let has_copy = partner.replicas.iter().filter_map(|member| member.node()).any(|node| node.keys > 0);
+        partner.proof_of_loss(v).is_some()
+            && !has_copy
+            && possibly_alive_replicas(v, &partner).next().is_none()
+    })
+}
+
+/// Whether the shard is closed already, or the journal cannot replace its data.
+fn is_exempt_from_refill(v: &ClusterView<'_>, shard: Shard, primary: &NodeReport) -> bool {
+    let s = v.snapshot;
+    let has_gap = journal_report(s)
+        .is_some_and(|report| report.wants_backup.is_some() && report.unrecoverable.contains(&primary.id));
+    has_gap || !s.recorded.in_sync.contains_key(&shard) || admits_restore(primary) == Some(true)
+}
+
+fn is_journal_current(s: &Snapshot, primary: &NodeReport) -> bool {
+    journal_report(s).is_some_and(|report| {
+        report.has_begun
+            && report.problem.is_none()
+            && report.followed.contains(&primary.id)
+            && !report.unrecoverable.contains(&primary.id)
+    })
+}
+
+/// Tells a user how to choose between a stale copy's data and the backup's.
+pub(crate) fn describe_choice(s: &Snapshot, copy: &NodeId) -> String {
+    let key = &s.desired.key;
+    let annotate = |name: &str| {
+        format!("kubectl annotate vkc {} -n {} valkey.io/{name}={copy} --overwrite", key.name, key.namespace)
+    };
+    let keep = format!("to keep its data and lose those writes, run: {}", annotate("accept-loss"));
+    if !s.desired.refills_lost_shards() {
+        return keep;
+    }
+    format!("{keep}; to replace its data from the backup instead, run: {}", annotate("refill"))
+}

@@ -1,0 +1,198 @@
+//! In-sync sets: records which members may be promoted, for `Safe` and for `WAITAOF`.
+//!
+//! A replica joins once it follows its primary, and leaves when it stops. Leaving is always safe, so the delays
+//! here only decide how long writers wait for it. While the primary is missing, no member leaves.
+
+use std::collections::BTreeMap;
+
+use crate::model::in_sync::{InSyncMember, InSyncSet, Recovery, SetChanges};
+use crate::model::{ApiStep, BlockReason, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Shard, Stage};
+use crate::plan::analysis::failover_candidates::has_stalled_link;
+use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::fences::is_linked;
+use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successor};
+use crate::plan::analysis::journal::confirming_storage;
+use crate::plan::analysis::missing_primaries::{may_hold_copy, missing_primaries};
+use crate::plan::analysis::missing_writes::{
+    describe_choice, judge_last_replica, judge_primary, whole_seconds,
+};
+use crate::plan::analysis::safe_fences::wanted_fence;
+use crate::plan::analysis::shards::has_slots;
+use crate::plan::steps::in_sync::change_to;
+use crate::view::{ClusterView, Member};
+
+/// How long the replicas have to connect to a new primary, in milliseconds. They need about 100.
+const RECONNECT_MS: i64 = 3_000;
+
+/// How long a replica stays in the set after it has stopped responding, in milliseconds.
+const SILENT_MS: i64 = 1_000;
+
+pub(crate) fn record_in_sync_sets(v: &ClusterView<'_>) -> Plan {
+    let (s, mut plan) = (v.snapshot, Plan::default());
+    let is_wanted = s.desired.records_in_sync_sets();
+    if !s.recorded.formation_complete || s.desired.deleting || (!is_wanted && s.recorded.in_sync.is_empty()) {
+        return plan;
+    }
+    let mut wanted: BTreeMap<Shard, Option<InSyncSet>> = BTreeMap::new();
+    let obsolete = s.recorded.in_sync.keys().filter(|shard| !is_wanted || !has_slots(v, **shard));
+    wanted.extend(obsolete.map(|shard| (*shard, None)));
+    if is_wanted {
+        let domains = FailureDomains::new(v);
+        for (shard, _) in v.shards() {
+            let set = match v.primary(shard) {
+                Some((_, primary)) => set_with_primary(v, &domains, shard, primary, &mut plan),
+                None => set_with_last_replica(v, shard, &mut plan),
+            };
+            wanted.extend(set.map(|set| (shard, Some(set))));
+        }
+    }
+    let storage = confirming_storage(s);
+    let changes: SetChanges = wanted
+        .into_iter()
+        .filter_map(|(shard, set)| Some((shard, change_to(v, shard, set, &storage)?)))
+        .collect();
+    if !changes.is_empty() {
+        plan.steps.push(Proposal::new(
+            ApiStep::RecordInSync(changes),
+            Reason::Report,
+            "only these members may be promoted",
+        ));
+    }
+    plan
+}
+
+/// Returns the set for a shard whose primary responds; `None` if the record must stay as it is.
+fn set_with_primary<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    shard: Shard,
+    primary: &'a NodeReport,
+    plan: &mut Plan,
+) -> Option<InSyncSet> {
+    let s = v.snapshot;
+    let recorded = s.recorded.in_sync.get(&shard);
+    let (epoch, since) = match recorded {
+        Some(set) if set.primary == primary.id => (set.epoch, set.since),
+        Some(_) | None => (primary.epoch, whole_seconds(s.now)),
+    };
+    let loss = recorded.and_then(|set| judge_primary(v, shard, set, primary));
+    let mut set = InSyncSet {
+        primary: primary.id.clone(),
+        epoch,
+        since,
+        members: BTreeMap::new(),
+        successor: None,
+        loss,
+    };
+    let is_new_primary = (0..RECONNECT_MS).contains(&s.now.since(since));
+    let mut members: Vec<(&NodeId, &Member<'a>)> = Vec::new();
+    for member in v.members(shard) {
+        let recorded_id = recorded.and_then(|set| set.id_of(member.pod));
+        let id = match member.node() {
+            Some(node) if node.id == primary.id => Some(&node.id),
+            Some(node) if member.is_stale() || node.is_released(&member.pod.uid) => None,
+            Some(node) if is_linked(member, primary) && !has_stalled_link(member) => Some(&node.id),
+            Some(node) => recorded_id.filter(|id| **id == node.id && is_new_primary),
+            None => recorded_id.filter(|id| stays_while_silent(v, domains, primary, id, member)),
+        };
+        members.extend(id.map(|id| (id, member)));
+    }
+    for (id, member) in &members {
+        // A fence must not wait for a replica that is still connecting.
+        let is_other = |other: &&Member<'_>| {
+            other.pod.uid != member.pod.uid && (other.node().is_none() || is_linked(other, primary))
+        };
+        let others: Vec<&Member<'a>> = members.iter().map(|(_, other)| *other).filter(is_other).collect();
+        let fence = match member.node() {
+            Some(node) if node.id == primary.id || node.slots().is_empty() => {
+                wanted_fence(v, domains, member, &others)
+            }
+            Some(_) | None => recorded.map_or(0, |set| set.fence_of(id)),
+        };
+        set.members
+            .insert((*id).clone(), InSyncMember { pod: member.pod.name.clone(), ip: member.pod.ip?, fence });
+    }
+    // A primary that may have been replaced without knowing it must stay fenced.
+    if recorded != Some(&set) && (unseen_successor(v, shard).is_some() || is_outranked(v, primary)) {
+        return None;
+    }
+    report_recovery(v, shard, &set, plan);
+    Some(set)
+}
+
+/// Whether a recorded member that does not respond to the operator stays in the set.
+fn stays_while_silent(
+    v: &ClusterView<'_>,
+    domains: &FailureDomains<'_, '_>,
+    primary: &NodeReport,
+    id: &NodeId,
+    member: &Member<'_>,
+) -> bool {
+    let s = v.snapshot;
+    if domains.can_elect_behind_cut() && may_hold_copy(v, member) {
+        // The missing majority may elect it, so this primary must not go on without it.
+        return true;
+    }
+    if !member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip)) {
+        return false;
+    }
+    primary.peers.get(id).is_some_and(Peer::is_reached)
+        || s.history.silent_for_ms(&member.pod.uid, s.now) < SILENT_MS
+}
+
+/// Whether some node lists a newer owner of all of this primary's slots.
+fn is_outranked(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
+    let mut others = v.peer_lists().lines().filter(|(id, _)| **id != primary.id);
+    others.any(|(_, other)| other.epoch > primary.epoch && primary.slots().is_subset(&other.slots))
+}
+
+fn report_recovery(v: &ClusterView<'_>, shard: Shard, set: &InSyncSet, plan: &mut Plan) {
+    match set.recovery() {
+        Some(Recovery::Undecided) => {
+            let message = format!(
+                "The primary of shard {shard} is missing confirmed writes and may have newer ones, so WAITAOF and \
+                 backups are on hold; {}",
+                describe_choice(v.snapshot, &set.primary)
+            );
+            plan.block(BlockReason::StaleCopy, Some(shard), message);
+        }
+        Some(Recovery::Closing) => {
+            plan.wait(Some(shard), Stage::Restoring, format!("Shard {shard} is missing confirmed writes"));
+        }
+        Some(Recovery::Refill | Recovery::Accepted) | None => {}
+    }
+}
+
+/// Returns the set for a shard whose primary is dead and whose remaining replicas are not in sync. The best of them
+/// is admitted once the shard is closed for a refill, or its loss is accepted.
+fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> Option<InSyncSet> {
+    let recorded = v.snapshot.recorded.in_sync.get(&shard)?;
+    let primary = missing_primaries(v)
+        .into_iter()
+        .find(|primary| primary.shard() == Some(shard) && has_only_excluded_replicas(v, primary))?;
+    primary.proof_of_loss(v)?;
+    let best = primary
+        .replicas
+        .iter()
+        .max_by_key(|member| (member.link().map(|(_, link)| link.offset), member.pod.index))?;
+    let node = best.node()?;
+    let Some(loss) = judge_last_replica(v, shard, recorded, node) else {
+        let message = format!(
+            "Slots {} are unavailable: no in-sync replica is responding, and {} may be missing writes; {}",
+            primary.slots,
+            best.pod.name,
+            describe_choice(v.snapshot, &node.id)
+        );
+        plan.block(BlockReason::StaleCopy, Some(shard), message);
+        return None;
+    };
+    let mut set = InSyncSet { loss: Some(loss), ..recorded.clone() };
+    if set.is_in_doubt() {
+        set.members.retain(|id, _| v.by_id(id).is_none());
+    } else {
+        set.members
+            .insert(node.id.clone(), InSyncMember { pod: best.pod.name.clone(), ip: best.pod.ip?, fence: 0 });
+    }
+    report_recovery(v, shard, &set, plan);
+    Some(set)
+}

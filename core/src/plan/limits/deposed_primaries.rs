@@ -1,0 +1,38 @@
+//! Leaves a shard alone while only its deposed primary responds. The rules take that node for the primary: they would
+//! delete the real one as an unreachable replica, and attach new replicas that satisfy the deposed one's fence.
+
+use super::review::Review;
+use crate::model::ids::short_id;
+use crate::model::{BlockReason, NodeId, NodeStep, Shard, Step};
+use crate::plan::analysis::declared_dead::{declare_dead_command, give_up_advice};
+use crate::plan::analysis::in_sync::unseen_successor;
+use crate::view::ClusterView;
+
+pub(super) fn wait_for_successor(v: &ClusterView<'_>, review: &mut Review<'_>) {
+    for (shard, set) in &v.snapshot.recorded.in_sync {
+        let Some(successor) = unseen_successor(v, *shard) else { continue };
+        review.postpone_if(|proposal| affects(&proposal.step, *shard, successor));
+        let remedy = match v.members(*shard).iter().find(|member| set.id_of(member.pod) == Some(successor)) {
+            Some(member) => give_up_advice(v, member, " and lose its writes"),
+            None => format!("if it has stopped, confirm it: {}", declare_dead_command(v, &[successor])),
+        };
+        let message = format!(
+            "Node {} has taken over shard {shard}, and is not responding; {remedy}",
+            short_id(successor)
+        );
+        review.plan.block(BlockReason::Unproven, Some(*shard), message);
+    }
+}
+
+fn affects(step: &Step, shard: Shard, successor: &NodeId) -> bool {
+    match step {
+        Step::Node(NodeStep::Forget { id, .. }) => id == successor,
+        Step::Node(NodeStep::MigrateSlots { to, .. } | NodeStep::MigrateSlotsByKey { to, .. })
+            if to.shard == shard =>
+        {
+            true
+        }
+        Step::Node(NodeStep::RaiseEpochs { on, .. }) => on.iter().any(|target| target.shard == shard),
+        _ => step.member().is_some_and(|(_, of)| of == shard),
+    }
+}

@@ -1,0 +1,79 @@
+//! Builds the change from a shard's recorded in-sync set to another one, with the settings that enforce it.
+
+use std::collections::BTreeMap;
+
+use crate::model::fence::WriteCondition;
+use crate::model::in_sync::{InSyncSet, SetChange};
+use crate::model::transfer::journal::{TERMS, Terms};
+use crate::model::{Fingerprint, NodeReport, Shard, Snapshot};
+use crate::view::ClusterView;
+
+/// Returns the change that leads to this set; `None` if the record and the nodes already agree with it. `storage`
+/// is the one whose journal may confirm writes.
+pub(crate) fn change_to(
+    v: &ClusterView<'_>,
+    shard: Shard,
+    to: Option<InSyncSet>,
+    storage: &Fingerprint,
+) -> Option<SetChange> {
+    let s = v.snapshot;
+    let from = s.recorded.in_sync.get(&shard);
+    let both: Vec<&InSyncSet> = from.into_iter().chain(&to).collect();
+    let mut change = SetChange {
+        primary: v.primary(shard).and_then(|(member, _)| member.target()),
+        ..SetChange::default()
+    };
+    for member in v.members(shard) {
+        let Some((node, on)) = member.node().zip(member.target()) else { continue };
+        let is_in = |set: Option<&InSyncSet>| set.is_some_and(|set| set.members.contains_key(&node.id));
+        // A node outside the set keeps its settings: it may be a deposed primary.
+        if to.is_some() && !is_in(to.as_ref()) {
+            continue;
+        }
+        let (strict, wanted) =
+            (settings_for(s, node, &both, storage), settings_for(s, node, &Vec::from_iter(&to), storage));
+        if strict.iter().any(|(key, value)| node.config.get(key) != Some(value))
+            || (from != to.as_ref() && !strict.is_empty())
+        {
+            change.tighten.push((on.clone(), strict.clone()));
+        }
+        if !is_in(from) && is_in(to.as_ref()) && change.primary.as_ref().is_some_and(|primary| *primary != on)
+        {
+            change.joining.push(on.clone());
+        }
+        if wanted != strict {
+            change.relax.push((on, wanted));
+        }
+    }
+    if from == to.as_ref() && change.tighten.is_empty() {
+        return None;
+    }
+    Some(SetChange { from: from.cloned(), to, ..change })
+}
+
+/// Returns the settings with which a node satisfies all of these sets. The first one is in force.
+fn settings_for(
+    s: &Snapshot,
+    node: &NodeReport,
+    sets: &[&InSyncSet],
+    storage: &Fingerprint,
+) -> BTreeMap<String, String> {
+    let mut settings = BTreeMap::new();
+    if s.desired.failover.is_safe {
+        let open = WriteCondition::of_spec(&s.desired);
+        let fence = sets.iter().map(|set| set.fence_of(&node.id)).max().unwrap_or(0);
+        settings = if fence > 0 { open.closed(fence.into()) } else { open }.settings();
+    }
+    if s.desired.has_journal() && !sets.is_empty() {
+        let others = sets.iter().flat_map(|set| &set.members).filter(|(id, _)| **id != node.id);
+        let terms = Terms {
+            in_sync: others.map(|(_, member)| member.ip).collect(),
+            storage: storage.clone(),
+            waived: sets.first().and_then(|set| set.waived()).cloned(),
+        };
+        settings.insert(TERMS.to_owned(), terms.to_setting());
+    } else if Terms::in_settings(&node.config).is_some() && !s.desired.config.contains_key(TERMS) {
+        settings.insert(TERMS.to_owned(), String::new());
+    }
+    settings
+}

@@ -1,0 +1,74 @@
+//! Parses the lines about in-sync sets and confirmed writes.
+
+use valkey_cluster_core::model::lost_writes::StreamPosition;
+use valkey_cluster_core::model::transfer::journal::ConfirmedBranch;
+use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeReport, Observed, PodUid, Snapshot, Step};
+use valkey_cluster_core::plan::plan;
+
+use super::base::node_id;
+use super::words::{Done, parse, place};
+
+pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
+    let id_at = |at: &str| place(at).map(|(shard, index)| node_id(shard, index));
+    match words {
+        ["recorded"] => record(s)?,
+        ["without", at] => {
+            let id = id_at(at)?;
+            s.recorded.in_sync.values_mut().for_each(|set| drop(set.members.remove(&id)));
+        }
+        ["successor", at] => {
+            s.recorded.in_sync.get_mut(&place(at)?.0).ok_or("no set is recorded")?.successor =
+                Some(id_at(at)?);
+        }
+        ["outnumbered", at, ms] => {
+            s.history.outnumbered_since.insert(id_at(at)?, s.now.plus_ms(-parse::<i64>(ms)?));
+            s.history.contested_since.clone_from(&s.history.outnumbered_since);
+        }
+        // lacks <member> <confirmed bytes> <ms since their primary was seen>
+        ["lacks", at, bytes, ms] => lacks(s, at, parse(bytes)?, parse(ms)?)?,
+        ["accept-loss", at] => drop(s.requests.accept_loss.insert(id_at(at)?)),
+        ["refill", at] => drop(s.requests.refill.insert(id_at(at)?)),
+        _ => return Err("unknown line".to_owned()),
+    }
+    Ok(())
+}
+
+/// Executes the planned change, as if that had happened a minute ago.
+fn record(s: &mut Snapshot) -> Done {
+    for proposal in plan(s, &FailureBackoff::default()).steps {
+        let Step::Api(ApiStep::RecordInSync(changes)) = proposal.step else { continue };
+        for (shard, change) in changes {
+            change.apply_to(&mut s.recorded.in_sync, shard);
+            for (on, settings) in change.tighten.into_iter().chain(change.relax) {
+                node_mut(s, &on.uid)?.config.extend(settings);
+            }
+        }
+    }
+    s.recorded.in_sync.values_mut().for_each(|set| set.since = s.now.plus_ms(-60_000));
+    Ok(())
+}
+
+fn lacks(s: &mut Snapshot, at: &str, bytes: u64, ms: i64) -> Done {
+    let (shard, index) = place(at)?;
+    let position = |offset| StreamPosition { id: "confirmed".to_owned(), offset };
+    let node = node_mut(s, &PodUid::new(format!("u{shard}-{index}")))?;
+    node.write_history.branch = Some(position(100));
+    let slots = node.slots().clone();
+    let contact = s.kubernetes.transfers.contact.as_mut();
+    let report = contact.and_then(|contact| contact.report.as_mut()).ok_or("the journal has no report")?;
+    let seen_at = report.at.plus_ms(-ms);
+    report.confirmed.extend(ConfirmedBranch {
+        end: position(100 + bytes),
+        ancestors: Vec::new(),
+        slots,
+        seen_at,
+    });
+    Ok(())
+}
+
+fn node_mut<'a>(s: &'a mut Snapshot, uid: &PodUid) -> Result<&'a mut NodeReport, String> {
+    match s.valkey.nodes.get_mut(uid) {
+        Some(Observed::Reported(node)) => Ok(node),
+        _ => Err("it does not respond".to_owned()),
+    }
+}
